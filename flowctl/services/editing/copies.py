@@ -1,4 +1,7 @@
-"""Copy processors and networks: their settings, sockets and inner plugs, but no messages or history."""
+"""Copy processors and networks.
+
+A copy has their settings, sockets and inner plugs, but no messages or history.
+"""
 
 from __future__ import annotations
 
@@ -42,20 +45,20 @@ def copy_processor(control: Control, address: str, target: str) -> Copied:
         RecipeError: the name is invalid, or the copy needs sockets that the target network lacks.
     """
     control.refuse_readonly()
-    found = processors.find(control, address)
+    original = processors.find(control, address)
     place = split(control, target)
-    network = place.network if "/" in target else found.network
+    network = place.network if "/" in target else original.network
     control.may_write(Right.DEVELOP, network)
-    source = control.store.flows.spec(found.network)
-    copy = with_name(found.spec, place.name)
+    source = control.store.flows.spec(original.network)
+    copy = with_name(original.spec, place.name)
     renamed: dict[str, str] = {}
 
     def change(spec: NetworkSpec) -> NetworkSpec:
-        if any(item.name == place.name for item in spec.processors):
+        if any(processor.name == place.name for processor in spec.processors):
             raise Conflict(
                 f'processor "{network}/{place.name}" exists', remedy="choose another name"
             )
-        plugs = inner_plugs(spec, source, {found.name: place.name})
+        plugs = inner_plugs(spec, source, {original.name: place.name})
         given = {old: plug.name for old, plug in plugs.items() if plug.name not in ("", old)}
         renamed.update(given)
         return structs.replace(
@@ -82,10 +85,10 @@ def copy_network(control: Control, name: str, target: str) -> Copied:
     control.may_write(Right.DEVELOP, target)
     if any(network.name == target for network in control.store.flows.networks()):
         raise Conflict(f'network "{target}" exists', remedy="choose another name")
-    own = tuple(with_own_steps(spec, name) for spec in source.processors)
+    copies = tuple(with_own_steps(spec, name) for spec in source.processors)
     inner = tuple(plug for plug in source.plugs if not links_networks(plug))
     links = tuple(plug_name(plug) for plug in source.plugs if links_networks(plug))
-    desired = structs.replace(source, name=target, processors=own, plugs=inner, agents=())
+    desired = structs.replace(source, name=target, processors=copies, plugs=inner, agents=())
     planned = network_edits.edit(control, target, lambda _empty: desired, may_create=True)
     recipes.apply(control, planned, "copy")
     return structs.replace(_copy_report(control, target, "", desired.processors, {}), links=links)

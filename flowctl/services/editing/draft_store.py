@@ -1,4 +1,7 @@
-"""Where the drafts of networks are kept between sessions: one file for each, only readable by its user."""
+"""Where the drafts of networks are kept between sessions.
+
+Each has one file, which only its user can read.
+"""
 
 from __future__ import annotations
 
@@ -33,8 +36,9 @@ class DraftStore:
         self._drafts: dict[str, Draft] = {}
         self._contents: dict[str, bytes] = {}
         """The content of each file when it was last read or written here."""
-        for file in folder.glob(f"*{_ENDING}") if folder else ():
-            self._read(file.stem)
+        if folder:
+            for file in folder.glob(f"*{_ENDING}"):
+                self._read(file.stem)
 
     def all(self) -> Mapping[str, Draft]:
         """Return the drafts by network."""
@@ -58,7 +62,10 @@ class DraftStore:
             self._write(draft)
 
     def discard(self, network: str) -> None:
-        """Delete the draft of a network; one that another cockpit changed becomes that of this store."""
+        """Delete the draft of a network.
+
+        If another cockpit has changed it, that version is kept and becomes the draft of this store.
+        """
         self._drafts.pop(network, None)
         known = self._contents.pop(network, b"")
         if self._folder is None:
@@ -84,7 +91,10 @@ class DraftStore:
             )
 
     def _read(self, network: str) -> None:
-        """Read the file of a draft; one of another version of flowctl may be unreadable, and is ignored."""
+        """Read the file of a draft.
+
+        One of another version of flowctl may be unreadable, and is ignored.
+        """
         content = _content(self._file(network))
         self._contents[network] = content
         try:

@@ -52,7 +52,7 @@ def follow(drafts: DraftStore, present: NetworkSpec, revision: int) -> Draft | N
 
 
 def describe_merge(before: Draft | None, after: Draft | None) -> str:
-    """Return the changes of the network that `follow` merged into a draft; empty if there are none."""
+    """Return the changes of the network that `follow` merged into a draft; empty if none."""
     if before is None or after is None or before.revision == after.revision:
         return ""
     return describe_change(differences(diff(before.base, after.base)))
@@ -108,7 +108,9 @@ def typed_code(processor: str, code: str) -> Source:
 
 
 def file_code(place: str) -> Source:
-    """Return the source of a processor whose code is a Python file; packages around it are respected.
+    """Return the source of a processor whose code is a Python file.
+
+    The packages around the file become part of the module's name.
 
     Raises:
         InvalidInput: there is no such file, or Python cannot import it.
@@ -134,8 +136,8 @@ def code_of(source: Source) -> str:
     Raises:
         InvalidInput: it is not on this host, or not Python.
     """
-    if found := text_of(source, recipes.source_text):
-        return found[0]
+    if module_text := text_of(source, recipes.source_text):
+        return module_text[0]
     raise InvalidInput(
         f"the code of a {source.kind} source cannot be read here",
         remedy="write the sockets as text",

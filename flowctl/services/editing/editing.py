@@ -1,7 +1,7 @@
 """Edit objects as text: the recipe of one processor or of a whole network.
 
-The edited text is planned against the current network. The edit is refused if another user changed the
-object in the meantime.
+The edited text is planned against the current network. The edit is refused if another user changed
+the object in the meantime.
 """
 
 from __future__ import annotations
@@ -86,14 +86,14 @@ def draft(control: Control, kind: str, address: str) -> TextDraft:
 
 
 def place_of(control: Control, kind: str, address: str) -> tuple[str, str]:
-    """Return the network and the processor of an object; the processor is empty if there is none."""
+    """Return the network and the processor of an object; the processor is empty if it has none."""
     if kind == "network":
         return control.store.flows.spec(address).name, ""
     if kind == "plug":
         return plugs.find(control, address).network, ""
     if kind == "processor":
-        found = processors.find(control, address)
-        return found.network, found.name
+        processor = processors.find(control, address)
+        return processor.network, processor.name
     if kind in ("socket", "schedule"):
         socket = sockets.find(control, address)
         return socket.network, socket.processor
@@ -110,11 +110,11 @@ def place_of(control: Control, kind: str, address: str) -> tuple[str, str]:
 def _live(control: Control, network: str, processor: str = "") -> NetworkSpec:
     """Return a network, or one that contains only this processor."""
     spec = control.store.flows.spec(network)
-    own = tuple(found for found in spec.processors if found.name == processor)
     if not processor:
         return spec
-    comments = tuple(item for item in spec.comments if _explains(item, processor))
-    return NetworkSpec(name=network, processors=own, comments=comments)
+    selected = tuple(candidate for candidate in spec.processors if candidate.name == processor)
+    comments = tuple(comment for comment in spec.comments if _explains(comment, processor))
+    return NetworkSpec(name=network, processors=selected, comments=comments)
 
 
 def _explains(comment: Comment, processor: str) -> bool:
@@ -151,18 +151,18 @@ def plan_edit(control: Control, changed: TextDraft) -> Plan:
             source=changed.name,
         )
     if changed.processor:
-        found = _with_processor(control, changed, spec)
+        planned = _with_processor(control, changed, spec)
     else:
-        found = recipes.plan(control, recipes.Recipe(spec=spec, source=""))
+        planned = recipes.plan(control, recipes.Recipe(spec=spec, source=""))
     # After the plan was made: `apply` refuses it if the network changes later.
     if _live(control, changed.network, changed.processor) != changed.live:
         raise Conflict(
             f"another user changed {changed.name} in the meantime",
             remedy=f"edit again; your text is in {save_rejected(changed.text, '.yaml')}",
         )
-    if found.changes.is_empty and spec.comments == changed.live.comments:
+    if planned.changes.is_empty and spec.comments == changed.live.comments:
         raise Refused("the text describes the current state: nothing was changed")
-    return applying.with_warnings(control, [found])[0]
+    return applying.with_warnings(control, [planned])[0]
 
 
 def _with_processor(control: Control, changed: TextDraft, spec: NetworkSpec) -> Plan:
@@ -179,9 +179,9 @@ def _with_processor(control: Control, changed: TextDraft, spec: NetworkSpec) -> 
 
 def _replace_processor(network: NetworkSpec, edited: NetworkSpec) -> NetworkSpec:
     """Return a network with its processor replaced by the edited one."""
-    own = {processor.name: processor for processor in edited.processors}
-    every = tuple(own.get(processor.name, processor) for processor in network.processors)
-    names = set(own)
+    replacements = {processor.name: processor for processor in edited.processors}
+    every = tuple(replacements.get(processor.name, processor) for processor in network.processors)
+    names = set(replacements)
     comments = [
         comment
         for comment in network.comments

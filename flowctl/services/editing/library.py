@@ -56,8 +56,11 @@ def list_entries(control: Control, text: str = "") -> list[LibraryEntry]:
 
 
 def _search_text(entry: LibraryEntry) -> str:
-    own = (f"{item.name} {item.description} {item.source.code}" for item in entry.recipe.processors)
-    return " ".join((entry.name, entry.description, *own)).lower()
+    texts = (
+        f"{processor.name} {processor.description} {processor.source.code}"
+        for processor in entry.recipe.processors
+    )
+    return " ".join((entry.name, entry.description, *texts)).lower()
 
 
 def find(control: Control, address: str) -> LibraryEntry:
@@ -67,14 +70,14 @@ def find(control: Control, address: str) -> LibraryEntry:
         NotFound: there is none.
     """
     name, _, number = address.partition("@")
-    found = [entry for entry in _all(control) if entry.name == name]
-    if not found:
+    matching = [entry for entry in _all(control) if entry.name == name]
+    if not matching:
         near = nearest(name, {entry.name for entry in _all(control)})
         raise NotFound("library entry", name, near=near, remedy="flowctl library ls")
-    for entry in found:
+    for entry in matching:
         if number in ("", str(entry.version)):
             return entry
-    known = ", ".join(str(entry.version) for entry in found)
+    known = ", ".join(str(entry.version) for entry in matching)
     raise NotFound("library entry", address, remedy=f"versions of {name}: {known}")
 
 
@@ -91,14 +94,14 @@ def _all(control: Control) -> list[LibraryEntry]:
 @cache
 def builtin() -> tuple[LibraryEntry, ...]:
     """Return the entries that come with flowctl, from the files `NAME@VERSION.yaml`."""
-    found = []
+    entries = []
     for file in _FOLDER.glob("*.yaml"):
         name, _, version = file.stem.partition("@")
         spec = recipes.parse_recipe(file.read_text(), str(file), _FOLDER).spec
-        text = " ".join(item.description for item in spec.processors)
+        text = " ".join(processor.description for processor in spec.processors)
         entry = LibraryEntry(name=name, version=int(version), description=text, recipe=spec)
-        found.append(entry)
-    return tuple(sorted(found, key=lambda entry: (entry.name, -entry.version)))
+        entries.append(entry)
+    return tuple(sorted(entries, key=lambda entry: (entry.name, -entry.version)))
 
 
 def add(
@@ -111,14 +114,14 @@ def add(
         Refused, RecipeError: as for `save`.
     """
     chosen = [processors.find(control, address) for address in addresses]
-    networks = {item.network for item in chosen}
+    networks = {processor.network for processor in chosen}
     if len(networks) > 1:
         raise InvalidInput(
             f"the processors belong to several networks: {', '.join(sorted(networks))}",
             remedy="select processors of one network",
         )
     spec = control.store.flows.spec(networks.pop())
-    return save(control, name, spec, [item.name for item in chosen], description)
+    return save(control, name, spec, [processor.name for processor in chosen], description)
 
 
 def save(
@@ -134,17 +137,23 @@ def save(
     if any(entry.name == name for entry in builtin()):
         raise Refused(f'the entry "{name}" comes with flowctl', remedy="choose another name")
     names = set(chosen)
-    made = NetworkSpec(
+    recipe = NetworkSpec(
         name=name,
-        processors=tuple(_portable(item) for item in spec.processors if item.name in names),
+        processors=tuple(
+            _portable(processor) for processor in spec.processors if processor.name in names
+        ),
         plugs=tuple(plug for plug in spec.plugs if _ends(plug) <= names),
     )
-    valid = recipes.from_spec(made, f"library entry {name}").spec
+    valid = recipes.from_spec(recipe, f"library entry {name}").spec
     description = description or " ".join(filter(None, (p.description for p in valid.processors)))
     entry = LibraryEntry(
-        name=name, version=_last_used(control, name), description=description, recipe=valid, created_by=control.who,
+        name=name,
+        version=_last_used(control, name),
+        description=description,
+        recipe=valid,
+        created_by=control.who,
         created_at=control.clock.now(),
-    )  # fmt: skip
+    )
     added = control.store.library.add(entry)
     change_log.note(
         control,
@@ -178,13 +187,15 @@ def add_command(name: str, network: str, chosen: Sequence[str]) -> str:
     >>> add_command("rows", "shop", ["parse", "store"])
     'flowctl library add rows shop/parse shop/store'
     """
-    return " ".join(["flowctl library add", name, *(address_of(network, item) for item in chosen)])
+    return " ".join(
+        ["flowctl library add", name, *(address_of(network, processor) for processor in chosen)]
+    )
 
 
 def _last_used(control: Control, name: str) -> int:
-    """Return the newest version of an entry that a processor was made from; the entry may be deleted."""
-    used = (origin(item.spec.library) for item in control.store.flows.processors())
-    return max((item.version for item in used if item and item.entry == name), default=0)
+    """Return the newest version of an entry, possibly deleted, that a processor was made from."""
+    origins = (origin(processor.spec.library) for processor in control.store.flows.processors())
+    return max((used.version for used in origins if used and used.entry == name), default=0)
 
 
 def _portable(spec: ProcessorSpec) -> ProcessorSpec:
@@ -222,8 +233,8 @@ def delete(control: Control, name: str) -> int:
 def plan_insert(control: Control, address: str, network: str, new_name: str = "") -> Plan:
     """Plan to insert an entry into a network, which is created if it does not exist.
 
-    Processors whose names are taken get a number. With a new name, a single processor gets this name,
-    and several get it as a prefix.
+    Processors whose names are taken get a number. With a new name, a single processor gets this
+    name, and several get it as a prefix.
 
     Raises:
         Conflict: a processor has the new name.
@@ -233,17 +244,20 @@ def plan_insert(control: Control, address: str, network: str, new_name: str = ""
 
 
 def insertion_edit(entry: LibraryEntry, new_name: str = "") -> Edit:
-    """Return the edit that adds the processors of an entry and their plugs, with names as in `plan_insert`."""
+    """Return the edit that adds the processors of an entry and their plugs.
+
+    The names are as in `plan_insert`.
+    """
 
     def change(present: NetworkSpec) -> NetworkSpec:
-        taken = {item.name for item in present.processors}
-        names = _names([item.name for item in entry.recipe.processors], taken, new_name)
+        taken = {processor.name for processor in present.processors}
+        names = _names([processor.name for processor in entry.recipe.processors], taken, new_name)
         inserted = [
             replace(
-                _rename(item, names),
-                library=str(Origin(entry.name, item.name, entry.version)),
+                _rename(processor, names),
+                library=str(Origin(entry.name, processor.name, entry.version)),
             )
-            for item in entry.recipe.processors
+            for processor in entry.recipe.processors
         ]
         used = {plug_name(plug) for plug in present.plugs}
         plugs = [_replug(plug, names, used) for plug in entry.recipe.plugs]
@@ -253,20 +267,25 @@ def insertion_edit(entry: LibraryEntry, new_name: str = "") -> Edit:
 
 
 def selecting_plugs(planned: Plan) -> list[str]:
-    """Return the inserted processors whose code selects plugs by names that the insertion changed."""
+    """Return the inserted processors whose code selects plugs by names the insertion changed."""
     added = {change.name for change in planned.changes.of("processor", "add")}
-    return to_adapt([item for item in planned.recipe.spec.processors if item.name in added])
+    return to_adapt(
+        [processor for processor in planned.recipe.spec.processors if processor.name in added]
+    )
 
 
 def to_adapt(inserted: Sequence[ProcessorSpec]) -> list[str]:
-    """Return the processors of an entry whose code selects plugs by names that their new names changed."""
-    origins = {item.name: origin(item.library) for item in inserted}
-    if all(found and found.processor == name for name, found in origins.items()):
+    """Return the processors of an entry whose code selects plugs by names that have changed.
+
+    The names of plugs change with those of their processors.
+    """
+    origins = {processor.name: origin(processor.library) for processor in inserted}
+    if all(source and source.processor == name for name, source in origins.items()):
         return []
-    return [item.name for item in inserted if _SELECTION.search(item.source.code)]
+    return [processor.name for processor in inserted if _SELECTION.search(processor.source.code)]
 
 
-def _names(own: Sequence[str], taken: set[str], new_name: str) -> dict[str, str]:
+def _names(originals: Sequence[str], taken: set[str], new_name: str) -> dict[str, str]:
     """Return the name of each processor in the network.
 
     >>> _names(["parse", "store"], {"parse"}, "")
@@ -275,15 +294,15 @@ def _names(own: Sequence[str], taken: set[str], new_name: str) -> dict[str, str]
     ({'parse': 'rows'}, {'parse': 'etl-parse', 'store': 'etl-store'})
     """
     if new_name:
-        names = {name: f"{new_name}-{name}" if own[1:] else new_name for name in own}
+        names = {name: f"{new_name}-{name}" if originals[1:] else new_name for name in originals}
         if clash := sorted(taken.intersection(names.values())):
             raise Conflict(f'processor "{clash[0]}" exists', remedy="choose another name with --as")
         return names
-    names = {name: name for name in own}
+    names = {name: name for name in originals}
     number = 1
     while taken.intersection(names.values()):
         number += 1
-        names = {name: f"{name}-{number}" for name in own}
+        names = {name: f"{name}-{number}" for name in originals}
     return names
 
 
@@ -318,27 +337,30 @@ def _address(socket: SocketReference, names: Mapping[str, str]) -> str:
 
 
 def find_outdated(control: Control, found: Iterable[Processor] | None = None) -> list[Outdated]:
-    """Return the processors (of all networks) that an older version of an entry was inserted for."""
-    made = [
-        (item, origins)
-        for item in (processors.list_processors(control) if found is None else found)
-        if (origins := origin(item.spec.library))
+    """Return the processors (of all networks) that come from an older version of an entry."""
+    inserted = [
+        (processor, origins)
+        for processor in (processors.list_processors(control) if found is None else found)
+        if (origins := origin(processor.spec.library))
     ]
-    newest = {entry.name: entry.version for entry in (list_entries(control) if made else ())}
+    newest = {entry.name: entry.version for entry in (list_entries(control) if inserted else ())}
     return [
-        Outdated(address=item.address, origin=origins, newest=newest[origins.entry])
-        for item, origins in made
+        Outdated(address=processor.address, origin=origins, newest=newest[origins.entry])
+        for processor, origins in inserted
         if newest.get(origins.entry, 0) > origins.version
     ]
 
 
 def plan_update(control: Control, address: str, *, overwrite: bool = False) -> Plan:
-    """Plan to replace a processor by the newest version of its entry, with the settings changed since then.
+    """Plan to replace a processor by the newest version of its entry.
+
+    The settings that were changed since its insertion are kept.
 
     With `overwrite`, only its name is kept.
 
     Raises:
-        Refused: it does not come from the library, or a setting was changed both here and in the library.
+        Refused: it does not come from the library, or a setting was changed both here and in the
+            library.
     """
     present = processors.find(control, address)
     origins = origin(present.spec.library)
@@ -361,17 +383,17 @@ def plan_update(control: Control, address: str, *, overwrite: bool = False) -> P
 
 def _part(entry: LibraryEntry, origins: Origin, present: ProcessorSpec) -> ProcessorSpec:
     """Return the processor of an entry, with the names that it has in the network."""
-    for item in entry.recipe.processors:
-        if item.name == origins.processor:
-            found = _rename(item, {item.name: present.name})
-            if found.source.kind is present.source.kind is SourceKind.CODE:
-                source = replace(found.source, module=present.source.module)
-                found = replace(found, source=source)
-            return found
+    for processor in entry.recipe.processors:
+        if processor.name == origins.processor:
+            spec = _rename(processor, {processor.name: present.name})
+            if spec.source.kind is present.source.kind is SourceKind.CODE:
+                source = replace(spec.source, module=present.source.module)
+                spec = replace(spec, source=source)
+            return spec
     raise NotFound("processor", f"{origins.processor} in {entry.address}")
 
 
-def _merge(mine: ProcessorSpec, old: ProcessorSpec, new: ProcessorSpec) -> ProcessorSpec:
+def _merge(present: ProcessorSpec, old: ProcessorSpec, new: ProcessorSpec) -> ProcessorSpec:
     """Return the new version with the fields that were changed in the network.
 
     Raises:
@@ -380,23 +402,26 @@ def _merge(mine: ProcessorSpec, old: ProcessorSpec, new: ProcessorSpec) -> Proce
     clashes: list[str] = []
     values = {
         name: _merged_value(
-            name, getattr(mine, name), getattr(old, name), getattr(new, name), clashes=clashes
+            name, getattr(present, name), getattr(old, name), getattr(new, name), clashes=clashes
         )
-        for name in (field.name for field in fields(mine) if field.name not in _OWN)
+        for name in (field.name for field in fields(present) if field.name not in _OWN)
     }
     if scale := values["scale"]:  # the load sets the concurrency
-        values["concurrency"] = _within(mine.concurrency, scale)
+        values["concurrency"] = _within(present.concurrency, scale)
         clashes = [field for field in clashes if field != "concurrency"]
     if clashes:
         raise Refused(
-            f"{', '.join(clashes)} of processor {mine.name} changed here and in the library",
+            f"{', '.join(clashes)} of processor {present.name} changed here and in the library",
             remedy="--overwrite takes the version of the library and discards the changes here",
         )
-    return replace(mine, **values)
+    return replace(present, **values)
 
 
 def _merged_value(name: str, here: Any, before: Any, there: Any, *, clashes: list[str]) -> Any:
-    """Return the value that was changed; if both were, add `name` to `clashes`. Mappings merge by key."""
+    """Return the value that was changed; if both were, add `name` to `clashes`.
+
+    Mappings merge by key.
+    """
     if isinstance(here, dict):
         merged = {
             key: _merged_value(

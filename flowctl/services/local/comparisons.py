@@ -1,4 +1,4 @@
-"""`flowctl plan --against`: runs the changed functions of plans on recorded inputs, and compares the results.
+"""`flowctl plan --against`: runs changed functions on recorded inputs, and compares results.
 
 The cluster is only read. Each version of a processor gets a private home, as a trial run does.
 """
@@ -60,7 +60,10 @@ class Request:
 
     since: datetime
     sockets: Collection[str] = ()
-    """Those that run although they are not `pure` or do not change, as `[NETWORK/]PROCESSOR.SOCKET`."""
+    """Those that run although they are not `pure` or do not change.
+
+    Each is written as `[NETWORK/]PROCESSOR.SOCKET`.
+    """
     sample: int = SAMPLE
     seconds: float = TIME_LIMIT
     """For the calls of each socket, after the code is loaded."""
@@ -132,12 +135,15 @@ class _Socket:
         known = {finding.call for finding in self.findings}
         rest = [
             CallFinding(
-                socket=self.report.socket, call=call.id, input="", effect=Effect.UNTRIED,
+                socket=self.report.socket,
+                call=call.id,
+                input="",
+                effect=Effect.UNTRIED,
                 reason=self.stopped,
             )
             for call in self.calls
             if call.id not in known
-        ]  # fmt: skip
+        ]
         return comparison_totals.add_up(self.report, [*self.findings, *rest])
 
 
@@ -148,23 +154,25 @@ class _Network:
         self._control = control
         self._plan = planned
         self._request = request
-        self._files = {file.secret: file for item in read.spec.processors for file in item.env_file}
+        self._files = {file.secret: file for spec in read.spec.processors for file in spec.env_file}
         self._name = name = planned.changes.network
         is_new = planned.changes.new
         self._applied = NetworkSpec(name=name) if is_new else control.store.flows.spec(name)
         self._old = {processor.name: processor for processor in self._applied.processors}
         self._versions = {
-            own.name: own.network_version for own in control.store.flows.processors(name)
+            stored.name: stored.network_version for stored in control.store.flows.processors(name)
         }
         self._served = {worker.processor for worker in control.store.fleet.workers(name)}
         self._overridden = {
-            own.name for own in control.store.flows.sockets(name) if own.task and own.task.code
+            socket.name
+            for socket in control.store.flows.sockets(name)
+            if socket.task and socket.task.code
         }
 
     def compare(self) -> Iterator[SocketComparison]:
         """Yield the report of each socket that changes or is named."""
         for new in filter(changed_functions.has_functions, self._plan.recipe.spec.processors):
-            sockets = [found for spec in new.sockets if (found := self._select(new, spec))]
+            sockets = [selected for spec in new.sockets if (selected := self._select(new, spec))]
             if sampled := [socket for socket in sockets if socket.calls]:
                 self._run(new, sampled)
             yield from (socket.total() for socket in sockets)
@@ -174,10 +182,10 @@ class _Network:
         variables = self._plan.env_files.edited().get(new.name, ()) if self._plan.env_files else ()
         changes = self._plan.changes.of("processor")
         files = {file for change in changes if change.name == new.name for file in change.edited}
-        found = {"code"} if files - {*variables} else set()
-        if not found and changed_functions.runs_in_place(new) and new.name not in self._served:
-            found.add("possibly files")  # only a worker knows what it has loaded
-        return found | ({"variables"} if variables else set())
+        parts = {"code"} if files - {*variables} else set()
+        if not parts and changed_functions.runs_in_place(new) and new.name not in self._served:
+            parts.add("possibly files")  # only a worker knows what it has loaded
+        return parts | ({"variables"} if variables else set())
 
     def _select(self, new: ProcessorSpec, spec: SocketSpec) -> _Socket | None:
         name = socket_name(new.name, spec.name)
@@ -188,7 +196,9 @@ class _Network:
         if not (changed or is_named):
             return None
         report = SocketComparison(socket=name, changed=changed, named=is_named)
-        before, calls, recorded = socket_of(old, spec.name), list[Call](), 0
+        before = socket_of(old, spec.name)
+        calls: list[Call] = []
+        recorded = 0
         if not (spec.pure or is_named):
             skipped = "neither marked `pure: true` nor named with --socket"
         elif old is None or before is None:
@@ -200,7 +210,7 @@ class _Network:
             calls, recorded = recorded_samples.choose(
                 self._control, self._name, name, request.since, request.sample
             )
-            untracked = f" (`track: {old.track}`)" * (old.track is not Track.ALL)
+            untracked = "" if old.track is Track.ALL else f" (`track: {old.track}`)"
             skipped = "" if calls else f"no call is recorded in this period{untracked}"
             why = changed_functions.why_applied_is_gone(old, new, edited)
             if not (why or before.pure or is_named):
@@ -332,22 +342,33 @@ def _sentence(error: FlowError) -> str:
 
 
 def _only(spec: NetworkSpec, processor: ProcessorSpec) -> NetworkSpec:
-    """Return a network in which one processor runs each call at once; of the others, only the names remain."""
+    """Return a network in which one processor runs each call at once.
+
+    Of the other processors, only the names remain.
+    """
     sockets = tuple(
         replace(
-            own, join=Join(), stream=False, limit=None, fair=None, debounce=None, webhook=None,
+            socket,
+            join=Join(),
+            stream=False,
+            limit=None,
+            fair=None,
+            debounce=None,
+            webhook=None,
             schedule=None,
         )
-        for own in processor.sockets
-    )  # fmt: skip
+        for socket in processor.sockets
+    )
     alone = replace(processor, sockets=sockets, run_as="", host="", labels={})
     others = (
         ProcessorSpec(
-            name=item.name,
+            name=other.name,
             source=_NO_CODE,
-            sockets=tuple(SocketSpec(name=own.name, task=own.task) for own in item.sockets),
+            sockets=tuple(
+                SocketSpec(name=socket.name, task=socket.task) for socket in other.sockets
+            ),
         )
-        for item in spec.processors
-        if item.name != processor.name
+        for other in spec.processors
+        if other.name != processor.name
     )
     return NetworkSpec(name=spec.name, processors=(alone, *others), plugs=spec.plugs)

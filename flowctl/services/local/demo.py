@@ -87,7 +87,9 @@ def order(number: int) -> dict[str, object]:
 
 def progress(control: Control) -> Progress:
     """Return which faults the user has removed; deleting a processor removes its fault."""
-    specs = {item.name: item.spec for item in control.store.flows.processors(NETWORK)}
+    specs = {
+        processor.name: processor.spec for processor in control.store.flows.processors(NETWORK)
+    }
     stock = specs.get("stock")
     price = specs.get("price")
     is_repaired = price is None or price.source.code != _first_code()

@@ -62,7 +62,9 @@ class Instance(NamedTuple):
 
 @contextmanager
 def running(place: str, folder: Path, report: Callable[[Status], None]) -> Iterator[Instance]:
-    """Run the App or recipe that `place` names in `folder` for a `with` block; a thread also calls `report`.
+    """Run the App or recipe that `place` names in `folder` for a `with` block.
+
+    `report` is also called from another thread.
 
     Its state is kept for the next start, so that programs which have it open need no restart.
 
@@ -110,10 +112,10 @@ def _read_when_valid(
     shown = ""
 
     def scan() -> _Stamps:
-        found: dict[str, os.stat_result] = {}
+        statuses: dict[str, os.stat_result] = {}
         with suppress(OSError):
-            found.update(islice(file_statuses(str(root)), MAX_FILES))
-        return _stamps(found, [folder / place, *root.glob(".env*")])
+            statuses.update(islice(file_statuses(str(root)), MAX_FILES))
+        return _stamps(statuses, [folder / place, *root.glob(".env*")])
 
     while True:
         before = scan()
@@ -136,14 +138,14 @@ def _has_celery_schedules(spec: NetworkSpec) -> bool:
     return any(socket.schedule for processor in of_celery for socket in processor.sockets)
 
 
-def _stamps(found: dict[str, os.stat_result], others: Iterable[Path]) -> _Stamps:
+def _stamps(statuses: dict[str, os.stat_result], others: Iterable[Path]) -> _Stamps:
     """Return what changes with each file; an editor that saves by renaming changes its inode."""
     for file in others:
         with suppress(OSError):
-            found[str(file)] = file.stat()
+            statuses[str(file)] = file.stat()
     return {
         path: (status.st_ino, status.st_size, status.st_mtime_ns, status.st_mode)
-        for path, status in found.items()
+        for path, status in statuses.items()
         if not _OF_EDITORS.fullmatch(path.rpartition("/")[2]) and not _DATABASE.fullmatch(path)
     }
 
@@ -154,8 +156,8 @@ def _publish(home: Path, network: str) -> str:
     with suppress(FlowError):  # the name is taken, or the file cannot be written
         settings = load()
         if all(
-            (c.name, c.home) != (context.name, context.home)
-            for c in contexts.list_contexts(settings)
+            (known.name, known.home) != (context.name, context.home)
+            for known in contexts.list_contexts(settings)
         ):
             contexts.add(settings, context)
         return f"FLOWCTL_CONTEXT={context.name}"
@@ -163,7 +165,7 @@ def _publish(home: Path, network: str) -> str:
 
 
 def follow_log(control: Control) -> Iterator[list[logs.Line]]:
-    """Yield new lines without end: output of the code, outcomes of calls, and problems of daemons."""
+    """Yield new lines without end: output of the code, outcomes of calls, problems of daemons."""
     known = {_key(call) for call in _latest_calls(control)}
 
     def outcomes() -> list[logs.Line]:
@@ -178,8 +180,8 @@ def follow_log(control: Control) -> Iterator[list[logs.Line]]:
 
 def _latest_calls(control: Control) -> list[Call]:
     ended = (CallStatus.FINISHED, CallStatus.FAILED, CallStatus.RETRYING)
-    found, _ = calls.page(control, CallFilter(status=ended, limit=200, most=0))
-    return [call for call in found if not call.fails_with_step]
+    latest, _ = calls.page(control, CallFilter(status=ended, limit=200, most=0))
+    return [call for call in latest if not call.fails_with_step]
 
 
 def _key(call: Call) -> tuple[object, ...]:
@@ -262,8 +264,9 @@ class _Watcher:
             if warning not in self._warnings:
                 self._report(Status(f"warning: {warning}"))
         self._warnings = warnings
-        for note in plans[0].recipe.notes if is_first else ():
-            self._report(Status(f"harmless: {note}"))
+        if is_first:
+            for note in plans[0].recipe.notes:
+                self._report(Status(f"harmless: {note}"))
         since = health.before(control)
         applying.carry_out(control, plans)
         self._since = since
@@ -320,11 +323,15 @@ class _Watcher:
     def _scan(self) -> _Stamps:
         processors = self._recipe.spec.processors
         paths = astuple(self._control.settings.paths)
-        sources = [item.source for item in processors]
-        folders = {(s.project or s.path, s.exclude) for s in sources if not s.url}
-        found: dict[str, os.stat_result] = {}
+        sources = [processor.source for processor in processors]
+        folders = {
+            (source.project or source.path, source.exclude) for source in sources if not source.url
+        }
+        statuses: dict[str, os.stat_result] = {}
         for folder, exclude in folders:
             with suppress(OSError):  # a folder was removed meanwhile
-                found.update(file_statuses(folder, exclude, paths) if folder else ())
-        env_files = (Path(file.path) for item in processors for file in item.env_file if file.path)
-        return _stamps(found, {self._file, *env_files})
+                statuses.update(file_statuses(folder, exclude, paths) if folder else ())
+        env_files = (
+            Path(file.path) for processor in processors for file in processor.env_file if file.path
+        )
+        return _stamps(statuses, {self._file, *env_files})

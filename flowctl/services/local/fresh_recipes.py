@@ -1,4 +1,7 @@
-"""Reads a recipe again and again, each time in a new process: the modules of an `App` cannot be imported twice."""
+"""Reads a recipe again and again, each time in a new process.
+
+The modules of an `App` cannot be imported twice.
+"""
 
 from __future__ import annotations
 
@@ -46,15 +49,21 @@ class RecipeReader:
         # Without -B, two edits of equal size within a second would look alike to the next import.
         self._process = self._process or subprocess.Popen(
             [sys.executable, "-B", "-P", "-m", __name__, self._place],
-            cwd=self._folder, env=self._environ, start_new_session=True,
-            stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL,
-        )  # fmt: skip
+            cwd=self._folder,
+            env=self._environ,
+            start_new_session=True,
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.DEVNULL,
+        )
         return self._process
 
     def read(
         self, is_outdated: Callable[[], bool] = bool, applied: NetworkSpec | None = None
     ) -> Recipe | None:
-        """Return the recipe that is to replace `applied`; None if it became outdated while it was read.
+        """Return the recipe that is to replace `applied`.
+
+        Returns None if it became outdated while it was read.
 
         Raises:
             InvalidInput: it is invalid, or its modules cannot be imported.

@@ -1,4 +1,7 @@
-"""Decides which code of a recipe this process imports itself, so that a test and its flow share modules."""
+"""Decides which code of a recipe this process imports itself.
+
+A test and its flow then share modules.
+"""
 
 from __future__ import annotations
 
@@ -19,8 +22,8 @@ def is_imported(source: Source) -> bool:
     name = source.module.partition(":")[0]
     if file := getattr(sys.modules.get(name), "__file__", None):
         places = [file]
-    elif found := _find(name.partition(".")[0]):
-        places = found
+    elif locations := _find(name.partition(".")[0]):
+        places = locations
     else:
         return False
     folder = Path(source.project, source.path).resolve()
@@ -28,6 +31,7 @@ def is_imported(source: Source) -> bool:
 
 
 def _find(package: str) -> list[str]:
+    """Return the folders or the file from which a package would be imported."""
     try:
         spec = find_spec(package)
     except ValueError:  # a module without a file
@@ -36,7 +40,10 @@ def _find(package: str) -> list[str]:
 
 
 def in_place(recipe: Recipe) -> Recipe:
-    """Return a recipe whose imported projects run in their directories, with the packages of this process."""
+    """Return a recipe whose imported projects run in their directories.
+
+    They use the packages of this process.
+    """
     processors = tuple(map(_in_place, recipe.spec.processors))
     return replace(recipe, spec=replace(recipe.spec, processors=processors))
 

@@ -1,7 +1,8 @@
 """`flowctl run --local`: runs a recipe in one process, without daemons.
 
-The process runs `agentd.local`, which follows the rules of workers. This module starts it and collects the
-recorded results. The process uses the terminal, or its output is captured into the records of the calls.
+The process runs `agentd.local`, which follows the rules of workers. This module starts it and
+collects the recorded results. The process uses the terminal, or its output is captured into the
+records of the calls.
 """
 
 from __future__ import annotations
@@ -74,8 +75,8 @@ def execute(
 ) -> tuple[RunResults, Ending]:
     """Run a recipe in one process; return its results and the final messages of the process.
 
-    A run with `capture` that exceeds a limit or is cancelled returns what is recorded so far. Its time
-    limit begins when the code is loaded. `serve` runs the flow in place of a new process.
+    A run with `capture` that exceeds a limit or is cancelled returns what is recorded so far. Its
+    time limit begins when the code is loaded. `serve` runs the flow in place of a new process.
 
     Raises:
         Refused: the code of a processor cannot be loaded, or a secret has no value.
@@ -88,11 +89,10 @@ def execute(
     order = LocalRunOrder(network=recipe.spec.name, begin=begin, post_mortem=post_mortem)
     if capture:
         order = replace(order, capture=True, seconds=timeout, calls=capture.calls)
-    ending = (
-        serve(control, replace(order, seconds=timeout))
-        if serve
-        else serve_in_process(control, order, timeout, capture)
-    )
+    if serve:
+        ending = serve(control, replace(order, seconds=timeout))
+    else:
+        ending = serve_in_process(control, order, timeout, capture)
     if ending.trouble:
         raise Refused(ending.trouble, remedy=ending.remedy)
     count = control.store.traffic.calls.run_count(run_id)
@@ -110,7 +110,7 @@ def _begin(
 ) -> tuple[Outgoing, ...]:
     """Return the first messages; in a trial, one within a scatter is its only value."""
     feeds = run_recipe.feeds(spec, given) or _fires(spec)
-    found = []
+    outgoing = []
     for feed in feeds:
         socket = sockets.find(control, address_of(spec.name, feed.socket))
         around = replays.collectors_around(control, socket) if is_trial else []
@@ -125,10 +125,12 @@ def _begin(
                 sent_at=control.clock.now(),
                 argument=payload.argument,
             )
-            alone = tuple(issue(own, message.id) for own in around if own.generator)
-            message = replace(message, gathers=alone)
-            found.append(Outgoing(queue=socket.queue, message=message))
-    return tuple(found)
+            tickets = tuple(
+                issue(collector, message.id) for collector in around if collector.generator
+            )
+            message = replace(message, gathers=tickets)
+            outgoing.append(Outgoing(queue=socket.queue, message=message))
+    return tuple(outgoing)
 
 
 def _fires(spec: NetworkSpec) -> list[SocketInputs]:
@@ -148,10 +150,10 @@ def serve_in_process(
     control: Control, order: LocalRunOrder, timeout: float, capture: Capture | None
 ) -> Ending:
     """Carry out an order in a new process, and return how it ended."""
-    number, name = tempfile.mkstemp(prefix="local-", dir=control.settings.paths.run)
+    descriptor, name = tempfile.mkstemp(prefix="local-", dir=control.settings.paths.run)
     file = Path(name)
     try:
-        with os.fdopen(number, "wb") as stream:
+        with os.fdopen(descriptor, "wb") as stream:
             stream.write(write(order))
         if capture:
             return _run_captured(control, file, timeout, capture)
@@ -167,7 +169,7 @@ def serve_in_process(
 
 
 def _warn_of_outside_sends(control: Control) -> None:
-    """Report the calls in the broker of a private instance: a local run has its queues in memory."""
+    """Report the calls in the broker of a private instance: a local run has queues in memory."""
     if not control.settings.paths.private_mark.exists():
         return
     depths = backlog.due_depths(control, control.broker.queues())
@@ -185,13 +187,19 @@ def _early_end(status: int) -> str:
 
 def _run_captured(control: Control, file: Path, timeout: float, capture: Capture) -> Ending:
     """Run the process with its output in a file; return its ending, or why it ended early."""
-    own = {"PYTHONUNBUFFERED": "1", "PYTHONBREAKPOINT": "0"}  # there is no terminal for a debugger
+    variables = {
+        "PYTHONUNBUFFERED": "1",
+        "PYTHONBREAKPOINT": "0",
+    }  # there is no terminal for a debugger
     with tempfile.TemporaryFile(dir=control.settings.paths.run) as printed:
         process = subprocess.Popen(
-            _command(file), env={**os.environ, **control.settings.environment(), **own},
-            stdin=subprocess.DEVNULL, stdout=printed, stderr=subprocess.STDOUT,
+            _command(file),
+            env={**os.environ, **control.settings.environment(), **variables},
+            stdin=subprocess.DEVNULL,
+            stdout=printed,
+            stderr=subprocess.STDOUT,
             start_new_session=True,
-        )  # fmt: skip
+        )
         try:
             stopped = _watch(control, process, file, printed, timeout, capture)
         finally:

@@ -1,4 +1,4 @@
-"""Finds the file and the line of a failure or a task in a project on this machine, for `flowctl dev`."""
+"""Finds the file and line of a failure or a task in a local project, for `flowctl dev`."""
 
 from __future__ import annotations
 
@@ -33,7 +33,10 @@ def of_failure(source: Source, traceback: str) -> ProjectLine | None:
 
 
 def _originals(source: Source, ran: str) -> Iterator[Path]:
-    """Yield the files of which a file that ran may be a copy: those whose path ends alike, the longest first."""
+    """Yield the files of which a file that ran may be a copy.
+
+    These are the files whose path ends alike, the longest first.
+    """
     root = Path(source.project or source.path)
     parts = Path(ran).parts
     for start in range(1, len(parts)):
@@ -54,8 +57,9 @@ def of_task(source: Source, socket: Socket | None) -> ProjectLine | None:
 
 
 def _definition(code: str, function: str) -> int:
-    found = re.search(rf"^[ \t]*(?:async )?def {re.escape(function)}\(", code, re.MULTILINE)
-    return code.count("\n", 0, found.start()) + 1 if found else 0
+    """Return the number of the line that defines a function; 0 if there is none."""
+    match = re.search(rf"^[ \t]*(?:async )?def {re.escape(function)}\(", code, re.MULTILINE)
+    return code.count("\n", 0, match.start()) + 1 if match else 0
 
 
 def _read(path: Path) -> FileChange | None:

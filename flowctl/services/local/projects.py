@@ -26,7 +26,16 @@ from flowctl.text.formatting import first_of
 _APP = re.compile(r"^(\w+)\s*(?::[^=\n]+)?=\s*(?:flowctl\.)?App\(", re.MULTILINE)
 _IMPORT = re.compile(r"^(?:from|import) flowctl\b", re.MULTILINE)
 _TEST = re.compile(r"(?:^|/)(?:tests?/|test_|conftest\.py)")
-_TAKEN = {"flowctl", "agentd", "schedulerd", "pytest", "test", "tests", "src", *sys.stdlib_module_names}  # fmt: skip
+_TAKEN = {
+    "flowctl",
+    "agentd",
+    "schedulerd",
+    "pytest",
+    "test",
+    "tests",
+    "src",
+    *sys.stdlib_module_names,
+}
 _MANIFESTS = ("pyproject.toml", "requirements.txt", "setup.py")
 _PYPROJECT = """\
 [project]
@@ -45,7 +54,8 @@ _WITH_FLOWCTL = """\
 # flowctl is on no package index, so this names where it was installed from. Hosts skip it.
 dependencies = [{requirement}]"""
 _WITHOUT_FLOWCTL = """\
-# flowctl is on no package index. Add it with its origin: "flowctl-cluster @ file:///PATH". Hosts skip it.
+# flowctl is on no package index. Add it with its origin: "flowctl-cluster @ file:///PATH". \
+Hosts skip it.
 dependencies = []"""
 _TASKS = '''\
 """The tasks of {name}. `flowctl dev` runs them, and applies each change that you save."""
@@ -106,20 +116,20 @@ def find(folder: Path) -> Found:
     Raises:
         InvalidInput: there is none, or there are several.
     """
-    found = list(_apps(project_around(folder))) or [
+    candidates = list(_apps(project_around(folder))) or [
         Found(file.name, folder)
         for file in sorted(folder.glob("*.y*ml"))
         if re.search(r"^(?:processors|source):", source_text(str(file)) or "", re.MULTILINE)
     ]
-    if not found:
+    if not candidates:
         remedy = "flowctl init writes one; or name it: flowctl dev shop.tasks:app, or --celery shop"
         raise InvalidInput(f"no App and no recipe in {folder}", remedy=remedy)
-    if len(found) > 1:
+    if len(candidates) > 1:
         raise InvalidInput(
-            f"there are several: {first_of([item.place for item in found])}",
-            remedy=f"name one: flowctl dev {found[0].place}",
+            f"there are several: {first_of([candidate.place for candidate in candidates])}",
+            remedy=f"name one: flowctl dev {candidates[0].place}",
         )
-    return found[0]
+    return candidates[0]
 
 
 def _apps(root: Path) -> Iterator[Found]:
@@ -130,15 +140,23 @@ def _apps(root: Path) -> Iterator[Found]:
             if file.suffix != ".py" or _TEST.search(str(file.relative_to(root.resolve()))):
                 continue
             text = source_text(path) or ""
-            for name in _APP.findall(text) if _IMPORT.search(text) else ():
+            if not _IMPORT.search(text):
+                continue
+            for name in _APP.findall(text):
                 base = _import_root(file, root.resolve())
                 module = ".".join(file.relative_to(base).with_suffix("").parts)
                 yield Found(f"{module.removesuffix('.__init__')}:{name}", base)
 
 
 def _import_root(file: Path, root: Path) -> Path:
-    packages = [f for f in file.parents if f.parent.is_relative_to(root) and _is_package(f)]
-    return packages[-1].parent if packages else root / "src" if root / "src" in file.parents else root  # fmt: skip
+    packages = [
+        folder
+        for folder in file.parents
+        if folder.parent.is_relative_to(root) and _is_package(folder)
+    ]
+    if packages:
+        return packages[-1].parent
+    return root / "src" if root / "src" in file.parents else root
 
 
 def _is_package(folder: Path) -> bool:
@@ -146,7 +164,9 @@ def _is_package(folder: Path) -> bool:
 
 
 def init(folder: Path) -> Initialized:
-    """Add a module with an App, its test, and what else a project lacks; no existing file is changed.
+    """Add a module with an App, its test, and what else a project lacks.
+
+    No existing file is changed.
 
     Raises:
         InvalidInput: the files cannot be written; then none is left.
@@ -179,16 +199,21 @@ def _package(root: Path) -> Path:
         name = str(tomllib.loads(texts.read(root / "pyproject.toml"))["project"]["name"])
     name = re.sub(r"[^a-z0-9]+", "_", name.lower()).strip("_")
     base = root / "src" if any(root.glob("src/*/__init__.py")) else root
-    found = [file.parent for file in base.glob("*/__init__.py")]
-    found = [f for f in found if f.name not in _TAKEN and re.fullmatch(r"[A-Za-z]\w*", f.name)]
-    if len(found) == 1:
-        return found[0]
+    packages = [file.parent for file in base.glob("*/__init__.py")]
+    packages = [
+        folder
+        for folder in packages
+        if folder.name not in _TAKEN and re.fullmatch(r"[A-Za-z]\w*", folder.name)
+    ]
+    if len(packages) == 1:
+        return packages[0]
     if not name[:1].isalpha() or keyword.iskeyword(name) or name in _TAKEN:
         name = f"app_{name}".rstrip("_")
     return base / (f"{name}_tasks" if (base / f"{name}.py").exists() else name)
 
 
 def _unused(folder: Path, *names: str) -> Path:
+    """Return the first of these files for which neither a module nor a package exists."""
     for file in (folder / name for name in names):
         if not (file.exists() or file.with_suffix("").exists()):
             return file
@@ -217,7 +242,10 @@ def _dependencies() -> str:
 
 
 def _install_command(root: Path) -> str:
-    """Return the command that adds flowctl by its origin: on an index, its name could be a stranger's."""
+    """Return the command that adds flowctl by its origin.
+
+    On an index, its name could belong to another project.
+    """
     if any(distribution.NAME in (source_text(str(root / name)) or "") for name in _MANIFESTS):
         return ""
     requirement = distribution.direct_requirement()

@@ -1,4 +1,7 @@
-"""Samples of the recorded calls of a socket, written with their large values to where a private run reads them."""
+"""Samples of the recorded calls of a socket.
+
+They are written, with their large values, to where a private run reads them.
+"""
 
 from __future__ import annotations
 
@@ -41,13 +44,16 @@ def choose(
     samples = [
         control.store.call_samples.draw(
             CallFilter(
-                network=network, processor=processor_of(SocketName(name)), socket=name, since=since,
+                network=network,
+                processor=processor_of(SocketName(name)),
+                socket=name,
+                since=since,
                 status=(CallStatus.FINISHED, CallStatus.FAILED),
             ),
             size,
         )
         for name in renamed_queues.with_former(control, network, [socket])
-    ]  # fmt: skip
+    ]
     # Each name gets its share of every beginning of the list, as a time limit may cut it.
     ranked = sorted(
         ((number + 0.5) / max(1, sample.total), call.id)
@@ -57,7 +63,7 @@ def choose(
     ids = [call_id for _, call_id in ranked[:size]]
     ended = control.store.traffic.calls.ended_calls(ids)
     calls: dict[str, Call] = {call.id: call for call in ended}
-    return [calls[name] for name in ids if name in calls], sum(item.total for item in samples)
+    return [calls[name] for name in ids if name in calls], sum(sample.total for sample in samples)
 
 
 class SampleWriter:
@@ -76,12 +82,12 @@ class SampleWriter:
         self._socket = socket
         self._seconds = seconds
         specs = {
-            socket_name(item.name, own.name): own
-            for item in applied.processors
-            for own in item.sockets
+            socket_name(processor.name, spec.name): spec
+            for processor in applied.processors
+            for spec in processor.sockets
         }
         self._is_stream = specs[SocketName(socket)].stream
-        self._has_schedules = any(own.schedule for own in specs.values())
+        self._has_schedules = any(spec.schedule for spec in specs.values())
         self._bytes = 0
         self._copied: set[str] = set()
 
@@ -98,16 +104,19 @@ class SampleWriter:
                 inputs = records.inputs(ids)
                 results = {call.id: result for call, result in records.outcomes(ids)}
                 for call in page:
-                    found = self._sampled(call, inputs.get(call.id), results.get(call.id))
-                    if isinstance(found, ComparedCall):
-                        lines.write(msgspec.json.encode(found) + b"\n")
+                    sampled = self._sampled(call, inputs.get(call.id), results.get(call.id))
+                    if isinstance(sampled, ComparedCall):
+                        lines.write(msgspec.json.encode(sampled) + b"\n")
                         continue
                     untried.append(
                         CallFinding(
-                            socket=SocketName(self._socket), call=call.id, input="", effect=Effect.UNTRIED,
-                            reason=found,
+                            socket=SocketName(self._socket),
+                            call=call.id,
+                            input="",
+                            effect=Effect.UNTRIED,
+                            reason=sampled,
                         )
-                    )  # fmt: skip
+                    )
         return untried
 
     def _sampled(self, call: Call, given: Value | None, result: Value | None) -> ComparedCall | str:
@@ -129,17 +138,19 @@ class SampleWriter:
     def _with_outcome(self, call: Call, given: Value, result: Value | None) -> ComparedCall:
         due = schedules.due_of(self._control, call) if self._has_schedules else ""
         message = Message.first(call.id, given, SendOptions(run_id=call.run_id, due=due))
-        found = ComparedCall(
+        compared = ComparedCall(
             message=replace(message, parent=call.parent, attempt=call.attempt),
             has_failed=call.status is CallStatus.FAILED,
             duration=call.duration or 0.0,
         )
-        if result is not None and not found.has_failed:
+        if result is not None and not compared.has_failed:
             values = self._streamed(call) if self._is_stream else None
             with suppress(TooLarge, NotFound, Misconfigured):
                 self._take(call.network, [result, *(values or ())], "result")
-                return replace(found, result=Value(result.body, result.content_type), values=values)
-        return found
+                return replace(
+                    compared, result=Value(result.body, result.content_type), values=values
+                )
+        return compared
 
     def _streamed(self, call: Call) -> tuple[Value, ...] | None:
         """Return all values of a stream; None if they are not all recorded, or too many."""

@@ -65,7 +65,9 @@ def test_{name}():
 def write_test(
     control: Control, explained: Sequence[Explanation], place: str, recipe: str = ""
 ) -> str:
-    """Write the example of an error into a new file, and return a message; errors caused by inputs come first.
+    """Write the example of an error into a new file, and return a message.
+
+    Errors caused by inputs come first.
 
     `recipe` is what the test loads; by default what the network was applied from.
 
@@ -79,14 +81,14 @@ def write_test(
         raise InvalidInput(
             f'"{place}" is not a Python file', remedy="use a name such as test_price.py"
         )
-    usable = [found for found in explained if found.example]
+    usable = [explanation for explanation in explained if explanation.example]
     if not usable:
         raise Refused(
             "no test was written: no failed call has an input that you can read",
             remedy="`flowctl errors show CALL` shows what is on record",
         )
-    found = max(usable, key=_is_caused_by_input)
-    call = control.store.traffic.calls.get(found.example)
+    explanation = max(usable, key=_is_caused_by_input)
+    call = control.store.traffic.calls.get(explanation.example)
     network, socket = renamed_queues.present_sockets(control, [call])[call.id]
     control.store.flows.socket(socket, network)
     given = replays.read_input(control, call)
@@ -97,16 +99,27 @@ def write_test(
         )
     loaded = _recipe(recipe or control.store.flows.network(network).recipe, network, file)
     _create(
-        file, source(found, address_of(network, socket), self_contained(control, given), loaded)
+        file,
+        source(explanation, address_of(network, socket), self_contained(control, given), loaded),
     )
-    doubt = "" if _is_caused_by_input(found) else "; no input stands out, so the test may pass"
-    error = printable(f"{found.type} in {socket}")
-    return f"wrote {file} with the real input of call {call.id} ({error}){doubt}\nrun it: pytest {shlex.quote(str(file))}"
+    doubt = (
+        "" if _is_caused_by_input(explanation) else "; no input stands out, so the test may pass"
+    )
+    error = printable(f"{explanation.type} in {socket}")
+    return (
+        f"wrote {file} with the real input of call {call.id} ({error}){doubt}\n"
+        f"run it: pytest {shlex.quote(str(file))}"
+    )
 
 
-def _is_caused_by_input(found: Explanation) -> bool:
-    """Return whether the first cause of an error is about the input, so that a test probably repeats it."""
-    return any(part.subject == "input" for cause in found.causes[:1] for part in cause.conditions)
+def _is_caused_by_input(explanation: Explanation) -> bool:
+    """Return whether the first cause of an error is about the input.
+
+    Then a test probably repeats the error.
+    """
+    return any(
+        part.subject == "input" for cause in explanation.causes[:1] for part in cause.conditions
+    )
 
 
 def source(found: Explanation, socket: str, given: Value, recipe: str | Path) -> str:
@@ -114,20 +127,23 @@ def source(found: Explanation, socket: str, given: Value, recipe: str | Path) ->
     value = _literal(given)
     is_file = isinstance(recipe, Path)
     is_crash = found.type == "killed"
-    imports = (
-        "import json\n" * value.startswith("json.")
-        + "import multiprocessing\n" * is_crash
-        + "from pathlib import Path\n" * is_file
-        + "\nfrom flowctl import LocalFlow\n" * is_crash
-    )
+    imports = ""
+    if value.startswith("json."):
+        imports += "import json\n"
+    if is_crash:
+        imports += "import multiprocessing\n"
+    if is_file:
+        imports += "from pathlib import Path\n"
+    if is_crash:
+        imports += "\nfrom flowctl import LocalFlow\n"
     test = (_CRASH_TEST if is_crash else _TEST).format(
         name=re.sub(r"[^a-z0-9]+", "_", f"{found.socket} raises no {found.type}".lower()),
         recipe=f"Path(__file__).parent / {str(recipe)!r}" if is_file else repr(recipe),
         socket=socket,
-        named=", named=True" * (given.content_type == ARGUMENTS),
+        named=", named=True" if given.content_type == ARGUMENTS else "",
     )
     return _SOURCE.format(
-        imports=imports + "\n" * bool(imports),
+        imports=imports + "\n" if imports else "",
         call=printable(found.example),
         error=repr(one_line(f"{found.type}: {found.error}", 200)),
         summary=printable(found.summary),
@@ -153,13 +169,15 @@ def _literal(given: Value) -> str:
 
 def _recipe(place: str, network: str, test: Path) -> str | Path:
     """Return an application as it is named, or the path of a recipe from the folder of the test."""
-    for file in (expand(place), Path(Path(place).name)) if place else ():
+    candidates = [expand(place), Path(Path(place).name)] if place else []
+    for file in candidates:
         if os.path.exists(file):  # noqa: PTH110 - also False for a name that is too long
             return Path(os.path.relpath(file.resolve(), test.resolve().parent))
     if re.fullmatch(_APPLICATION, place):
         return place
     raise InvalidInput(
-        f"no test was written: the recipe of {network} is not found{place and f' at {printable(place)}'}",
+        f"no test was written: the recipe of {network} is not "
+        f"found{place and f' at {printable(place)}'}",
         remedy=f"name it with --recipe; `flowctl export {network}` prints one",
     )
 

@@ -1,4 +1,4 @@
-"""`flowctl run`: runs a recipe in a private instance until all calls have ended, and collects the results."""
+"""`flowctl run`: runs a recipe in a private instance to its end, and collects the results."""
 
 from __future__ import annotations
 
@@ -63,7 +63,10 @@ _PREFIX = "flowctl-run-"
 _OWNER = "owner.lock"
 """A file in each temporary home, locked by the process that will delete the home."""
 _empty_state: list[bytes] = []
-"""The first database that this process made: tests need many, and a copy is faster than migrations."""
+"""The first database that this process made.
+
+Tests need many, and a copy is faster than migrations.
+"""
 
 
 class Progress(Struct, frozen=True, kw_only=True):
@@ -74,7 +77,10 @@ class Progress(Struct, frozen=True, kw_only=True):
     sentence: str
     """What it waits for before the first call."""
     busy: int = 0
-    """Calls that the workers last reported as running; records show only those that take over a second."""
+    """Calls that the workers last reported as running.
+
+    Records show only those that take over a second.
+    """
 
     @property
     def running(self) -> int:
@@ -128,7 +134,7 @@ def mark_private(settings: Settings, name: str) -> None:
 
 
 def _remove_leftovers(parent: Path) -> None:
-    """Delete this user's temporary homes whose process was killed: they may hold recorded inputs."""
+    """Delete this user's temporary homes whose process was killed: they may hold inputs."""
     for home in parent.glob(f"{_PREFIX}*"):
         with suppress(OSError):  # in use, kept, or gone
             if home.lstat().st_uid == os.geteuid():
@@ -138,11 +144,11 @@ def _remove_leftovers(parent: Path) -> None:
 
 
 def private_settings(home: Path, environ: Mapping[str, str]) -> Settings:
-    """Return the settings of a private home, whatever cluster the environment or a project chooses."""
+    """Return the settings of a private home, whatever cluster the environment or project sets."""
     rest = {key: value for key, value in environ.items() if key not in _MOVED}
     cache = load(environ).paths.cache  # environments are built once and shared
-    own = {"FLOWCTL_HOME": str(home), "FLOWCTL_CACHE": str(cache), "FLOWCTL_CONTEXT": DEFAULT}
-    return load({**rest, **own})
+    private = {"FLOWCTL_HOME": str(home), "FLOWCTL_CACHE": str(cache), "FLOWCTL_CONTEXT": DEFAULT}
+    return load({**rest, **private})
 
 
 def inner_plugs(spec: NetworkSpec) -> tuple[PlugSpec, ...]:
@@ -215,17 +221,17 @@ def feeds(spec: NetworkSpec, given: Sequence[SocketInputs]) -> list[SocketInputs
     """
     if given:
         return list(given)
-    found = sources(spec)
-    if not found and not _schedules(spec):
+    starts = sources(spec)
+    if not starts and not _has_schedules(spec):
         raise InvalidInput(
             f"no start socket: every socket of {spec.name} receives from another one",
             remedy="select the start with --input SOCKET=JSON",
         )
-    return [SocketInputs(socket=name, payloads=(NULL,)) for name in found]
+    return [SocketInputs(socket=name, payloads=(NULL,)) for name in starts]
 
 
-def _schedules(spec: NetworkSpec) -> bool:
-    return any(socket.schedule for item in spec.processors for socket in item.sockets)
+def _has_schedules(spec: NetworkSpec) -> bool:
+    return any(socket.schedule for processor in spec.processors for socket in processor.sockets)
 
 
 def apply(control: Control, recipe: recipes.Recipe) -> None:
@@ -311,24 +317,26 @@ def _await_end_of_run(
 def _with_consumers(
     control: Control, spec: NetworkSpec, state: waiting.ConditionState
 ) -> waiting.ConditionState:
-    """Return the state of a run, with the obstacle if a message waits for a processor that cannot run."""
+    """Return the state of a run, with the obstacle if a needed processor cannot run."""
     flows = control.store.flows
-    names = [item.queue for item in flows.sockets(spec.name)]
-    names += [item.queue for item in flows.plugs(spec.name)]
+    names = [socket.queue for socket in flows.sockets(spec.name)]
+    names += [plug.queue for plug in flows.plugs(spec.name)]
     stalled = waiting.ConditionState(False, "the run cannot end")
-    found = (
+    states = (
         health.with_consumer(control, name, stalled)
         for name in queues.count_waiting(control, names)
     )
-    return next((item for item in found if item.is_blocked), state)
+    return next((candidate for candidate in states if candidate.is_blocked), state)
 
 
 def _describe_run(control: Control, spec: NetworkSpec, count: RunCount, busy: int) -> str:
     """Return the state of a run; raise an error if a processor cannot run."""
-    found = control.store.flows.processors(spec.name)
-    for processor in found:
+    processors = control.store.flows.processors(spec.name)
+    for processor in processors:
         health.refuse_broken(processor)
-    slow = [item for item in found if item.status is not ProcessorStatus.RUNNING]
+    slow = [
+        processor for processor in processors if processor.status is not ProcessorStatus.RUNNING
+    ]
     if slow and not count.calls:
         return f"{slow[0].name} is {slow[0].status}"
     return f"{count.calls} calls ended, {busy} running"
@@ -357,7 +365,7 @@ def read_results(
     return RunResults(
         run_id=run_id,
         count=count,
-        results={name: found for name, found in results.items() if found},
+        results={name: values for name, values in results.items() if values},
         failures=tuple(failures),
         omitted=tuple(call for call in recorded if call.is_omitted),
         undecided={socket_of(QueueName(socket)): count for socket, count in held.items()},
@@ -371,8 +379,8 @@ def needed_slots(spec: NetworkSpec) -> int:
     All processors need slots, or the flow would stall; most of them are idle most of the time.
     """
     needed = sum(
-        item.executors_for(item.scale.max if item.scale else item.concurrency)
-        for item in spec.processors
+        processor.executors_for(processor.scale.max if processor.scale else processor.concurrency)
+        for processor in spec.processors
     )
     return max(needed, usable_cores())
 
@@ -386,7 +394,10 @@ def running_daemons(
     interrupt: bool = False,
     environment: Mapping[str, str] = {},
 ) -> Iterator[Control]:
-    """Run a scheduler and one agent for a `with` block; `interrupt` ends running calls at its end."""
+    """Run a scheduler and one agent for a `with` block.
+
+    `interrupt` ends running calls at the end of the block.
+    """
     request = local_daemons.StartRequest(
         agents=("local",), slots=slots, environment={**environment}
     )
@@ -405,14 +416,19 @@ def running_daemons(
 
 
 def end_workers(folder: Path) -> None:
-    """Kill the workers that a killed agent left in a private home; they would write its files again."""
+    """Kill the workers that a killed agent left in a private home.
+
+    They would write its files again.
+    """
     for file in folder.glob("agentd-*/*.status"):
         with suppress(OSError, ValueError, KeyError):
             kill_tree(json.loads(file.read_bytes())["pid"], f"{folder}/")
 
 
 def read_feed(text: str, *, stdin: Callable[[], bytes]) -> SocketInputs:
-    """Read `SOCKET=JSON`, `SOCKET=@FILE` or `SOCKET=-`; `=@FILE` ending in .jsonl contains one call per line.
+    """Read `SOCKET=JSON`, `SOCKET=@FILE` or `SOCKET=-`.
+
+    A file that ends in .jsonl contains one call per line.
 
     Raises:
         InvalidInput: it is none of these, or the file cannot be read.

@@ -1,6 +1,9 @@
-"""Trial runs: run a network or a draft on this machine, and return what each call received, printed and returned.
+"""Trial runs: run a network or a draft on this machine.
 
-The functions run as with `flowctl run --local`. Queues and records of the cluster are only read, to find inputs.
+The outcome is what each call received, printed and returned.
+
+The functions run as with `flowctl run --local`. Queues and records of the cluster are only read, to
+find inputs.
 """
 
 from __future__ import annotations
@@ -61,9 +64,10 @@ def run(
     cancelled: Event | None = None,
     show: Callable[[Trial], None] = lambda _trial: None,
 ) -> Trial:
-    """Run a network in a temporary home, and return what its calls did until it ended or was stopped.
+    """Run a network in a temporary home; return what its calls did until it ended or stopped.
 
-    `blobs` are the stored files of its projects. `cancelled` ends it when it is set. `show` receives what is known, repeatedly while it runs.
+    `blobs` are the stored files of its projects. `cancelled` ends it when it is set. `show`
+    receives what is known, repeatedly while it runs.
 
     Raises:
         Refused: the code of a processor cannot be loaded, or a secret has no value.
@@ -78,9 +82,9 @@ def run(
 
         def follow() -> None:
             nonlocal known
-            if (found := _records(control, run_id, known)) != known:
-                known = found
-                show(Trial(calls=found))
+            if (latest := _records(control, run_id, known)) != known:
+                known = latest
+                show(Trial(calls=latest))
 
         run_id = RunId(new_id())
         capture = Capture(run_id, MOST_CALLS, cancelled or Event(), follow)
@@ -103,7 +107,7 @@ def _records(
     Only those that are not `known` in their present state are read.
     """
     before = {(records.call.id, records.call.status): records for records in known}
-    found = []
+    all_records = []
     for listed in without_relays(control.store.traffic.calls.run(run_id)):
         records = before.get((listed.id, listed.status))
         if records is None:
@@ -114,8 +118,8 @@ def _records(
             records = CallRecords(
                 shown, *values, sent=(), again=(), events=(), dropped_sends=dropped
             )
-        found.append(records)
-    return tuple(found)
+        all_records.append(records)
+    return tuple(all_records)
 
 
 def input_of(control: Control, name: str) -> SocketInputs:
@@ -125,12 +129,12 @@ def input_of(control: Control, name: str) -> SocketInputs:
         NotFound: there is no such call.
         Refused: its input is not recorded.
     """
-    found = queued.find(control, name)
-    if found.call.plug == RESULT_PLUG:  # its input is the outcome of its task
-        found = queued.find(control, found.call.parent)
-    given = found.given or replays.read_input(control, found.call)
+    located = queued.find(control, name)
+    if located.call.plug == RESULT_PLUG:  # its input is the outcome of its task
+        located = queued.find(control, located.call.parent)
+    given = located.given or replays.read_input(control, located.call)
     return SocketInputs(
-        socket=found.call.socket, payloads=(whole(control, _payload(found.call, given)),)
+        socket=located.call.socket, payloads=(whole(control, _payload(located.call, given)),)
     )
 
 
@@ -156,7 +160,7 @@ def known_inputs(control: Control, network: str, socket: str) -> list[KnownInput
         for plug in flows.plugs(network)
         if plug.spec.target == socket and not plug.spec.gather
     ]
-    waiting = [found for place in places for found in _queued_inputs(control, *place)]
+    waiting = [queued_input for place in places for queued_input in _queued_inputs(control, *place)]
     return [*waiting, *_recorded_inputs(control, network, socket)]
 
 
@@ -177,10 +181,10 @@ def _queued_inputs(control: Control, queue: QueueName, argument: str) -> list[Kn
 
 def _recorded_inputs(control: Control, network: str, socket: str) -> list[KnownInput]:
     call_filter = CallFilter(network=network, socket=socket, limit=_LISTED)
-    found = []
+    inputs = []
     for call in calls.page(control, call_filter)[0]:
         with suppress(StateDenied):  # an account may not be allowed to read payloads
             if given := control.store.traffic.calls.input(call.id):
                 payload = _payload(call, given)
-                found.append(KnownInput(id=call.id, status=call.status, payload=payload))
-    return found
+                inputs.append(KnownInput(id=call.id, status=call.status, payload=payload))
+    return inputs

@@ -1,4 +1,7 @@
-"""What a change of a network affects: queues that lose their consumer, and the work of changed processors."""
+"""What a change of a network affects.
+
+These are the queues that lose their consumer, and the work of changed processors.
+"""
 
 from __future__ import annotations
 
@@ -89,9 +92,15 @@ def socket_pause_notes(control: Control, changes: Changes, target: NetworkSpec) 
             name = SocketName(new_names.get(name, name))
             yield f"{name} stays paused: flowctl resume {address_of(changes.network, name)}"
         elif changes.of("socket", "add"):
-            yield f"{name} is paused, and its pause ends with it: the added sockets will run their calls"
+            yield (
+                f"{name} is paused, and its pause ends with it: "
+                "the added sockets will run their calls"
+            )
         else:
-            yield f"{name} is paused, and its pause ends with it: if it is added again, its calls will run"
+            yield (
+                f"{name} is paused, and its pause ends with it: if it is added again, "
+                "its calls will run"
+            )
 
 
 def _queue_limit_warnings(control: Control, changes: Changes) -> Iterator[str]:
@@ -115,7 +124,10 @@ def _queue_limit_warnings(control: Control, changes: Changes) -> Iterator[str]:
 
 
 def _priority_warnings(control: Control, changes: Changes) -> Iterator[str]:
-    """Yield a warning for each queue with messages whose default priority changes: each priority has its own part."""
+    """Yield a warning for each queue with messages whose default priority changes.
+
+    Each priority has a separate part of the queue.
+    """
     for change in changes.changes:
         before, after = change.before, change.after
         if not (
@@ -126,10 +138,11 @@ def _priority_warnings(control: Control, changes: Changes) -> Iterator[str]:
             continue
         name = _present_queue(changes, named_queue(changes.network, change.name))
         plugs = control.store.flows.plugs(changes.network)
-        own = [name, *(plug.queue for plug in plugs if plug.spec.target == change.name)]
-        if count := sum(depth.ready for depth in backlog.due_depths(control, own).values()):
+        queue_names = [name, *(plug.queue for plug in plugs if plug.spec.target == change.name)]
+        if count := sum(depth.ready for depth in backlog.due_depths(control, queue_names).values()):
             yield (
-                f"{change.name} gets another priority while it has {plural(count, 'queued message')};"
+                f"{change.name} gets another priority while it has "
+                f"{plural(count, 'queued message')};"
                 " later messages of the same priority may run before them, also under a limit"
             )
 
@@ -156,7 +169,8 @@ def _join_warnings(control: Control, changes: Changes) -> Iterator[str]:
             keys = [gathering.key for gathering in joins.gatherings(socket=socket)]
             if count := sum(key.startswith(f"{change.name}:") for key in keys):
                 yield (
-                    f"{change.name} stops gathering while it holds {plural(count, 'incomplete list')};"
+                    f"{change.name} stops gathering while it holds "
+                    f"{plural(count, 'incomplete list')};"
                     f" the values are cancelled, unless a new plug gathers {before.gather} into"
                     f" {before.target} (see `flowctl ls joins`)"
                 )
@@ -208,7 +222,9 @@ def _queues_abandoned_by(network: str, change: Change) -> list[str]:
 
 
 def work(control: Control, changes: Changes) -> tuple[AffectedWork, ...]:
-    """Return the running calls and waiting messages of each processor that is removed or gets new executors.
+    """Return the work of each processor that is removed or gets new executors.
+
+    That is its running calls and its waiting messages.
 
     Processors without any are left out. Messages are not counted while the broker is unavailable.
     """
@@ -219,7 +235,7 @@ def work(control: Control, changes: Changes) -> tuple[AffectedWork, ...]:
         if change.action == "remove" or change.restarts
     }
     waiting = _count_waiting(control, changes) if actions else {}
-    found = [
+    by_processor = [
         AffectedWork(
             processor=name,
             action=action,
@@ -230,11 +246,11 @@ def work(control: Control, changes: Changes) -> tuple[AffectedWork, ...]:
         )
         for name, action in sorted(actions.items())
     ]
-    return tuple(item for item in found if item.calls or item.messages)
+    return tuple(affected for affected in by_processor if affected.calls or affected.messages)
 
 
 def _count_waiting(control: Control, changes: Changes) -> dict[str, int]:
-    """Return the number of messages that wait for each processor, except those that move to another one."""
+    """Return the number of messages that wait for each processor and do not move to another."""
     flows = control.store.flows
     targets: dict[QueueName, SocketReference] = {
         socket.queue: socket.name for socket in flows.sockets(changes.network)
@@ -244,8 +260,8 @@ def _count_waiting(control: Control, changes: Changes) -> dict[str, int]:
             targets[plug.queue] = plug.spec.target
     moved = moves(changes)
     owners = {queue: processor_of(name) for queue, name in targets.items() if name not in moved}
-    found = defaultdict[str, int](int)
+    counts = defaultdict[str, int](int)
     with suppress(BrokerUnavailable):
         for queue, depth in backlog.depths(control, owners).items():
-            found[owners[QueueName(queue)]] += depth.waiting + depth.delayed
-    return found
+            counts[owners[QueueName(queue)]] += depth.waiting + depth.delayed
+    return counts

@@ -1,7 +1,7 @@
 """The steps of `flowctl apply`, for the command line, the cockpit and the client.
 
-Recipes go through `plan` and `carry_out`. Drafts and edited texts are merged with concurrent changes by
-their editors, and then go through the same `with_warnings` and `apply`.
+Recipes go through `plan` and `carry_out`. Drafts and edited texts are merged with concurrent
+changes by their editors, and then go through the same `with_warnings` and `apply`.
 """
 
 from __future__ import annotations
@@ -69,7 +69,9 @@ def plan(control: Control, found: Sequence[Recipe]) -> list[Plan]:
         from flowctl.services.networks import embedded_recipes
 
         embedded_recipes.check(control, found)
-    return _review(control, [recipes.plan(control, item, origin=Origin.RECIPE) for item in found])
+    return _review(
+        control, [recipes.plan(control, recipe, origin=Origin.RECIPE) for recipe in found]
+    )
 
 
 def reload(control: Control, content: bytes, source: str) -> list[Plan]:
@@ -82,7 +84,10 @@ def _review(control: Control, plans: Sequence[Plan]) -> list[Plan]:
 
 
 def with_warnings(control: Control, plans: Sequence[Plan]) -> list[Plan]:
-    """Add probable mistakes to plans; the last one also gets the warnings about all of them together."""
+    """Add probable mistakes to plans.
+
+    The last plan also gets the warnings about all of them together.
+    """
     specs = [planned.recipe.spec for planned in plans]
     warnings = [recipes.warnings(spec) for spec in specs]
     if warnings:
@@ -130,9 +135,9 @@ def carry_out(
 ) -> bool:
     """Apply plans, each in one transaction, and return whether anything changed.
 
-    `action` is their name in the change log. With `wait`, it returns when the networks are in their desired
-    state, and their canaries are promoted. For errors, see `recipes.apply`, `rollouts.require_promotion` and
-    `health.await_network`.
+    `action` is their name in the change log. With `wait`, it returns when the networks are in their
+    desired state, and their canaries are promoted. For errors, see `recipes.apply`,
+    `rollouts.require_promotion` and `health.await_network`.
     """
     is_changed = False
     begun = list[Rollout]()
@@ -157,7 +162,8 @@ def carry_out(
             if rollout.state is RolloutState.PROMOTED:
                 on_progress(rollout_reports.sentence(rollout))
         rollouts.require_promotion(verdicts)
-        for planned in plans if wait else ():
+        awaited = plans if wait else ()
+        for planned in awaited:
             reached = health.await_network(
                 control, planned.changes.network, since=since, timeout=timeout, on_change=report
             )
@@ -219,7 +225,10 @@ def _waiting_notes(planned: Plan) -> Iterator[str]:
     targets = {plug_queue(spec.name, plug): plug.target for plug in spec.plugs}
     for queue, count in planned.waiting.items():
         if queue in targets:
-            yield f"{plural(count, 'message')} in {queue} will go to its new target, {targets[QueueName(queue)]}"
+            yield (
+                f"{plural(count, 'message')} in {queue} will go to its new target, "
+                f"{targets[QueueName(queue)]}"
+            )
         else:
             yield f"{plural(count, 'message')} left in {queue}: flowctl queue move {queue} OTHER"
 
@@ -245,7 +254,7 @@ def _notes(control: Control, planned: Plan) -> Iterator[str]:
 
 
 def _webhook_addresses(control: Control, network: NetworkSpec) -> Iterator[str]:
-    if any(own.webhook for spec in network.processors for own in spec.sockets):
+    if any(socket.webhook for spec in network.processors for socket in spec.sockets):
         for name, path in webhook_addresses.visible_paths(control, network.name).items():
             yield f"webhook {name}: POST {path} (flowctl serve)"
 
@@ -265,13 +274,13 @@ def by_dependency(plans: Sequence[Plan]) -> list[Plan]:
             for other in (old - new) & before.keys():
                 before[other].add(name)
     sorter = TopologicalSorter(before)
-    found = list[str]()
+    order = list[str]()
     with suppress(CycleError):
         sorter.prepare()
     while ready := sorter.get_ready():
-        found += ready
+        order += ready
         sorter.done(*ready)
-    places = {name: place for place, name in enumerate(found)}
+    places = {name: place for place, name in enumerate(order)}
     return sorted(plans, key=lambda plan: places.get(plan.changes.network, len(places)))
 
 

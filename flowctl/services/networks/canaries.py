@@ -35,7 +35,9 @@ def with_canary(
     within: float = DECIDE_WITHIN,
     names: Collection[str] | None = None,
 ) -> Plan:
-    """Return a plan whose new code gets only `share` percent of the runs; with `names`, only that of these processors.
+    """Return a plan whose new code gets only `share` percent of the runs.
+
+    With `names`, this applies only to the code of these processors.
 
     Raises:
         Refused: the two versions cannot run side by side, or the network has a rollout already.
@@ -51,12 +53,14 @@ def with_canary(
     control.store.rollouts.check(changes.network, chosen)
     reasons = [*canary_changes.obstacles(changes, chosen), *_obstacles(control, planned, chosen)]
     if reasons:
-        more = f"; and {len(reasons) - 3} more" * (len(reasons) > 3)
+        more = f"; and {len(reasons) - 3} more" if len(reasons) > 3 else ""
         raise Refused(
             f"network {changes.network} cannot have a canary: {'; '.join(reasons[:3])}{more}",
             remedy=_AT_ONCE,
         )
-    warnings = [f"not in the canary, and not undone with it: {first_of(others)}"] * bool(others)
+    warnings = []
+    if others:
+        warnings.append(f"not in the canary, and not undone with it: {first_of(others)}")
     return replace(
         planned,
         canary=PlannedRollout(processors=chosen, share=share, within=within),
@@ -65,7 +69,10 @@ def with_canary(
 
 
 def _is_beat(change: Change) -> bool:
-    """Return whether a change is that of Celery's scheduler, of which two versions cannot run side by side."""
+    """Return whether a change is that of Celery's scheduler.
+
+    Two versions of it cannot run side by side.
+    """
     is_celery = isinstance(change.after, ProcessorSpec) and bool(change.after.source.celery)
     return is_celery and change.name == BEAT_PROCESSOR
 
@@ -79,7 +86,7 @@ def defaults(planned: Plan) -> dict[str, Canary]:
 
 
 def _without_code(planned: Plan, others: list[str]) -> Plan:
-    """Accept a plan that has no code for a canary, if it cannot make calls fail that succeed now."""
+    """Accept a plan without code for a canary, if it cannot make calls fail that succeed now."""
     network = planned.changes.network
     is_new = planned.changes.new
     if others and not is_new:
@@ -98,9 +105,13 @@ def _obstacles(control: Control, planned: Plan, names: Collection[str]) -> Itera
         yield "processors are renamed"
     replaced = planned.env_files.changed if planned.env_files else {}
     network = planned.changes.network
-    present = [item for item in control.store.flows.processors(network) if item.name in names]
+    present = [
+        processor
+        for processor in control.store.flows.processors(network)
+        if processor.name in names
+    ]
     # The plan knows only the edits of the new sources.
-    edited = edited_files.find_edited(control, network, [item.spec for item in present])
+    edited = edited_files.find_edited(control, network, [processor.spec for processor in present])
     for name, files in edited.files.items():
         yield (
             f"the hosts of {name} no longer have the previous content of {first_of(files)}"
@@ -119,7 +130,10 @@ def _lost_variables(spec: ProcessorSpec, replaced: Collection[str]) -> Iterator[
 
 
 def await_start(control: Control, network: str) -> Rollout:
-    """Return the newest rollout of a network when it divides new runs or has ended, or after some seconds."""
+    """Return the newest rollout of a network when it divides new runs or has ended.
+
+    After `START_SECONDS` it is returned in any state.
+    """
     (rollout,) = control.store.rollouts.latest(network, 1)
 
     def look() -> waiting.ConditionState:

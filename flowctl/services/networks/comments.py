@@ -1,4 +1,7 @@
-"""Locks and history for the comments of a recipe, which are stored with its network but make no version."""
+"""Locks and history for the comments of a recipe.
+
+The comments are stored with the network, but make no version.
+"""
 
 from __future__ import annotations
 
@@ -12,7 +15,7 @@ from flowctl.services.control import Control
 
 
 def write(control: Control, spec: NetworkSpec) -> None:
-    """Store the comments of a recipe, in the transaction that applies and records its other changes.
+    """Store the comments of a recipe, in the transaction that applies and records its changes.
 
     Raises:
         Refused: another person locked an object whose comments change.
@@ -44,12 +47,12 @@ def _replace(control: Control, spec: NetworkSpec) -> tuple[str, ...]:
 
 
 def _objects(spec: NetworkSpec, path: str) -> Iterator[str]:
-    """Yield what a comment belongs to: a processor, those at the ends of a plug, or else the network."""
+    """Yield what a comment belongs to: a processor, those at a plug's ends, or else the network."""
     if path.startswith("processors."):
         yield f"processor/{path.split('.')[1]}"
         return
     yield f"network/{spec.name}"
     for plug in spec.plugs:
         if path.startswith(f"plugs[{plug_name(plug)}]"):
-            own = (end for end in (plug.source, plug.target) if not has_network(end))
-            yield from (f"processor/{processor_of(end)}" for end in own)
+            local_ends = (end for end in (plug.source, plug.target) if not has_network(end))
+            yield from (f"processor/{processor_of(end)}" for end in local_ends)

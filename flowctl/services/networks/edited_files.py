@@ -1,4 +1,6 @@
-"""Code files that were edited after executors loaded them, and copies that tasks wrote into, as agents report.
+"""Code files that were edited after executors loaded them, and copies that tasks wrote into.
+
+Agents report both.
 
 The folder of a `path` source is on the hosts of the agents, and can differ between them.
 """
@@ -86,10 +88,12 @@ def written_copy_warnings(control: Control, changes: Changes) -> Iterator[str]:
     if left and (agents := _serving_agents(control, network, left)):
         with suppress(Denied):
             answers = _request(control, CodeQuery(network, with_copies=True), agents)
-            copies |= {item.agent: item.copies for item in answers if item.copies is not None}
-    for agent, found in sorted(copies.items()):
-        own = [copy for copy in found if copy.network == network]
-        yield from (finding.sentence for finding in written_copies.of_agent(agent, own))
+            copies |= {
+                answer.agent: answer.copies for answer in answers if answer.copies is not None
+            }
+    for agent, written in sorted(copies.items()):
+        of_network = [copy for copy in written if copy.network == network]
+        yield from (finding.sentence for finding in written_copies.of_agent(agent, of_network))
 
 
 def _leaving_their_copy(changes: Changes) -> Iterator[str]:
@@ -114,7 +118,9 @@ def _request(control: Control, query: CodeQuery, agents: set[str]) -> list[Agent
 
 def _serving_agents(control: Control, network: str, names: set[str]) -> set[str]:
     """Return the running agents that have workers of these processors."""
-    workers = [found for found in control.store.fleet.workers(network) if found.processor in names]
+    workers = [
+        worker for worker in control.store.fleet.workers(network) if worker.processor in names
+    ]
     agents = control.store.fleet.agents() if workers else []
     running = {agent.name for agent in agents if agent.status is AgentStatus.RUNNING}
     return running & {worker.agent for worker in workers}

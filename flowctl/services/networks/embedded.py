@@ -40,9 +40,9 @@ def entry(control: Control, network: str, name: str) -> Socket | None:
 
 
 def _entry(control: Control, user: Processor, name: str) -> Socket | None:
-    if (found := embedding.entry(_with_copies(control, user.network), name)) is None:
+    if (entry_point := embedding.entry(_with_copies(control, user.network), name)) is None:
         return None
-    target, exits = found
+    target, exits = entry_point
     return entry_socket(control.store.flows.socket(target, user.network), exits)
 
 
@@ -53,7 +53,7 @@ def entry_socket(socket: Socket, exits: tuple[str, ...]) -> Socket:
 
 
 def find_entry_socket(control: Control, call: Call) -> EntrySocket | None:
-    """Return the socket of a recorded call if its value entered a network that is used as a processor.
+    """Return the socket of a recorded call if its value entered a network used as a processor.
 
     None if the result of the call is that of its own function.
     """
@@ -86,14 +86,15 @@ def _with_copies(control: Control, network: str) -> NetworkSpec:
 def outcome(control: Control, socket: EntrySocket, ids: Sequence[CallId]) -> Answer | None:
     """Return the first result that left a network after these calls; None while there may be one.
 
-    A run that ended without one returns its first failure, or else the outcome of the calls that took over from it
-    in a debounce or join. It returns null if nothing failed and no value waits in a join.
+    A run that ended without one returns its first failure, or else the outcome of the calls that
+    took over from it in a debounce or join. It returns null if nothing failed and no value waits in
+    a join.
     """
     traffic = control.store.traffic
     run_id = ids[0]
     count = traffic.calls.run_count(run_id)  # first: the last result may come meanwhile
-    for call, found in traffic.calls.results_of(run_id, socket.exits):
-        return Answer(id=call.id, socket=call.socket, status=call.status, result=found)
+    for call, result in traffic.calls.results_of(run_id, socket.exits):
+        return Answer(id=call.id, socket=call.socket, status=call.status, result=result)
     if not count.is_quiet(len(ids)):
         return None
     exits = renamed_queues.with_present(control, socket.network, socket.exits)

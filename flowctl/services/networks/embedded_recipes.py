@@ -1,4 +1,7 @@
-"""Recipes that use other networks as processors: checked before they are applied, completed for private runs."""
+"""Recipes that use other networks as processors.
+
+They are checked before they are applied, and completed for private runs.
+"""
 
 from __future__ import annotations
 
@@ -50,7 +53,7 @@ def used_networks(control: Control, spec: NetworkSpec) -> dict[str, NetworkSpec]
     """Return the applied networks that one uses as processors, with their copies of others."""
     find = with_copies(lambda name: _applied_spec(control, name))
     names = {processor.network for processor in spec.processors if processor.network}
-    return {name: found for name in sorted(names) if (found := find(name))}
+    return {name: used for name in sorted(names) if (used := find(name))}
 
 
 def _applied_spec(control: Control, name: str) -> NetworkSpec | None:
@@ -62,11 +65,11 @@ def _applied_spec(control: Control, name: str) -> NetworkSpec | None:
 
 def _expand(recipe: Recipe, networks: Networks) -> NetworkSpec:
     notes = Notes()
-    found = expand_networks(recipe.spec, networks, notes)
+    expanded = expand_networks(recipe.spec, networks, notes)
     check_crossings(recipe.spec, networks, notes)
     if notes.problems:
         raise RecipeError(notes.in_order(), source=recipe.source)
-    return found
+    return expanded
 
 
 def whole(
@@ -74,8 +77,8 @@ def whole(
 ) -> tuple[Recipe, list[SocketInputs]]:
     """Return a recipe that contains the networks that it uses, and the inputs for it.
 
-    A network is read from `NETWORK.yaml` in the folder of the recipe, or else from the cluster. A recipe without
-    a source has no folder.
+    A network is read from `NETWORK.yaml` in the folder of the recipe, or else from the cluster. A
+    recipe without a source has no folder.
 
     Raises:
         RecipeError: there is no such network, or it has no such socket.
@@ -98,7 +101,10 @@ def self_contained(recipe: Recipe, expanded: NetworkSpec, opening: Opening) -> R
 
 
 def _with_code(recipe: Recipe, opening: Opening) -> Recipe:
-    """Add the snapshots that a recipe names; without a cluster, their directories may still have them."""
+    """Add the snapshots that a recipe names.
+
+    Without a cluster, their directories may still have them.
+    """
     if any(processor.source.snapshot for processor in recipe.spec.processors):
         with suppress(StateUnavailable, SchemaMismatch), opening() as control:
             return structs.replace(recipe, blobs=stored_blobs(control, recipe.spec))
@@ -117,8 +123,8 @@ def _network_finder(source: str, opening: Opening) -> Networks:
 
 
 def _entry(spec: NetworkSpec, socket: str) -> str:
-    found = entry(spec, socket)
-    return found[0] if found else socket
+    entry_point = entry(spec, socket)
+    return entry_point[0] if entry_point else socket
 
 
 def _alone(spec: NetworkSpec) -> NetworkSpec:

@@ -1,7 +1,7 @@
 """Edits of a network that add, change or remove one object.
 
-An edit is a function that returns the changed network. The result is validated, planned and applied like
-a recipe.
+An edit is a function that returns the changed network. The result is validated, planned and applied
+like a recipe.
 """
 
 from __future__ import annotations
@@ -79,11 +79,11 @@ def validate(present: NetworkSpec, target: NetworkSpec) -> NetworkSpec:
     try:
         return validate_edit(present, target, source=source, read=recipes.source_text)
     except RecipeError as error:
-        found = error.problems
+        problems = error.problems
     # Code files may have changed since they were applied, which must not prevent other edits.
     old = [problem.message for problem in _problems(present)]
     new = []
-    for problem in found:
+    for problem in problems:
         if problem.message in old:
             old.remove(problem.message)
         else:
@@ -107,7 +107,8 @@ def carry_out(control: Control, planned: recipes.Plan, *, force: bool = False) -
     """Apply a planned change and return it.
 
     Raises:
-        Refused: messages wait in queues that go out of use, or open runs need these, and `force` is false.
+        Refused: messages wait in queues that go out of use, or open runs need these, and `force` is
+            false.
     """
     if planned.waiting and not force:
         total = sum(planned.waiting.values())
@@ -126,7 +127,7 @@ def carry_out(control: Control, planned: recipes.Plan, *, force: bool = False) -
 
 
 def _verb(planned: recipes.Plan) -> str:
-    """Return the action for the change log: `update`, unless objects are only added or only removed."""
+    """Return the action for the change log: `update`, unless objects are only added or removed."""
     actions = {change.action for change in planned.changes.changes if change.kind != "network"}
     if "add" in actions and "remove" not in actions:
         return "add"
@@ -137,7 +138,7 @@ def with_processor(spec: ProcessorSpec) -> Edit:
     """Add a processor."""
 
     def change(network: NetworkSpec) -> NetworkSpec:
-        if any(item.name == spec.name for item in network.processors):
+        if any(processor.name == spec.name for processor in network.processors):
             raise Conflict(f'processor "{spec.name}" exists', remedy="flowctl update processor")
         return replace(network, processors=_sort_by_name([*network.processors, spec]))
 
@@ -149,7 +150,7 @@ def with_processor_changed(was: ProcessorSpec, spec: ProcessorSpec) -> Edit:
 
     def change(network: NetworkSpec) -> NetworkSpec:
         _refuse_other(was, _processor(network, was.name))
-        rest = [item for item in network.processors if item.name != was.name]
+        rest = [processor for processor in network.processors if processor.name != was.name]
         return replace(network, processors=_sort_by_name([*rest, spec]))
 
     return change
@@ -164,7 +165,7 @@ def with_processor_restored(spec: ProcessorSpec) -> Edit:
     """Add a processor, or replace it in any state."""
 
     def change(network: NetworkSpec) -> NetworkSpec:
-        rest = [item for item in network.processors if item.name != spec.name]
+        rest = [processor for processor in network.processors if processor.name != spec.name]
         return replace(network, processors=_sort_by_name([*rest, spec]))
 
     return change
@@ -186,8 +187,10 @@ def with_socket(processor: str, socket: SocketSpec, *, was: SocketSpec | None = 
 
     def change(network: NetworkSpec) -> NetworkSpec:
         owner = _processor(network, processor)
-        others = [item for item in owner.sockets if item.name != socket.name]
-        present = next((item for item in owner.sockets if item.name == socket.name), None)
+        others = [existing for existing in owner.sockets if existing.name != socket.name]
+        present = next(
+            (existing for existing in owner.sockets if existing.name == socket.name), None
+        )
         name = socket_name(processor, socket.name)
         if was is not None:
             if present is None:
@@ -196,7 +199,7 @@ def with_socket(processor: str, socket: SocketSpec, *, was: SocketSpec | None = 
         elif present is not None:
             raise Conflict(f'socket "{name}" exists', remedy="flowctl update socket")
         grown = replace(owner, sockets=_sort_by_name([*others, socket]))
-        rest = [item for item in network.processors if item.name != processor]
+        rest = [existing for existing in network.processors if existing.name != processor]
         return replace(network, processors=_sort_by_name([*rest, grown]))
 
     return change
@@ -212,7 +215,7 @@ def with_plug_changed(name: str, change_plug: Callable[[PlugSpec], PlugSpec]) ->
 
     def change(network: NetworkSpec) -> NetworkSpec:
         old = _plug(network, name)
-        rest = [item for item in network.plugs if item is not old]
+        rest = [plug for plug in network.plugs if plug is not old]
         return replace(network, plugs=_plugs([*rest, change_plug(old)]))
 
     return change
@@ -222,7 +225,7 @@ def with_deployment(deployment: DeploymentSpec) -> Edit:
     """Pin a part of the concurrency of a processor to an agent."""
 
     def change(network: NetworkSpec) -> NetworkSpec:
-        if any(item.name == deployment.name for item in network.deployments):
+        if any(existing.name == deployment.name for existing in network.deployments):
             raise Conflict(f'deployment "{deployment.name}" exists')
         return replace(network, deployments=_sort_by_name([*network.deployments, deployment]))
 
@@ -237,9 +240,9 @@ def without_processor(name: str) -> Edit:
         sockets = socket_prefix(name)
         return replace(
             network,
-            processors=tuple(item for item in network.processors if item.name != name),
-            deployments=tuple(item for item in network.deployments if item.processor != name),
-            plugs=tuple(item for item in network.plugs if not _touches(item, sockets)),
+            processors=tuple(part for part in network.processors if part.name != name),
+            deployments=tuple(part for part in network.deployments if part.processor != name),
+            plugs=tuple(part for part in network.plugs if not _touches(part, sockets)),
         )
 
     return change
@@ -247,16 +250,16 @@ def without_processor(name: str) -> Edit:
 
 def without_socket(name: str) -> Edit:
     """Remove a socket with its plugs."""
-    processor, own = split_socket(SocketName(name))
+    processor, short_name = split_socket(SocketName(name))
 
     def change(network: NetworkSpec) -> NetworkSpec:
         owner = _processor(network, processor)
-        rest = tuple(item for item in owner.sockets if item.name != own)
-        others = [item for item in network.processors if item.name != processor]
+        rest = tuple(part for part in owner.sockets if part.name != short_name)
+        others = [part for part in network.processors if part.name != processor]
         return replace(
             network,
             processors=_sort_by_name([*others, replace(owner, sockets=rest)]),
-            plugs=tuple(item for item in network.plugs if name not in (item.source, item.target)),
+            plugs=tuple(part for part in network.plugs if name not in (part.source, part.target)),
         )
 
     return change
@@ -267,7 +270,7 @@ def without_plug(name: str) -> Edit:
 
     def change(network: NetworkSpec) -> NetworkSpec:
         gone = _plug(network, name)
-        return replace(network, plugs=tuple(item for item in network.plugs if item is not gone))
+        return replace(network, plugs=tuple(plug for plug in network.plugs if plug is not gone))
 
     return change
 
@@ -276,31 +279,32 @@ def without_deployment(name: str) -> Edit:
     """Remove a pinned deployment."""
 
     def change(network: NetworkSpec) -> NetworkSpec:
-        rest = tuple(item for item in network.deployments if item.name != name)
+        rest = tuple(deployment for deployment in network.deployments if deployment.name != name)
         return replace(network, deployments=rest)
 
     return change
 
 
 def _touches(plug: PlugSpec, sockets: str) -> bool:
+    """Return whether a plug refers to a socket whose name has the prefix `sockets`."""
     ends = (plug.source, plug.target, plug.gather)
     return any(end.startswith(sockets) for end in ends)
 
 
 def _processor(network: NetworkSpec, name: str) -> ProcessorSpec:
-    for item in network.processors:
-        if item.name == name:
-            return item
+    for processor in network.processors:
+        if processor.name == name:
+            return processor
     _refuse_copy(network, name)
     raise NotFound("processor", name, near=nearest(name, [p.name for p in network.processors]))
 
 
 def _plug(network: NetworkSpec, name: str) -> PlugSpec:
-    for item in network.plugs:
-        if plug_name(item) == name:
-            return item
+    for plug in network.plugs:
+        if plug_name(plug) == name:
+            return plug
     _refuse_copy(network, name)
-    known = [plug_name(item) for item in network.plugs]
+    known = [plug_name(plug) for plug in network.plugs]
     raise NotFound("plug", name, near=nearest(name, known), remedy="flowctl ls plugs")
 
 
@@ -314,13 +318,14 @@ def _refuse_copy(network: NetworkSpec, name: str) -> None:
             )
 
 
-def _sort_by_name(items: list[T]) -> tuple[T, ...]:
-    return tuple(sorted(items, key=lambda item: item.name))
+def _sort_by_name(specs: list[T]) -> tuple[T, ...]:
+    return tuple(sorted(specs, key=lambda spec: spec.name))
 
 
-def _plugs(items: list[PlugSpec]) -> tuple[PlugSpec, ...]:
-    names = [plug_name(item) for item in items]
+def _plugs(plugs: list[PlugSpec]) -> tuple[PlugSpec, ...]:
+    """Return plugs sorted by name; raise `Conflict` if two have the same name."""
+    names = [plug_name(plug) for plug in plugs]
     if len(set(names)) < len(names):
         name = next(name for name in names if names.count(name) > 1)
         raise Conflict(f'plug "{name}" exists', remedy="choose another name with --name")
-    return tuple(sorted(items, key=plug_name))
+    return tuple(sorted(plugs, key=plug_name))

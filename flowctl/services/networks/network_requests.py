@@ -37,7 +37,7 @@ class Requested:
         message = (
             f"network {network}: {verb} requested for {plural(len(self.processors), 'processor')}"
         )
-        paused = [name for item in self.processors for name in item.paused_sockets]
+        paused = [name for processor in self.processors for name in processor.paused_sockets]
         if paused and verb in ("start", "resume"):
             message += f"; still paused: {', '.join(paused)}"
         return f"{message}; unchanged: {_with_states(self.left)}" if self.left else message
@@ -46,7 +46,8 @@ class Requested:
 def request(control: Control, network: str, verb: str) -> Requested:
     """Start, resume, pause or stop the processors of a network that the request fits.
 
-    Only running processors are paused, only paused ones are resumed, and disabled ones are not started.
+    Only running processors are paused, only paused ones are resumed, and disabled ones are not
+    started.
 
     Raises:
         NotFound: there is no such network.
@@ -54,14 +55,14 @@ def request(control: Control, network: str, verb: str) -> Requested:
     """
     members = _members(control, network)
     desired = _DESIRED[verb]
-    found = [item for item in members if _fits(item, verb)]
-    left = [item for item in members if item not in found]
-    if not found:
+    fitting = [processor for processor in members if _fits(processor, verb)]
+    left = [processor for processor in members if processor not in fitting]
+    if not fitting:
         raise Refused(
             f"cannot {verb} network {network}: {_with_states(left)}",
             remedy=f"flowctl start network {network}",
         )
-    names = [item.name for item in found]
+    names = [processor.name for processor in fitting]
     flows = control.store.flows
     changed = change_log.record_network_change(
         control,
@@ -74,20 +75,20 @@ def request(control: Control, network: str, verb: str) -> Requested:
     return Requested(changed, left)
 
 
-def _fits(item: Processor, verb: str) -> bool:
-    present = item.requested_status
-    if verb in ("start", "resume") and not item.spec.enabled:
+def _fits(processor: Processor, verb: str) -> bool:
+    present = processor.requested_status
+    if verb in ("start", "resume") and not processor.spec.enabled:
         return False
     if verb == "resume" and present is Desired.STOPPED:
         return False
     return may_request(present, _DESIRED[verb])
 
 
-def _with_states(found: list[Processor]) -> str:
+def _with_states(processors: list[Processor]) -> str:
     """Return the names of processors, each with the reason why a request does not fit it."""
     return ", ".join(
-        f"{item.name} ({item.requested_status if item.spec.enabled else 'disabled'})"
-        for item in found
+        f"{processor.name} ({processor.requested_status if processor.spec.enabled else 'disabled'})"
+        for processor in processors
     )
 
 
@@ -98,20 +99,20 @@ def restart(control: Control, network: str) -> Requested:
         NotFound: there is no such network.
         Refused: it has no processors.
     """
-    found = _members(control, network)
+    members = _members(control, network)
     command = f"flowctl restart network {network}"
 
     def work() -> tuple[list[Processor], Entry | None]:
-        done = [control.store.flows.restart(network, item.name) for item in found]
+        done = [control.store.flows.restart(network, processor.name) for processor in members]
         if control.author is None:
             return done, None
-        made = change_log.entry_of(control, "restart", command, network)
-        objects = tuple(f"processor/{item.name}" for item in done)
+        entry = change_log.entry_of(control, "restart", command, network)
+        objects = tuple(f"processor/{processor.name}" for processor in done)
         result = f"new workers for {plural(len(done), 'processor')}"
-        return done, replace(made, objects=objects, result=result)
+        return done, replace(entry, objects=objects, result=result)
 
     return Requested(
-        restart_with_latest(control, found, command, lambda: control.store.journal.keep(work)), []
+        restart_with_latest(control, members, command, lambda: control.store.journal.keep(work)), []
     )
 
 
@@ -125,8 +126,10 @@ def _members(control: Control, network: str) -> list[Processor]:
     control.refuse_readonly()
     control.store.flows.network(network)
     control.may_write(Right.OPERATE, network)
-    found = control.store.flows.processors(network)
-    found = [item for item in found if item.requested_status is not Desired.REMOVED]
-    if not found:
+    members = control.store.flows.processors(network)
+    members = [
+        processor for processor in members if processor.requested_status is not Desired.REMOVED
+    ]
+    if not members:
         raise Refused(f"network {network} has no processors that can be changed")
-    return found
+    return members

@@ -40,11 +40,11 @@ def topology(control: Control, name: str) -> Topology:
 def hosts(control: Control, name: str) -> dict[str, list[tuple[str, str]]]:
     """Return the nodes and workers that serve each processor of a network."""
     nodes = {agent.name: agent.node for agent in control.store.fleet.agents()}
-    found: dict[str, list[tuple[str, str]]] = {}
+    by_processor: dict[str, list[tuple[str, str]]] = {}
     for worker in control.store.fleet.workers(network=name):
         pair = (nodes.get(worker.agent, worker.agent), worker.name)
-        found.setdefault(worker.processor, []).append(pair)
-    return found
+        by_processor.setdefault(worker.processor, []).append(pair)
+    return by_processor
 
 
 def delete(
@@ -52,8 +52,8 @@ def delete(
 ) -> dict[str, int]:
     """Delete a network with everything in it, and return the number of deleted rows by table.
 
-    `purge` also deletes its calls, events and queues, and moves waiting messages to the trash, whose calls stay
-    on record as cancelled; `force` leaves the messages in their queues.
+    `purge` also deletes its calls, events and queues, and moves waiting messages to the trash,
+    whose calls stay on record as cancelled; `force` leaves the messages in their queues.
 
     Raises:
         Refused: messages wait in its queues, and neither option is given.
@@ -68,7 +68,8 @@ def delete(
         control.store.flows.refuse_needed(name)
         orphans = [row.name for row in orphaned_queues.rows(control, name, names)]
         names += queues.count_waiting(control, orphans)
-        # First, because this can be undone: if the command is interrupted here, the network still exists.
+        # First, because this can be undone: if the command is interrupted here, the network still
+        # exists.
         queues.throw_all(control, names)
     elif not force:
         refuse_while_waiting(
@@ -96,7 +97,10 @@ def delete(
 
 
 def _nonempty_queues(control: Control, names: Sequence[str]) -> Sequence[str]:
-    """Return the queues that contain messages or will get some, or all of them if the broker is unavailable."""
+    """Return the queues that contain messages or will get some.
+
+    If the broker is unavailable, all of them are returned.
+    """
     busy = stored_calls.busy_queues(control, names)
     try:
         return sorted(busy.union(queues.count_waiting(control, names)))

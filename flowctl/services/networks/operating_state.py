@@ -1,7 +1,7 @@
 """State of operation that is stored with the recipe of a network, and that applying a recipe keeps.
 
-It is the concurrency that autoscaling has set, and the pause of a schedule. All other state is stored
-apart from the recipe, such as the pause of a socket.
+It is the concurrency that autoscaling has set, and the pause of a schedule. All other state is
+stored apart from the recipe, such as the pause of a socket.
 """
 
 from __future__ import annotations
@@ -42,7 +42,8 @@ def keep(
         for processor in spec.processors
     )
     notes = [
-        f"the schedule of {name} stays paused: flowctl schedule resume {address_of(spec.name, name)}"
+        f"the schedule of {name} stays paused: "
+        f"flowctl schedule resume {address_of(spec.name, name)}"
         for name in sorted(paused)
     ]
     return replace(spec, processors=processors), notes
@@ -74,7 +75,7 @@ def _with_pauses(spec: ProcessorSpec, paused: set[str]) -> Iterator[SocketSpec]:
 
 
 def _recipe_pauses(control: Control, network: str, sockets: set[str]) -> set[str]:
-    """Return those of these paused sockets whose pause came from a recipe, so that it ends with it."""
+    """Return those of these paused sockets whose pause came from a recipe, and so ends with it."""
     actions: dict[str, str] = {}
     pages = change_log.pages(control, network)
     while actions.keys() != sockets and (page := next(pages, None)):

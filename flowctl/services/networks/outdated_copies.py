@@ -14,10 +14,10 @@ from flowctl.services.control import Control
 
 
 def check(control: Control, network: str) -> Finding | None:
-    """Return why the copies in a network differ from the networks that it uses; None if they do not.
+    """Return why the copies in a network differ from the networks that it uses, or None.
 
-    The scheduler updates them, unless its account may not change recipes. Users who cannot see all these networks
-    get None.
+    The scheduler updates them, unless its account may not change recipes. Users who cannot see all
+    these networks get None.
     """
     flows = control.store.flows
     used = {processor.spec.network for processor in flows.processors(network)} - {""}
@@ -57,7 +57,10 @@ def renew(control: Control, network: str) -> bool:
 
 
 def _entry(control: Control, network: str) -> Entry:
-    """Return the entry of the change log, without differences: the recipe stays the same, so `undo` skips it."""
+    """Return the entry of the change log, without differences.
+
+    The recipe stays the same, so `undo` skips it.
+    """
     processors = control.store.flows.processors(network)
     users = (f"processor/{processor.name}" for processor in processors if processor.spec.network)
     entry = change_log.entry_of(control, FOLLOW, "flowctl apply -y -", network)

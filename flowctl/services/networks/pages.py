@@ -1,4 +1,7 @@
-"""Changes of the pages of charts of a network. Each is an edit of its recipe, and returns a report."""
+"""Changes of the pages of charts of a network.
+
+Each is an edit of its recipe, and returns a report.
+"""
 
 from __future__ import annotations
 

@@ -12,12 +12,18 @@ from flowctl.services.control import Control
 
 
 def reported(socket: Socket) -> Sequence[Argument]:
-    """Return the parameters that a worker has reported; none before the first one has loaded the function."""
+    """Return the parameters that a worker has reported.
+
+    There are none before the first worker has loaded the function.
+    """
     return socket.task.arguments if socket.task else ()
 
 
 def expected(control: Control, socket: Socket) -> Sequence[Argument]:
-    """Return the reported parameters, or else those in the source code, which a decorator may change."""
+    """Return the reported parameters, or else those in the source code.
+
+    A decorator may change those in the source code.
+    """
     if socket.task:
         return socket.task.arguments
     from flowctl.recipe.load.arguments import function_of  # their imports take time
@@ -27,7 +33,7 @@ def expected(control: Control, socket: Socket) -> Sequence[Argument]:
     with suppress(FlowError):  # a sender may reach only the broker, or lack the right
         processor = control.store.flows.processor(socket.processor, socket.network)
         if function := function_of(processor.spec, socket.spec, source_text):
-            return [item for item in function.arguments if item.name not in OFFERED]
+            return [argument for argument in function.arguments if argument.name not in OFFERED]
     return ()
 
 
@@ -48,14 +54,14 @@ def unfilled(control: Control, socket: Socket, names: Sequence[str]) -> list[str
 
 
 def incomplete_call_warning(control: Control, socket: Socket, given: Collection[str]) -> str:
-    """Return a warning if a call with these arguments waits for others that nothing is known to send."""
+    """Return a warning if a call with these arguments waits for others with no known sender."""
     if not given or (socket.task and socket.task.result):  # a typed task refuses such a call
         return ""
     absent = [name for name in needs(expected(control, socket)) if name not in given]
     if not (missing := unfilled(control, socket, absent)):
         return ""
     return (
-        f"this call of {socket.name} lacks {', '.join(missing)}, which no plug fills: it waits in a "
-        "join, and runs with the values of another call. Give all arguments, or declare `join: zip` "
-        "on the socket if that is intended"
+        f"this call of {socket.name} lacks {', '.join(missing)}, which no plug fills: "
+        "it waits in a join, and runs with the values of another call. Give all arguments, "
+        "or declare `join: zip` on the socket if that is intended"
     )

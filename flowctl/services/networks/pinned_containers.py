@@ -1,4 +1,7 @@
-"""Deployments that a user pins to an agent: the scheduler does not check whether it can run containers."""
+"""Deployments that a user pins to an agent.
+
+The scheduler does not check whether that agent can run containers.
+"""
 
 from __future__ import annotations
 
@@ -14,8 +17,8 @@ def check_engines(control: Control, spec: NetworkSpec) -> None:
     Raises:
         Refused: one of them has none.
     """
-    images = {item.name for item in spec.processors if item.container.image}
-    pinned = [item for item in spec.deployments if item.processor in images]
+    images = {processor.name for processor in spec.processors if processor.container.image}
+    pinned = [deployment for deployment in spec.deployments if deployment.processor in images]
     if not pinned:
         return
     agents = {agent.name: agent for agent in control.store.fleet.agents()}
@@ -28,6 +31,7 @@ def check_engines(control: Control, spec: NetworkSpec) -> None:
                     f"{deployment.processor} runs in a container: {reason}", remedy=remedy
                 )
             raise Refused(
-                f"{deployment.processor} runs in a container, and agent {agent.name} has no container engine",
+                f"{deployment.processor} runs in a container, "
+                f"and agent {agent.name} has no container engine",
                 remedy="install podman or docker there, or pin it to another one",
             )

@@ -57,10 +57,12 @@ def read(
     control: Control | None = None,
     applied: FindApplied | None = None,
 ) -> list[Recipe]:
-    """Return the recipes that a user names: `module:app`, `--celery APP`, or what `recipes.read` takes.
+    """Return the recipes that a user names.
 
-    The hosts of `control` decide whether an application is uploaded; without it, it runs in its directory.
-    `applied` is for callers that have no `control`.
+    `place` is `module:app`, `--celery APP`, or what `recipes.read` takes.
+
+    The hosts of `control` decide whether an application is uploaded; without it, it runs in its
+    directory. `applied` is for callers that have no `control`.
     """
     if control:
         applied = partial(recipes.find_applied, control)
@@ -100,18 +102,21 @@ def _application(
     }
     values = {"network": framework, "source": source}
     upload_workspace(values, project)
-    found = recipes.from_values(
+    discovered = recipes.from_values(
         _with_both(values), f"--{framework} {target}", project, discovery.find
     )
-    named = replace(found, spec=replace(found.spec, name=discovery.network.name))
+    named = replace(discovered, spec=replace(discovered.spec, name=discovery.network.name))
     return recipes.with_findings(named, discovery)
 
 
 def load(place: str) -> Recipe:
-    """Return the recipe of `module:app` or `module:Class`; the module is searched in the current directory first.
+    """Return the recipe of `module:app` or `module:Class`.
+
+    The module is searched in the current directory first.
 
     Raises:
-        InvalidInput: there is no such object, its module cannot be imported, or it has no decorators.
+        InvalidInput: there is no such object, its module cannot be imported, or it has no
+            decorators.
         RecipeError: its declarations are invalid.
     """
     module_name, colon, name = place.partition(":")
@@ -120,10 +125,10 @@ def load(place: str) -> Recipe:
         raise InvalidInput(f'"{place}" does not name a class or an App', remedy=remedy)
     with _importing_from(Path.cwd(), Path.cwd() / "src"), sending.installed(sending.Refusing()):
         module = _import_module(module_name.removesuffix(".py").replace("/", "."))
-        found = getattr(module, name, None)
-        if isinstance(found, App | type):
-            return recipe(found)
-    if any(kind.__module__ == "celery.app.base" for kind in type(found).__mro__):
+        declared = getattr(module, name, None)
+        if isinstance(declared, App | type):
+            return recipe(declared)
+    if any(kind.__module__ == "celery.app.base" for kind in type(declared).__mro__):
         raise InvalidInput(f"{place} is a Celery application", remedy=f"write --celery {place}")
     apps = [key for key, value in vars(module).items() if isinstance(value, App)]
     classes = [key for key, value in vars(module).items() if isinstance(value, type)]
@@ -150,16 +155,19 @@ def recipe(declared: App | type) -> Recipe:
     for processor in values["processors"].values():
         upload_workspace(processor, project)
     try:
-        found = recipes.from_values(values, place_of_app(declared), project)
+        loaded = recipes.from_values(values, place_of_app(declared), project)
     except RecipeError as error:
         plugs = len(values["plugs"])
         problems = tuple(with_position(declared, problem, plugs) for problem in error.problems)
         raise RecipeError(problems, source=error.source) from None
-    return replace(found, warnings=(*found.warnings, *type_warnings(declared)))
+    return replace(loaded, warnings=(*loaded.warnings, *type_warnings(declared)))
 
 
 def project_of(app: App) -> Path:
-    """Return the root of an app's project: the nearest with a mark such as pyproject.toml, else the import root."""
+    """Return the root of an app's project.
+
+    That is the nearest folder with a mark such as pyproject.toml, else the import root.
+    """
     return project_around(Path(home_of(app)[0]).absolute())
 
 
@@ -209,12 +217,12 @@ def _format_error(error: BaseException) -> str:
     files = [(Path(frame.filename), frame.lineno) for frame in frames]
     if isinstance(error, SyntaxError):
         files.append((Path(error.filename or ""), error.lineno))
-    own = [
+    places = [
         f" ({file.relative_to(Path.cwd())}:{line})"
         for file, line in files
         if file.is_relative_to(Path.cwd()) and "site-packages" not in file.parts
     ]
-    return traceback.format_exception_only(error)[-1].strip() + "".join(own[-1:])
+    return traceback.format_exception_only(error)[-1].strip() + "".join(places[-1:])
 
 
 def _remedy(name: str, error: BaseException) -> str:
@@ -226,7 +234,7 @@ def _remedy(name: str, error: BaseException) -> str:
 
 
 def _with_both(values: dict[str, Any]) -> dict[str, Any]:
-    """Return a recipe with two applications if its source is that of `--celery APP --django SETTINGS`."""
+    """Return a recipe with two applications if its source is `--celery APP --django SETTINGS`."""
     folder = dict(values["source"])
     celery, _, settings = folder.pop("celery", "").partition(" --django ")
     if not settings:

@@ -36,7 +36,7 @@ class FileChange:
 
     @property
     def diff(self) -> str:
-        """The changes as a unified diff, for `git apply` or `patch -p1` in the working directory."""
+        """The changes as a unified diff for `git apply` or `patch -p1` in the working directory."""
         file = self.file.absolute()
         name = file.relative_to(Path.cwd()) if file.is_relative_to(Path.cwd()) else file
         # Unlike `splitlines`, these end at line feeds only, as for git.

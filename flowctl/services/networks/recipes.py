@@ -65,7 +65,10 @@ Present = tuple[NetworkSpec | None, int | None]
 """A network and the revision at which it was read."""
 NOTHING: Present = (None, None)
 FindApplied = Callable[[str], NetworkSpec | None]
-"""Returns the network of a name. The entries of Celery's beat keep the sockets that they have there."""
+"""Returns the network of a name.
+
+The entries of Celery's beat keep the sockets that they have there.
+"""
 
 
 class Recipe(msgspec.Struct, frozen=True, kw_only=True):
@@ -76,7 +79,10 @@ class Recipe(msgspec.Struct, frozen=True, kw_only=True):
     text: str = ""
     """The text, for the lines of problems, if it uses other networks as processors."""
     resumed: frozenset[str] = frozenset()
-    """The sockets for which it has `paused: false`, which a spec cannot distinguish from no such key."""
+    """The sockets for which it has `paused: false`.
+
+    A spec cannot distinguish that from a missing key.
+    """
     has_pages: bool = False
     """Whether it has the key `pages`; without it, the network keeps its pages."""
     blobs: dict[str, bytes] = {}
@@ -228,7 +234,9 @@ def from_values(
     folder: Path | None = None,
     discover: Discover | None = None,
 ) -> Recipe:
-    """Return the recipe whose document has these values; relative paths start in `folder`, or the current one.
+    """Return the recipe whose document has these values.
+
+    Relative paths start in `folder`, or else in the current directory.
 
     Raises:
         InvalidInput: a value cannot be written in a recipe.
@@ -261,8 +269,8 @@ def from_spec(spec: NetworkSpec, source: str = "program") -> Recipe:
     """
     from flowctl.recipe.load.validate import validate
 
-    found = validate(spec, source=source, folder=str(Path.cwd()), read=source_text)
-    return Recipe(spec=found, source=source)
+    valid = validate(spec, source=source, folder=str(Path.cwd()), read=source_text)
+    return Recipe(spec=valid, source=source)
 
 
 def text(recipe: Recipe) -> str:
@@ -305,32 +313,33 @@ def plan(
 ) -> Plan:
     """Compare a recipe with the network of its name, or with that network as it was in `since`.
 
-    `names` are the new names of processors, which `since` has already. The recipe of the plan has the
-    commits of its git sources and, unless it is an edit, the present state of operation.
+    `names` are the new names of processors, which `since` has already. The recipe of the plan has
+    the commits of its git sources and, unless it is an edit, the present state of operation.
 
     Raises:
         Refused: the code of a processor does not exist.
     """
-    found, revision = since or _present(control, recipe.spec.name)
-    recipe = _with_new_applications(control, recipe, found, origin)
-    extensions.check_names(control, recipe.spec, found, recipe.source)
+    stored, revision = since or _present(control, recipe.spec.name)
+    recipe = _with_new_applications(control, recipe, stored, origin)
+    extensions.check_names(control, recipe.spec, stored, recipe.source)
     code = PlannedCode(control, origin, source_text)
     projects = ProjectCode(control, recipe.spec, recipe.blobs)
-    spec, notes = code.fix(recipe.spec, found, projects), list[str]()
+    spec = code.fix(recipe.spec, stored, projects)
+    notes: list[str] = []
     files = env_files.plan(
-        control, spec, found, is_file=bool(recipe.source), unset=recipe.unset_variables
+        control, spec, stored, is_file=bool(recipe.source), unset=recipe.unset_variables
     )
     spec = files.spec
-    if found and origin is not Origin.EDIT:
-        spec, notes = operating_state.keep(control, spec, found, recipe.resumed)
-    if found and origin is Origin.RECIPE and not (recipe.has_pages or spec.pages):
-        spec = msgspec.structs.replace(spec, pages=found.pages)
+    if stored and origin is not Origin.EDIT:
+        spec, notes = operating_state.keep(control, spec, stored, recipe.resumed)
+    if stored and origin is Origin.RECIPE and not (recipe.has_pages or spec.pages):
+        spec = msgspec.structs.replace(spec, pages=stored.pages)
     if spec.pages:
         from flowctl.recipe.load.pages import without_missing
 
         spec, missing = without_missing(spec)
         notes += missing
-    changes = msgspec.structs.replace(diff(found, spec), names=dict(names))
+    changes = msgspec.structs.replace(diff(stored, spec), names=dict(names))
     edited = files.edited()
     for name, paths in projects.changed_files(changes):
         edited[name] = (*edited.get(name, ()), *paths)
@@ -357,12 +366,16 @@ def _with_new_applications(
     control: Control, recipe: Recipe, present: NetworkSpec | None, origin: Origin
 ) -> Recipe:
     """Find the tasks of the applications that a form, an edit or a program has named."""
-    was = {item.name: item.source.application for item in present.processors} if present else {}
+    was = (
+        {processor.name: processor.source.application for processor in present.processors}
+        if present
+        else {}
+    )
     names = [
-        item.name
-        for item in recipe.spec.processors
-        if item.source.application and not was.get(item.name)
-        if not item.sockets or (origin is Origin.EDIT and item.name in was)
+        processor.name
+        for processor in recipe.spec.processors
+        if processor.source.application and not was.get(processor.name)
+        if not processor.sockets or (origin is Origin.EDIT and processor.name in was)
     ]
     if not names:
         return recipe
@@ -377,7 +390,7 @@ def _with_new_applications(
 
 
 def with_affected(control: Control, planned: Plan) -> Plan:
-    """Add to a plan the running calls and waiting messages of processors that it removes or restarts."""
+    """Add to a plan the running calls and waiting messages of processors it removes or restarts."""
     return msgspec.structs.replace(planned, affected=affected.work(control, planned.changes))
 
 
@@ -387,12 +400,14 @@ def warnings(spec: NetworkSpec) -> list[str]:
     from flowctl.recipe.load.unsafe_defaults import default_warnings
 
     unfed = unfed_arguments(spec, source_text)
-    found = [unfed_text(socket, missing) for socket, missing in unfed.items()]
-    found += default_warnings(spec)
-    return found + [
-        f"{item.name} runs one call at a time: `calls_per_executor` needs a higher `concurrency`"
-        for item in spec.processors
-        if item.calls_per_executor > 1 and (item.scale.max if item.scale else item.concurrency) == 1
+    sentences = [unfed_text(socket, missing) for socket, missing in unfed.items()]
+    sentences += default_warnings(spec)
+    return sentences + [
+        f"{processor.name} runs one call at a time: "
+        "`calls_per_executor` needs a higher `concurrency`"
+        for processor in spec.processors
+        if processor.calls_per_executor > 1
+        and (processor.scale.max if processor.scale else processor.concurrency) == 1
     ]
 
 
@@ -424,7 +439,8 @@ def apply(control: Control, planned: Plan, action: str = "apply") -> Network:
 
     Raises:
         Conflict: the network changed since the plan was made.
-        Refused: a container is pinned to an agent that cannot run it, or another network needs a socket.
+        Refused: a container is pinned to an agent that cannot run it, or another network needs a
+            socket.
         NotFound: a plug leads to a socket of another network that does not exist.
     """
     check(control, planned)
@@ -484,7 +500,11 @@ def _command(planned: Plan) -> str:
 
 
 def check(control: Control, planned: Plan) -> None:
-    """Refuse a plan without the rights for it, with a container that its agent cannot run, or with a foreign queue."""
+    """Refuse a plan that may not or cannot be applied.
+
+    The user may lack the rights for it, an agent may be unable to run one of its containers, or one
+    of its queues may belong to another application.
+    """
     control.may_write(Right.DEVELOP, planned.changes.network)
     check_links(control, planned.changes)
     check_engines(control, planned.recipe.spec)
@@ -492,7 +512,7 @@ def check(control: Control, planned: Plan) -> None:
 
 
 def check_links(control: Control, changes: Changes) -> None:
-    """Check the rights in other networks: to send to their sockets, and to take results from them."""
+    """Check the rights in other networks: to send to their sockets, and to take their results."""
     for change in changes.of("plug"):
         if isinstance(change.after, PlugSpec) and change.after != change.before:
             ends = (Right.SEND, change.after.target), (Right.DEVELOP, change.after.source)
@@ -502,14 +522,17 @@ def check_links(control: Control, changes: Changes) -> None:
 
 
 def save(plans: Sequence[Plan]) -> bytes:
-    """Return plans as the content of a file; it names the snapshots of projects, without their files."""
+    """Return plans as the content of a file.
+
+    It names the snapshots of projects, without their files.
+    """
     saved = [
         Saved(
             version=1,
-            revision=item.revision,
-            recipe=msgspec.structs.replace(item.recipe, blobs={}, unset_variables=frozenset()),
+            revision=planned.revision,
+            recipe=msgspec.structs.replace(planned.recipe, blobs={}, unset_variables=frozenset()),
         )
-        for item in plans
+        for planned in plans
     ]
     return msgspec.json.format(msgspec.json.encode(saved), indent=1) + b"\n"
 

@@ -1,7 +1,9 @@
-"""Move messages from the queues of former names to the present ones, and resolve the names in records.
+"""Move messages from the queues of former names to the present ones.
 
-A new name is recorded with its change. If this process is killed afterwards, the leading scheduler moves the
-messages, and also those that are sent to the old queues later.
+This module also resolves the names in records.
+
+A new name is recorded with its change. If this process is killed afterwards, the leading scheduler
+moves the messages, and also those that are sent to the old queues later.
 """
 
 from __future__ import annotations
@@ -37,13 +39,22 @@ from flowctl.services.queues import backlog, queues
 from flowctl.text.formatting import first_of
 
 GRACE_PERIOD = timedelta(minutes=10)
-"""After this time nothing in an old queue is unacknowledged: workers hold longer calls by a claim."""
+"""After this time nothing in an old queue is unacknowledged.
+
+Workers hold longer calls by a claim.
+"""
 _FOLLOWED = timedelta(days=1)
-"""Time for which old queues are searched for messages; later, they are deleted, and the outbox redirects."""
+"""Time for which old queues are searched for messages.
+
+Later, they are deleted, and the outbox redirects.
+"""
 
 
 def follow(control: Control, *, is_complete: bool = False) -> int:
-    """Move the messages in the queues of recent former names, or of all, and return how many were moved."""
+    """Move the messages in the queues of recent former names, or of all.
+
+    Returns how many were moved.
+    """
     history = control.store.renaming.history()
     now = control.clock.now()
 
@@ -73,9 +84,11 @@ def follow(control: Control, *, is_complete: bool = False) -> int:
 
 
 def are_recent(control: Control) -> bool:
-    """Return whether something was renamed so recently that its former queues may still get messages."""
+    """Return whether a renaming is so recent that former queues may still get messages."""
     now = control.clock.now()
-    return any(now - item.at < GRACE_PERIOD for item in control.store.renaming.history().renamings)
+    return any(
+        now - renaming.at < GRACE_PERIOD for renaming in control.store.renaming.history().renamings
+    )
 
 
 def follow_soon(control: Control) -> int:
@@ -113,16 +126,24 @@ def move_notes(changes: Changes) -> list[str]:
 
 def renaming_notes(changes: Changes, spec: NetworkSpec) -> list[str]:
     """Return the warning about the order of calls for the processors that changes rename."""
-    renamed = [item for item in spec.processors if item.name in changes.names.values()]
+    renamed = [
+        processor for processor in spec.processors if processor.name in changes.names.values()
+    ]
     return _order_notes(
-        {socket_name(item.name, socket.name): socket for item in renamed for socket in item.sockets}
+        {
+            socket_name(processor.name, socket.name): socket
+            for processor in renamed
+            for socket in processor.sockets
+        }
     )
 
 
 def former_name_warnings(control: Control, network: str) -> list[str]:
     """Return a warning if a new network takes the former name of one that exists."""
     present = control.store.renaming.history().present(queue_prefix(network)).removesuffix(".")
-    if present == network or present not in {own.name for own in control.store.flows.networks()}:
+    if present == network or present not in {
+        known.name for known in control.store.flows.networks()
+    }:
         return []
     danger = "this adds a second network, and schedules will fire in both"
     remedy = f"to change the first, name it {present} in your recipe or App"
@@ -185,9 +206,16 @@ def with_former(control: Control, network: str, sockets: Sequence[str]) -> tuple
 def former_processors(
     control: Control, names: Container[tuple[str, str]], every: Sequence[Processor]
 ) -> set[tuple[str, str]]:
-    """Return the former networks and names of some of all processors, unless another has them now."""
+    """Return the former networks and names of the processors in `names`.
+
+    `every` has all processors; a name that another one has now is left out.
+    """
     present = {
-        processor_queue_prefix(item.network, item.name): (item.network, item.name) for item in every
+        processor_queue_prefix(processor.network, processor.name): (
+            processor.network,
+            processor.name,
+        )
+        for processor in every
     }
     former = control.store.renaming.history().former(present)
     chosen = (old for old, (new, _) in former.items() if present[new] in names)
@@ -197,24 +225,31 @@ def former_processors(
 def present_sockets(
     control: Control, calls: Sequence[Call]
 ) -> dict[CallId, tuple[str, SocketName]]:
-    """Return the present network and socket of each call, whose record keeps the names of its time."""
+    """Return the present network and socket of each call.
+
+    The record of a call keeps the names of its time.
+    """
     history = control.store.renaming.history()
-    found = {}
+    places = {}
     for call in calls:
         named_at = call.received_at or call.finished_at or call.sent_at
         name = history.present(queue_of(call.network, call.socket), named_at)
         network, socket = split_queue(name)
-        found[call.id] = network, socket
-    return found
+        places[call.id] = network, socket
+    return places
 
 
 def times(control: Control) -> list[datetime]:
-    """Return when objects took former names of others; between these times, a name in records has one meaning."""
+    """Return when objects took former names of others.
+
+    Between these times, a name in records has one meaning.
+    """
     changes = control.store.renaming.history().changes
     return sorted({change.at for change in changes if not change.new})
 
 
 def _move(control: Control, old: str, new: QueueSpec, depth: Depth, *, is_grace_over: bool) -> int:
+    """Move the messages of a former queue; delete it if it is empty after the grace period."""
     reach("plug.renamed")
     if depth.ready or depth.delayed or depth.held:
         queues.declare(control, [new])

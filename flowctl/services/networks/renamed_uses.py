@@ -37,13 +37,17 @@ def rename_processor(control: Control, network: str, old: str, new: str) -> None
 
 
 def rename_network(control: Control, old: str, new: str, secrets: Sequence[Secret]) -> None:
-    """Rename a network, with its `secrets` encrypted for the new name; raises as `rename_processor` does."""
+    """Rename a network, with its `secrets` encrypted for the new name.
+
+    Raises as `rename_processor` does.
+    """
     _follow(control, old, new, "/", lambda: control.store.renaming.network(old, new, secrets))
 
 
 def _follow(
     control: Control, old: str, new: str, separator: str, rename: Callable[[], None]
 ) -> None:
+    """Call `rename`, and write an entry for each network that uses the old name."""
     store = control.store
 
     def processors(network: str) -> set[str]:
@@ -56,7 +60,9 @@ def _follow(
     if before:
         control.may_write(Right.DEVELOP, *before)
     rename()
-    for name, (spec, known) in before.items() if control.author else ():
+    if not control.author:
+        return
+    for name, (spec, known) in before.items():
         changed = differences(diff(spec, store.flows.spec(name)))
         entry = change_log.entry_of(control, FOLLOW, "flowctl rename", name, changed)
         copies = (f"processor/{copy}" for copy in sorted(processors(name) - known))

@@ -1,7 +1,7 @@
 """Rename processors and networks while they run; waiting messages move along.
 
-Calls that were recorded before keep the old name, and are listed under both. One entry of the change log is written, whose undo renames
-the object back.
+Calls that were recorded before keep the old name, and are listed under both. One entry of the
+change log is written, whose undo renames the object back.
 """
 
 from __future__ import annotations
@@ -34,17 +34,19 @@ KIND = "name"
 def rename_processor(control: Control, address: str, new: str) -> str:
     """Rename a processor within its network, and return the network.
 
-    Its workers continue. Plugs and canvases of all networks, and deployments, refer to the new name.
+    Its workers continue. Plugs and canvases of all networks, and deployments, refer to the new
+    name.
 
     Raises:
         NotFound: there is no such processor.
         Conflict: the new name is in use.
-        Refused: it is a copy, another person locked a network that uses it, or the user cannot see one.
+        Refused: it is a copy, another person locked a network that uses it, or the user cannot see
+            one.
     """
     control.refuse_readonly()
-    found = processors.find(control, address)
-    network = found.network
-    old = found.name
+    processor = processors.find(control, address)
+    network = processor.network
+    old = processor.name
     control.may_write(Right.DEVELOP, network)
     _check_name(new)
     _check_use(control, network, old, new)
@@ -54,15 +56,18 @@ def rename_processor(control: Control, address: str, new: str) -> str:
 
 
 def rename_network(control: Control, old: str, new: str) -> str:
-    """Rename a network with everything in it; its workers are replaced, its tokens and accounts follow.
+    """Rename a network with everything in it.
 
-    Returns whose rights have ended, and what an administrator has left to do for the accounts; empty if nothing.
+    Its workers are replaced, and its tokens and accounts follow.
+
+    Returns whose rights have ended, and what an administrator has left to do for the accounts;
+    empty if nothing.
 
     Raises:
         NotFound: there is no such network.
         Conflict: the new name is in use.
-        Refused: its secrets cannot be decrypted here, another person locked a network that uses it, or the
-            user cannot see one.
+        Refused: its secrets cannot be decrypted here, another person locked a network that uses it,
+            or the user cannot see one.
     """
     control.refuse_readonly()
     control.store.flows.network(old)
@@ -97,13 +102,13 @@ def reverse(control: Control, entry: Entry, made: Entry, *, again: bool) -> None
 
 def _carry_out(control: Control, network: str, kind: str, old: str, new: str) -> None:
     place = address_prefix(network) if kind == "processor" else ""
-    made = change_log.entry_of(
+    entry = change_log.entry_of(
         control, "rename", f"flowctl rename {kind} {place}{old} {new}", network
     )
     change = Difference(kind=KIND, name=f"{kind}/{new}", before=old, after=new)
     objects = (f"{kind}/{old}", f"{kind}/{new}")
     result = f"{kind} {old} renamed to {new}"
-    _rename(control, change, structs.replace(made, objects=objects, result=result))
+    _rename(control, change, structs.replace(entry, objects=objects, result=result))
 
 
 def _rename(control: Control, change: Difference, entry: Entry) -> None:
@@ -142,7 +147,7 @@ def _new_name(old: str, spec: NetworkSpec) -> tuple[Difference, ...]:
 
 def _refuse_locked(control: Control, network: str, entry: Entry) -> None:
     """Refuse to rename a network if another person locked it, or a processor in it."""
-    names = [item.name for item in control.store.flows.processors(network)]
+    names = [processor.name for processor in control.store.flows.processors(network)]
     objects = (f"network/{network}", *(f"processor/{name}" for name in names))
     change = Difference(kind="network", name=network, before=network)
     requested = structs.replace(
@@ -160,7 +165,7 @@ def _check_name(name: str) -> None:
 def _check_use(control: Control, network: str, old: str, new: str) -> None:
     """Check that a processor can have another name, and that the network stays valid."""
     spec = control.store.flows.spec(network)
-    if any(item.name == new for item in spec.processors):
+    if any(processor.name == new for processor in spec.processors):
         raise Conflict(f'processor "{new}" exists', remedy="choose another name")
     network_edits.edit(control, network, lambda spec: renamed_network(spec, old, new))
 
@@ -168,7 +173,7 @@ def _check_use(control: Control, network: str, old: str, new: str) -> None:
 def change_renamed(
     control: Control, names: Mapping[str, str], spec: NetworkSpec, as_of: datetime | None = None
 ) -> None:
-    """Rename processors of a network, then make it match `spec`; the transaction is that of the caller."""
+    """Rename processors of a network, then make it match `spec`, in the caller's transaction."""
     flows = control.store.flows
     network = spec.name
     for old, new in names.items():
@@ -182,8 +187,8 @@ def _for_network(control: Control, old: str, new: str) -> list[Secret]:
     Raises:
         Refused: this host cannot decrypt them.
     """
-    found = control.store.secrets.list_secrets(old)
-    if not found:
+    secrets = control.store.secrets.list_secrets(old)
+    if not secrets:
         return []
     from flowctl.config import encryption  # loads slowly, and most networks have no secrets
     from flowctl.services.access.secret_keys import PrivateKeys
@@ -199,5 +204,5 @@ def _for_network(control: Control, old: str, new: str) -> list[Secret]:
                 keys.decrypt(secret), key.public_key, address_of(new, secret.name)
             ),
         )
-        for secret in found
+        for secret in secrets
     ]

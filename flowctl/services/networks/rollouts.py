@@ -1,4 +1,4 @@
-"""Rollouts for people: the defaults of recipes, finding one, deciding about it, and waiting for its verdict."""
+"""Rollouts for users: the defaults of recipes; finding, deciding and awaiting a rollout."""
 
 from __future__ import annotations
 
@@ -29,13 +29,16 @@ _LATE = 60.0
 def with_canaries(
     control: Control, plans: Sequence[Plan], share: str | None = None, within: float = 0.0
 ) -> list[Plan]:
-    """Return plans with a canary of a share such as `10%`, none for `0`, and by default those of their recipes.
+    """Return plans with a canary of a share such as `10%`.
+
+    `0` means no canary. Without a share, the plans get the canaries of their recipes.
 
     Processors with different defaults get the smallest share and the longest time.
 
     Raises:
         InvalidInput: the share or the time is invalid, or `within` is given for no canary.
-        Refused: two versions cannot run side by side, or `0` is given for the code of an active canary.
+        Refused: two versions cannot run side by side, or `0` is given for the code of an active
+            canary.
     """
     percent = None if share is None else _parse_percent(share)
     if not 0 <= within <= LONGEST_DELAY:
@@ -43,8 +46,9 @@ def with_canaries(
     has_default = any(spec.canary for plan in plans for spec in plan.recipe.spec.processors)
     if within and not (has_default if percent is None else percent):
         raise InvalidInput("a time to decide requires a canary", remedy="add --canary 10%")
-    for planned in plans if percent == 0 else ():
-        _refuse_active(control, planned)
+    if percent == 0:
+        for planned in plans:
+            _refuse_active(control, planned)
     if percent is None:
         return [_with_default(control, planned, within) for planned in plans]
     return [
@@ -79,17 +83,21 @@ def _with_default(control: Control, planned: Plan, within: float) -> Plan:
 
 
 def _default_time_limit(planned: Plan) -> float:
-    return max((own.within for own in canaries.defaults(planned).values()), default=DECIDE_WITHIN)
+    return max(
+        (canary.within for canary in canaries.defaults(planned).values()), default=DECIDE_WITHIN
+    )
 
 
 def list_rollouts(control: Control, network: str = "", processor: str = "") -> list[Rollout]:
     """Return the latest rollouts, newest first."""
-    found = control.store.rollouts.latest(scope(control, network), _LISTED)
-    return [rollout for rollout in found if processor in ("", *rollout.previous)]
+    latest = control.store.rollouts.latest(scope(control, network), _LISTED)
+    return [rollout for rollout in latest if processor in ("", *rollout.previous)]
 
 
 def find(control: Control, name: str = "") -> Rollout:
-    """Return the latest rollout of `shop`, or the rollout `shop@8`; without a name the only active one, or the latest.
+    """Return the latest rollout of `shop`, or the rollout `shop@8`.
+
+    Without a name, returns the only active one, or else the latest.
 
     Raises:
         NotFound: there is none.
@@ -97,23 +105,25 @@ def find(control: Control, name: str = "") -> Rollout:
     """
     place, at, version = name.removeprefix("rollout/").partition("@")
     network, processor = split_address(Address(place))
-    found = [
+    matching = [
         rollout
         for rollout in list_rollouts(control, network, processor)
         if not at or version == str(rollout.version)
     ]
-    if not found:
+    if not matching:
         refuse_unknown(control, "" if processor else network)
         message = f"{name or scope(control) or 'this cluster'} has no rollout"
         raise NotFound("rollout", name, message=message, remedy="flowctl ls rollouts lists them")
-    active = [rollout.name for rollout in found if rollout.is_active]
+    active = [rollout.name for rollout in matching if rollout.is_active]
     if len(active) > 1:
         raise InvalidInput(f"several rollouts are active: {first_of(active)}", remedy="name one")
-    return next((rollout for rollout in found if rollout.is_active), found[0])
+    return next((rollout for rollout in matching if rollout.is_active), matching[0])
 
 
 def end(control: Control, name: str, state: RolloutState) -> Rollout:
-    """Promote or withdraw a canary on behalf of a user, and return its rollout; repeating it changes nothing.
+    """Promote or withdraw a canary on behalf of a user, and return its rollout.
+
+    Repeating it changes nothing.
 
     Raises:
         Refused: the rollout has ended the other way, or another user has locked a processor of it.
@@ -132,8 +142,8 @@ def end(control: Control, name: str, state: RolloutState) -> Rollout:
 
 
 def _read(control: Control, rollout: Rollout) -> Rollout:
-    if found := control.store.rollouts.find(rollout.id):
-        return found
+    if current := control.store.rollouts.find(rollout.id):
+        return current
     raise NotFound("rollout", rollout.name, message=f"network {rollout.network} was deleted")
 
 
@@ -143,7 +153,9 @@ def await_verdict(
     timeout: float = 0.0,
     on_change: Callable[[str], None] = lambda _sentence: None,
 ) -> Rollout:
-    """Return a rollout when it is promoted, withdrawn or undecided; a restart of the scheduler is waited out.
+    """Return a rollout when it is promoted, withdrawn or undecided.
+
+    The wait continues through a restart of the scheduler.
 
     Raises:
         TimedOut: the time is up; the rollout continues.
@@ -168,7 +180,7 @@ def await_verdict(
 
 
 def require_promotion(rollouts: Iterable[Rollout]) -> None:
-    """Raise `Withdrawn` if one of these rollouts was withdrawn, or else `Undecided` if one is undecided."""
+    """Raise `Withdrawn` if a rollout was withdrawn, or else `Undecided` if one is undecided."""
     by_state = {rollout.state: rollout for rollout in rollouts}
     for state, error in (RolloutState.WITHDRAWN, Withdrawn), (RolloutState.UNDECIDED, Undecided):
         if rollout := by_state.get(state):

@@ -37,12 +37,14 @@ def find(control: Control, address: str) -> Socket:
     """
     network, name = split(control, address)
     if "." not in name:
-        own = control.store.flows.sockets(network, name)
-        if len(own) == 1:
-            return own[0]
-        if own:
-            first = socket_name(name, own[0].spec.name)
-            raise NotFound("socket", name, near=first, remedy=f"{name} has {len(own)} sockets")
+        of_processor = control.store.flows.sockets(network, name)
+        if len(of_processor) == 1:
+            return of_processor[0]
+        if of_processor:
+            first = socket_name(name, of_processor[0].spec.name)
+            raise NotFound(
+                "socket", name, near=first, remedy=f"{name} has {len(of_processor)} sockets"
+            )
     try:
         return control.store.flows.socket(name, network)
     except NotFound:
@@ -54,7 +56,7 @@ def find(control: Control, address: str) -> Socket:
 
 
 def find_target(control: Control, address: str) -> Socket:
-    """Return the socket for a send, as `find` does; a former address leads to the present socket."""
+    """Return the socket for a send, as `find` does; a former address leads to the present one."""
     try:
         return find(control, address)
     except NotFound as error:
@@ -66,21 +68,28 @@ def find_target(control: Control, address: str) -> Socket:
 
 
 def present_address(control: Control, address: str) -> str:
-    """Return the present address of a socket or processor that was renamed or moved; else the address itself."""
+    """Return the present address of a socket or processor that was renamed or moved.
+
+    Any other address is returned unchanged.
+    """
     network, name = split(control, address)
     history = control.store.renaming.history()
-    networks = {network} if network else {network_of(item.old) for item in history.renamings}
+    networks = (
+        {network} if network else {network_of(renaming.old) for renaming in history.renamings}
+    )
     inner = name if "." in name else socket_prefix(name)
-    former = {named_queue(item, inner) for item in networks}
-    found = {history.present(old) for old in former} - former
-    if network and not found:  # it may have been renamed before its network was
+    former = {named_queue(home, inner) for home in networks}
+    candidates = {history.present(old) for old in former} - former
+    if network and not candidates:  # it may have been renamed before its network was
         spans = history.spans(queue_prefix(network))
         earlier = {history.present(QueueName(span.name + inner), span.until) for span in spans}
-        found = {new for new in earlier if new.startswith(queue_prefix(network))} - former
+        candidates = {new for new in earlier if new.startswith(queue_prefix(network))} - former
     # Without a network, only a new name inside of one tells something.
-    found = {new for new in found if network or socket_of(new) != inner}
+    candidates = {new for new in candidates if network or socket_of(new) != inner}
     return (
-        address_of_queue(QueueName(found.pop().removesuffix("."))) if len(found) == 1 else address
+        address_of_queue(QueueName(candidates.pop().removesuffix(".")))
+        if len(candidates) == 1
+        else address
     )
 
 
@@ -128,12 +137,15 @@ def list_sockets(control: Control, network: str = "", processor: str = "") -> li
 
 
 def of_applications(control: Control, framework: str) -> dict[str, dict[str, Socket]]:
-    """Return the sockets of the processors whose source has the key `framework`, by network and name."""
+    """Return the sockets of the processors whose source has the key `framework`.
+
+    They are keyed by network and name.
+    """
     flows = control.store.flows
-    own = {(p.network, p.name) for p in flows.processors() if getattr(p.spec.source, framework)}
+    places = {(p.network, p.name) for p in flows.processors() if getattr(p.spec.source, framework)}
     return {
-        network: {s.name: s for s in flows.sockets(network) if (network, s.processor) in own}
-        for network in {network for network, _ in own}
+        network: {s.name: s for s in flows.sockets(network) if (network, s.processor) in places}
+        for network in {network for network, _ in places}
     }
 
 
@@ -162,7 +174,7 @@ def task(control: Control, name: str) -> tuple[Task, list[Socket]]:
             remedy=f"name one, such as {owners[0]}.{name.rpartition('.')[2]}",
         )
     if not users or users[0].task is None:
-        known = [item.name for item in tasks(control)]
+        known = [loaded.name for loaded in tasks(control)]
         raise NotFound("task", name, near=nearest(name, known), remedy="flowctl ls tasks")
     return users[0].task, users
 
@@ -170,18 +182,20 @@ def task(control: Control, name: str) -> tuple[Task, list[Socket]]:
 def override(control: Control, name: str, code: str) -> Task:
     """Replace the code of a task; empty code restores the original."""
     control.refuse_readonly()
-    found, users = task(control, name)
+    loaded, users = task(control, name)
     network = users[0].network
-    name = socket_name(found.processor, found.name)
+    name = socket_name(loaded.processor, loaded.name)
     control.may_write(Right.DEVELOP, network)
     change_log.record_network_change(
         control,
         network,
         "update",
         f"flowctl update task {name}" + ("" if code else " --reset"),
-        lambda: control.store.flows.override_code(network, found.processor, found.name, code),
-        changes=[found.processor],
-        restarted=found.processor if code == found.code else "",  # otherwise a difference shows it
+        lambda: control.store.flows.override_code(network, loaded.processor, loaded.name, code),
+        changes=[loaded.processor],
+        restarted=loaded.processor
+        if code == loaded.code
+        else "",  # otherwise a difference shows it
         everything=True,
     )
-    return found
+    return loaded

@@ -23,18 +23,18 @@ def list_functions(control: Control, place: str) -> list[Function]:
     """
     name = place.removeprefix("processor/")
     try:
-        found = processors.find(control, name)
+        processor = processors.find(control, name)
     except NotFound:
         socket = sockets.find(control, place.removeprefix("socket/"))
-        found = processors.find(control, address_of(socket.network, socket.processor))
-    text = module_text(control, found.network, found.spec.source)
+        processor = processors.find(control, address_of(socket.network, socket.processor))
+    text = module_text(control, processor.network, processor.spec.source)
     if text is None:
         raise NotFound(
             "source of processor",
-            found.name,
+            processor.name,
             remedy="flowctl ls tasks shows what workers have seen",
         )
-    return _read(text[0], found.spec.source.module.partition(":")[2], text[1] or found.name)
+    return _read(text[0], processor.spec.source.module.partition(":")[2], text[1] or processor.name)
 
 
 def in_file(place: str) -> list[Function]:

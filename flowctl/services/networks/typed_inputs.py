@@ -18,14 +18,19 @@ from flowctl.services.networks import recipes
 def needed_arguments(spec: NetworkSpec, socket: str) -> tuple[str, ...]:
     """Return the arguments that a call of a socket needs, if there are several."""
     for processor in spec.processors:
-        for own in processor.sockets:
-            if socket_name(processor.name, own.name) == socket:
-                return join_arguments(own, function_of(processor, own, recipes.source_text))
+        for socket_spec in processor.sockets:
+            if socket_name(processor.name, socket_spec.name) == socket:
+                return join_arguments(
+                    socket_spec, function_of(processor, socket_spec, recipes.source_text)
+                )
     return ()
 
 
 def with_arguments(spec: NetworkSpec, socket: str, payload: Payload) -> Payload:
-    """Return an input as the arguments of its function, if it is a JSON object with all that a join needs."""
+    """Return an input as the arguments of its function.
+
+    That applies only to a JSON object with all that a join needs; other inputs stay unchanged.
+    """
     if payload.content_type != JSON or payload.argument:
         return payload
     needed = needed_arguments(spec, socket)

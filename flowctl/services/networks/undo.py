@@ -60,19 +60,20 @@ def undo(control: Control, number: int = 0, *, force: bool = False) -> list[Entr
 
     Raises:
         Conflict: an object was changed later.
-        Refused: the change cannot be undone, or messages wait in queues that would lose their consumer.
+        Refused: the change cannot be undone, or messages wait in queues that would lose their
+            consumer.
     """
     control.refuse_readonly()
     if number:
         return take_back(control, [change_log.find(control, number)], force=force)
-    found = due(control)
-    if found.over:
-        commands = "; ".join(f"flowctl undo {entry.id}" for entry in _in_order(found.entries))
+    latest = due(control)
+    if latest.over:
+        commands = "; ".join(f"flowctl undo {entry.id}" for entry in _in_order(latest.entries))
         raise Refused(
-            f"your latest change, {found.over.id} ({found.over.action}), cannot be undone",
-            remedy=f"{commands} undoes the one before: {found.what}",
+            f"your latest change, {latest.over.id} ({latest.over.action}), cannot be undone",
+            remedy=f"{commands} undoes the one before: {latest.what}",
         )
-    return take_back(control, found.entries, force=force)
+    return take_back(control, latest.entries, force=force)
 
 
 def take_back(control: Control, chosen: Sequence[Entry], *, force: bool = False) -> list[Entry]:
@@ -86,7 +87,10 @@ def take_back(control: Control, chosen: Sequence[Entry], *, force: bool = False)
 
 
 def _in_order(entries: Sequence[Entry]) -> list[Entry]:
-    """Return changes in the order of their undo; messages are last, as their queues may have to return first."""
+    """Return changes in the order of their undo.
+
+    Moves of messages are last, as their queues may have to return first.
+    """
     return sorted(entries, key=lambda entry: (entry.shift is not None, -entry.id))
 
 
@@ -107,7 +111,10 @@ def redo(control: Control, number: int = 0, *, force: bool = False) -> list[Entr
 
 
 def effect(control: Control, entry: Entry) -> str:
-    """Return the result of a change that was just undone or redone; for messages, where they are now."""
+    """Return the result of a change that was just undone or redone.
+
+    For messages, that is where they are now.
+    """
     undone_by = change_log.find(control, entry.id).undone_by if entry.shift else 0
     return change_log.find(control, undone_by).result if undone_by else entry.result
 
@@ -122,8 +129,8 @@ def due(control: Control) -> Due:
     for entry in change_log.history(control, who=control.who, limit=_RECENT):
         if entry.undoes or entry.undone_by or entry.action == FOLLOW:
             continue
-        if found := [other for other in _batch(control, entry) if other.can_be_undone]:
-            return Due(entries=found, made=entry, over=over)
+        if undoable := [other for other in _batch(control, entry) if other.can_be_undone]:
+            return Due(entries=undoable, made=entry, over=over)
         over = over or entry
     raise NotFound("change", "", message="there is nothing to undo", remedy="flowctl history")
 
@@ -134,13 +141,13 @@ def due_again(control: Control) -> Due:
     Raises:
         NotFound: there is nothing to redo.
     """
-    mine = change_log.history(control, who=control.who, limit=_RECENT)
+    of_user = change_log.history(control, who=control.who, limit=_RECENT)
     # By the undo, not by the author of the change: a user can undo changes of others.
     undone = control.store.journal.undone_entries(
-        [entry.id for entry in mine if entry.action == "undo"]
+        [entry.id for entry in of_user if entry.action == "undo"]
     )
     undos = {entry.undone_by for entry in undone}
-    newest = next((entry for entry in mine if entry.id in undos), None)
+    newest = next((entry for entry in of_user if entry.id in undos), None)
     if newest is None:
         raise NotFound("change", "", message="there is nothing to redo", remedy="flowctl history")
     numbers = {entry.id for entry in _batch(control, newest)}
@@ -148,6 +155,7 @@ def due_again(control: Control) -> Due:
 
 
 def _batch(control: Control, entry: Entry) -> list[Entry]:
+    """Return the changes that were made by the same command as this one."""
     return control.store.journal.entries(batch=entry.batch, limit=_RECENT)
 
 
@@ -167,6 +175,7 @@ def _refuse_undo(entry: Entry) -> None:
 
 
 def _reverse(control: Control, entry: Entry, *, again: bool, force: bool) -> None:
+    """Undo a change of any kind, or with `again` redo it."""
     right = Right.OPERATE if all(map(_is_operated, entry.differences)) else Right.DEVELOP
     control.may_write(right, entry.network)
     if entry.shift is not None:
@@ -176,8 +185,8 @@ def _reverse(control: Control, entry: Entry, *, again: bool, force: bool) -> Non
     elif entry.differences[0].kind == socket_pauses.KIND:
         _pause(control, entry, again=again)
     elif entry.differences[0].kind == renaming.KIND:
-        made = _entry(control, entry, entry.result, again=again)
-        renaming.reverse(control, entry, made, again=again)
+        reversal = _entry(control, entry, entry.result, again=again)
+        renaming.reverse(control, entry, reversal, again=again)
     else:
         _network(control, entry, again=again, force=force)
 
@@ -192,6 +201,7 @@ def _is_operated(change: Difference) -> bool:
 
 
 def _shift(control: Control, entry: Entry, shift: Shift, *, again: bool) -> None:
+    """Undo or redo a move or a purge of messages."""
     history = control.store.renaming.history()
     # A queue of the trash keeps its name.
     target = shift.target if is_trash(shift.target) else history.present(shift.target, entry.at)
@@ -226,20 +236,21 @@ def _shift_again(control: Control, entry: Entry, shift: Shift) -> None:
 
 
 def _move_back(control: Control, entry: Entry, shift: Shift) -> int:
-    found = {message.id for message in queues.all_messages(control, shift.target)}
+    in_target = {message.id for message in queues.all_messages(control, shift.target)}
     # A move without a result was interrupted: some messages never left their queue.
     stayed = [] if entry.result else queues.all_messages(control, shift.source)
-    missing = set(shift.ids) - found - {message.id for message in stayed}
+    missing = set(shift.ids) - in_target - {message.id for message in stayed}
     if missing:
         raise Conflict(
             f"{plural(len(missing), 'message')} of change {entry.id} left {shift.target} later"
         )
     queues.ensure(control, [shift.source])
-    moved = [id_ for id_ in shift.ids if id_ in found]
+    moved = [id_ for id_ in shift.ids if id_ in in_target]
     return backlog.move(control, shift.target, shift.source, ids=moved) if moved else 0
 
 
 def _agent(control: Control, entry: Entry, *, again: bool) -> None:
+    """Undo or redo a request to an agent."""
     (change,) = entry.differences
     expected, target = (change.before, change.after) if again else (change.after, change.before)
 
@@ -254,6 +265,7 @@ def _agent(control: Control, entry: Entry, *, again: bool) -> None:
 
 
 def _pause(control: Control, entry: Entry, *, again: bool) -> None:
+    """Undo or redo the pausing or resuming of a socket."""
     (change,) = _differences_of(entry, again=again)
 
     def work() -> tuple[None, Entry]:
@@ -281,6 +293,7 @@ class _UndoPlan(Struct, frozen=True, kw_only=True):
 
 
 def _network(control: Control, entry: Entry, *, again: bool, force: bool) -> None:
+    """Undo or redo a change of a network."""
     # The revision first: if the network changes in between, it is read again.
     revision = control.store.revision()
     planned = _plan(control, entry, again=again)
@@ -303,7 +316,7 @@ def _network(control: Control, entry: Entry, *, again: bool, force: bool) -> Non
 
 
 def _plan(control: Control, entry: Entry, *, again: bool) -> _UndoPlan:
-    """Read the network and return what changes; raises `Conflict` if an object was changed later."""
+    """Read the network and return what changes; raise `Conflict` if an object changed later."""
     present = control.store.journal.desired_state(entry.network)
     target = revert(present, entry.differences, again=again)
     spec = target.spec if target else NetworkSpec(name=entry.network)
@@ -338,7 +351,10 @@ def _refuse_invalid(
 
 
 def _carry_out(control: Control, planned: _UndoPlan, as_of: datetime) -> None:
-    """Change the network, in the transaction of the change log; sockets get their IDs of that time."""
+    """Change the network, in the transaction of the change log.
+
+    Sockets get the IDs that they had at `as_of`.
+    """
     flows = control.store.flows
     name = planned.spec.name
     if planned.target is None:
@@ -355,10 +371,13 @@ def _carry_out(control: Control, planned: _UndoPlan, as_of: datetime) -> None:
 
 
 def _entry(control: Control, entry: Entry, result: str, *, again: bool) -> Entry:
+    """Return the entry of the change log for the undo or redo of a change."""
     action = "redo" if again else "undo"
-    made = change_log.entry_of(control, action, f"flowctl {action} {entry.id}", entry.network)
+    reversal = change_log.entry_of(control, action, f"flowctl {action} {entry.id}", entry.network)
     changed = _differences_of(entry, again=again)
-    return replace(made, objects=entry.objects, result=result, differences=changed, undoes=entry.id)
+    return replace(
+        reversal, objects=entry.objects, result=result, differences=changed, undoes=entry.id
+    )
 
 
 def _differences_of(entry: Entry, *, again: bool) -> tuple[Difference, ...]:

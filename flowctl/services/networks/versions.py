@@ -46,7 +46,9 @@ class VersionAddress(NamedTuple):
 
 
 def address(control: Control, text: str) -> VersionAddress:
-    """Read `shop`, `shop@12`, `shop/price` or `shop/price@12`; an empty name is the selected network.
+    """Read `shop`, `shop@12`, `shop/price` or `shop/price@12`.
+
+    An empty name is the selected network.
 
     Raises:
         InvalidInput: the number is invalid, or the network is ambiguous.
@@ -71,13 +73,16 @@ def is_address(text: str) -> bool:
 
 
 def pages(control: Control, network: str = "", processor: str = "") -> Iterator[list[Entry]]:
-    """Yield the versions of a network, or of all, newest first; with a processor those that changed it."""
+    """Yield the versions of a network, or of all, newest first.
+
+    With a processor, only those that changed it are included.
+    """
     before = 0
-    while found := control.store.journal.entries(
+    while page := control.store.journal.entries(
         network=scope(control, network), versions=True, before=before, limit=_ROWS
     ):
-        yield [entry for entry in found if not processor or _concerns(entry, processor)]
-        before = found[-1].id
+        yield [entry for entry in page if not processor or _concerns(entry, processor)]
+        before = page[-1].id
 
 
 def list_versions(
@@ -139,18 +144,20 @@ def spec(control: Control, place: VersionAddress) -> NetworkSpec | None:
     if place.number is None:
         present = control.store.journal.desired_state(place.network)
         return present.spec if present else None
-    found, changed = control.store.journal.since_version(place.network, place.number)
-    return _without(place.network, found, changed[:-1] if place.number else changed)
+    stored, changed = control.store.journal.since_version(place.network, place.number)
+    return _without(place.network, stored, changed[:-1] if place.number else changed)
 
 
 def spec_at(control: Control, network: str, moment: datetime) -> tuple[NetworkSpec | None, int]:
-    """Return the recipe that a network had at a moment, and its version; None if the network did not exist.
+    """Return the recipe that a network had at a moment, and its version.
+
+    The recipe is None if the network did not exist.
 
     Raises:
         NotFound: a change since then has expired.
     """
-    made = (entry for page in pages(control, network) for entry in page)
-    number = next((entry.version for entry in made if entry.at <= moment), 0)
+    entries = (entry for page in pages(control, network) for entry in page)
+    number = next((entry.version for entry in entries if entry.at <= moment), 0)
     if not number and _creation(control, network, moment) > moment:
         return None, 0
     present, changed = control.store.journal.since_version(network, number)
@@ -159,9 +166,12 @@ def spec_at(control: Control, network: str, moment: datetime) -> tuple[NetworkSp
 
 
 def _creation(control: Control, network: str, default: datetime) -> datetime:
-    """Return when a network was created, which daemons and earlier releases do not record as a change."""
+    """Return when a network was created.
+
+    Daemons and earlier releases do not record that as a change.
+    """
     known = control.store.flows.networks()
-    return next((found.created_at for found in known if found.name == network), default)
+    return next((candidate.created_at for candidate in known if candidate.name == network), default)
 
 
 def export(control: Control, text: str) -> str:
@@ -233,33 +243,33 @@ def _versioned_address(control: Control, text: str) -> VersionAddress:
     return place
 
 
-def _require_existing(found: NetworkSpec | None, place: VersionAddress) -> NetworkSpec:
+def _require_existing(network: NetworkSpec | None, place: VersionAddress) -> NetworkSpec:
     """Return the network, or one with only the processor of the address."""
-    if found is None:
+    if network is None:
         raise Refused(
             f"network {place.network} did not exist in version {place.number}",
             remedy=f"choose another one: flowctl versions {place.network}",
         )
-    if place.processor and not _only(found, place.processor).processors:
+    if place.processor and not _only(network, place.processor).processors:
         raise NotFound(
             "processor", str(place), remedy=f"flowctl versions {place._replace(number=None)}"
         )
-    return _only(found, place.processor)
+    return _only(network, place.processor)
 
 
 def _changes(place: VersionAddress, old: NetworkSpec | None, new: NetworkSpec | None) -> Changes:
-    old, new = (found and _only(found, place.processor) for found in (old, new))
+    old, new = (network and _only(network, place.processor) for network in (old, new))
     if old is None and new is None:
         return Changes(network=place.network, new=False)
     return diff(old, new)
 
 
-def _only(found: NetworkSpec, processor: str) -> NetworkSpec:
+def _only(network: NetworkSpec, processor: str) -> NetworkSpec:
     """Return a network with only this processor; with all of them if the name is empty."""
     if not processor:
-        return found
-    own = tuple(item for item in found.processors if item.name == processor)
-    return NetworkSpec(name=found.name, strategy=found.strategy, processors=own)
+        return network
+    selected = tuple(candidate for candidate in network.processors if candidate.name == processor)
+    return NetworkSpec(name=network.name, strategy=network.strategy, processors=selected)
 
 
 def _without(
@@ -269,20 +279,20 @@ def _without(
 
     The newest change comes first. The network keeps its present name if it was renamed.
     """
-    found = differences(diff(None, present)) if present else ()
-    objects = {_key(item): msgspec.to_builtins(item.after) for item in found}
+    parts = differences(diff(None, present)) if present else ()
+    objects = {_key(difference): msgspec.to_builtins(difference.after) for difference in parts}
     for entry in later:
-        for item in entry.differences:
-            if item.kind in RECIPE_KINDS:
-                objects[_key(item)] = _former(objects.get(_key(item)), item)
-    made = [
+        for difference in entry.differences:
+            if difference.kind in RECIPE_KINDS:
+                objects[_key(difference)] = _former(objects.get(_key(difference)), difference)
+    removals = [
         Difference(kind=kind, name=name, before=value)
         for (kind, name), value in objects.items()
         if value is not None
     ]
-    if all(item.kind != "network" for item in made):
+    if all(difference.kind != "network" for difference in removals):
         return None
-    state = revert(None, made)
+    state = revert(None, removals)
     comments = present.comments if present else ()
     return structs.replace(state.spec, name=network, comments=comments) if state else None
 

@@ -1,4 +1,7 @@
-"""Keeps the code of a withdrawn canary from being released again unnoticed, as by a pipeline that runs twice."""
+"""Keeps the code of a withdrawn canary from being released again unnoticed.
+
+That could happen in a pipeline that runs twice.
+"""
 
 from __future__ import annotations
 
@@ -20,10 +23,13 @@ _REMEDY = "repair the code; or try it again with --canary 10%, or give it all ru
 
 
 def review(control: Control, plans: Sequence[Plan], *, may_refuse: bool) -> list[Plan]:
-    """Return plans with a warning if they release withdrawn code again; call it after their canaries are set.
+    """Return plans with a warning if they release withdrawn code again.
+
+    Call it after their canaries are set.
 
     Raises:
-        Refused: with `may_refuse`, code whose calls were worse would get all runs, under the same settings.
+        Refused: with `may_refuse`, code whose calls were worse would get all runs, under the same
+            settings.
     """
     reviewed = []
     for planned in plans:
@@ -38,11 +44,17 @@ def review(control: Control, plans: Sequence[Plan], *, may_refuse: bool) -> list
 
 
 def _find_withdrawal(control: Control, planned: Plan) -> Rollout | None:
-    """Return the last rollout of the planned code, if that was withdrawn in favour of the present code."""
+    """Return the last rollout of the planned code, if it was withdrawn for the present code."""
     changes = canary_changes.new_code(planned.changes)
-    before = {it.name: it.before for it in changes if isinstance(it.before, ProcessorSpec)}
-    after = {it.name: it.after for it in changes if isinstance(it.after, ProcessorSpec)}
-    for rollout in control.store.rollouts.latest(planned.changes.network) if changes else ():
+    before = {
+        change.name: change.before for change in changes if isinstance(change.before, ProcessorSpec)
+    }
+    after = {
+        change.name: change.after for change in changes if isinstance(change.after, ProcessorSpec)
+    }
+    if not changes:
+        return None
+    for rollout in control.store.rollouts.latest(planned.changes.network):
         if rollout.previous.keys() <= after.keys() and _had_code(control, rollout, 0, after):
             is_withdrawn = rollout.state is RolloutState.WITHDRAWN
             return rollout if is_withdrawn and _had_code(control, rollout, -1, before) else None
@@ -52,23 +64,37 @@ def _find_withdrawal(control: Control, planned: Plan) -> Rollout | None:
 def _had_code(
     control: Control, rollout: Rollout, offset: int, specs: Mapping[str, ProcessorSpec]
 ) -> bool:
-    """Return whether the processors of a rollout had this code in its version, or `offset` versions from it."""
+    """Return whether the processors of a rollout had this code in its version.
+
+    `offset` is added to the number of that version.
+    """
     address = versions.VersionAddress(rollout.network, number=rollout.version + offset)
     try:
         network = versions.spec(control, address)
     except (NotFound, Denied):
         return False
-    former = [it for it in (network.processors if network else ()) if it.name in rollout.previous]
-    return bool(former) and all(with_code_of(it, specs[it.name]) == it for it in former)
+    former = [
+        processor
+        for processor in (network.processors if network else ())
+        if processor.name in rollout.previous
+    ]
+    return bool(former) and all(
+        with_code_of(processor, specs[processor.name]) == processor for processor in former
+    )
 
 
 def _repeats_failure(planned: Plan, rollout: Rollout) -> bool:
-    """Return whether the scheduler found the calls worse, and nothing limits or may repair that now."""
-    # A canary that could not start may have lacked a secret, and people also abort to change their plan.
+    """Return whether the scheduler found the calls worse, and nothing limits or may repair that."""
+    # A canary that could not start may have lacked a secret, and people also abort to change their
+    # plan.
     if rollout.serving_at is None or rollout.reason.startswith(BY_HAND):
         return False
     names = rollout.previous.keys()
     if planned.canary and names <= set(planned.canary.processors):
         return False
-    own = tuple(it for it in planned.changes.changes if processor_of(SocketName(it.name)) in names)
-    return not any(canary_changes.immediate(replace(planned.changes, changes=own), names))
+    of_canary = tuple(
+        change
+        for change in planned.changes.changes
+        if processor_of(SocketName(change.name)) in names
+    )
+    return not any(canary_changes.immediate(replace(planned.changes, changes=of_canary), names))

@@ -25,7 +25,7 @@ class Hosts:
     applied: ProcessorSpec | None = None
     """A processor of the application, if its network exists."""
     is_like_shell: bool = True
-    """Whether the agent of this machine has the user and the files of this process, and may run them."""
+    """Whether this machine's agent has the user and files of this process, and may run them."""
     pin: str = ""
     """The agent for tasks that run in place; empty if they need no `host`."""
     others: tuple[str, ...] = ()
@@ -66,11 +66,14 @@ def _applied(control: Control, network: str) -> ProcessorSpec | None:
         processors = control.store.flows.spec(network).processors
     except NotFound:
         return None
-    return next((item for item in processors if item.source.application), None)
+    return next((processor for processor in processors if processor.source.application), None)
 
 
 def _local_agent(control: Control, agents: list[Agent], preferred: str) -> Agent | None:
-    """Return the agent of this machine; of several, the one that has the application or the usual name."""
+    """Return the agent of this machine.
+
+    Of several, that is the one that has the application or the usual name.
+    """
     nodes = {node.name: node for node in control.store.fleet.nodes()}
 
     def is_local(agent: Agent) -> bool:
@@ -88,7 +91,8 @@ def _local_agent(control: Control, agents: list[Agent], preferred: str) -> Agent
 def _is_like_shell(control: Control, agent: Agent) -> bool:
     """Return False for an agent of another user, in a container, or in the sandbox of a service."""
     if agent.status in _ENDED or not procfs.exists(agent.pid):
-        return os.path.exists(agent_lock(agent_folder(control.settings.paths, agent.name)))  # noqa: PTH110
+        lock = agent_lock(agent_folder(control.settings.paths, agent.name))
+        return os.path.exists(lock)  # noqa: PTH110
     has_same_files = list(procfs.mounts(procfs.folder_of(agent.pid))) == list(procfs.mounts())
     return has_same_files and procfs.user_of(agent.pid) == os.geteuid()
 
@@ -99,8 +103,8 @@ def _is_spread(control: Control, network: str, applied: ProcessorSpec, local: Ag
         return False
     deployments = control.store.fleet.deployments(network)
     serving = {
-        item.agent
-        for item in deployments
-        if item.processor == applied.name and item.status in SERVING
+        deployment.agent
+        for deployment in deployments
+        if deployment.processor == applied.name and deployment.status in SERVING
     }
     return bool(serving - {local.name if local else ""})

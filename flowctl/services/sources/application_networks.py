@@ -1,4 +1,7 @@
-"""Chooses the network of an application that is applied without a recipe: the one that its senders use."""
+"""Chooses the network of an application that is applied without a recipe.
+
+It is the one that its senders use.
+"""
 
 from __future__ import annotations
 
@@ -28,20 +31,27 @@ class _Applied(NamedTuple):
 
 
 def choose(control: Control, source: Source, found: Description) -> NetworkChoice:
-    """Return the network that the settings of an application name, or the selected one, or that of its own name.
+    """Return the network for an application.
 
-    A selected network that contains something else is never replaced. A renamed network keeps its application.
+    That is the one that its settings name, or the selected one, or that of its own name.
+
+    A selected network that contains something else is never replaced. A renamed network keeps its
+    application.
 
     Raises:
         Refused: the selected network may have another application.
     """
     existing = {network.name for network in control.store.flows.networks()}
     applied = _applied(control, source)
-    own = _tasks_of(found)
+    tasks = _tasks_of(found)
     folder = _folder(source)
     # Many projects have the same module, such as `config.celery`, and share the tasks of libraries.
-    certain = {name for name, it in applied.items() if it.tasks <= own or folder in it.folders}
-    running = {name for name, it in applied.items() if 2 * len(it.tasks & own) > len(it.tasks)}
+    certain = {
+        name for name, other in applied.items() if other.tasks <= tasks or folder in other.folders
+    }
+    running = {
+        name for name, other in applied.items() if 2 * len(other.tasks & tasks) > len(other.tasks)
+    }
     running |= certain
     history = control.store.renaming.history()
 
@@ -55,10 +65,14 @@ def choose(control: Control, source: Source, found: Description) -> NetworkChoic
         if selected in certain or selected not in existing:
             chosen = selected
         elif selected in applied:
-            lost = first_of(sorted(applied[selected].tasks - own))
+            lost = first_of(sorted(applied[selected].tasks - tasks))
             raise Refused(
-                f"the selected network {selected} may be another application: {source.application} lacks {lost}",
-                remedy=f"select {chosen}, or name {selected} in a recipe or in the settings of the application",
+                f"the selected network {selected} may be another application: "
+                f"{source.application} lacks {lost}",
+                remedy=(
+                    f"select {chosen}, or name {selected} in a recipe or in the "
+                    "settings of the application"
+                ),
             )
     warnings = _warnings(source.application, chosen, selected, set(applied), running)
     return NetworkChoice(chosen, tuple(warnings))
@@ -70,22 +84,24 @@ def _warnings(
     if selected and selected != chosen:
         yield f"{application} is applied to network {chosen}, not to the selected {selected}"
     if chosen in applied - running:
-        yield f"{application} lacks at least half of the tasks of network {chosen}, which it replaces"
+        yield (
+            f"{application} lacks at least half of the tasks of network {chosen}, which it replaces"
+        )
     if running and chosen not in running:
         yield f"network {min(running)} also runs {application}; schedules will fire in both"
 
 
 def _applied(control: Control, source: Source) -> dict[str, _Applied]:
     """Return the networks that have an application of the same framework."""
-    found: dict[str, _Applied] = {}
+    by_network: dict[str, _Applied] = {}
     for processor in control.store.flows.processors():
         other = processor.spec.source
         if (source.celery and other.celery) or (source.django and other.django):
             sockets = control.store.flows.sockets(processor.network, processor.name)
-            known = found.setdefault(processor.network, _Applied(set(), set()))
+            known = by_network.setdefault(processor.network, _Applied(set(), set()))
             known.tasks.update({socket.spec.task for socket in sockets} - {OTHER_TASKS})
             known.folders.add(_folder(other))
-    return found
+    return by_network
 
 
 def _folder(source: Source) -> tuple[Path, str]:
@@ -93,6 +109,10 @@ def _folder(source: Source) -> tuple[Path, str]:
     return Path(source.project, source.path), source.application
 
 
-def _tasks_of(found: Description) -> set[str]:
-    sockets = (keys for item in found.processors.values() for keys in item["sockets"].values())
+def _tasks_of(description: Description) -> set[str]:
+    sockets = (
+        keys
+        for processor in description.processors.values()
+        for keys in processor["sockets"].values()
+    )
     return {keys["task"] for keys in sockets}

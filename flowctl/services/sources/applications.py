@@ -1,4 +1,4 @@
-"""Finds the tasks of a Celery or Django application, where they run, and what their executors need."""
+"""Finds the tasks of a Celery or Django application, where they run, and what executors need."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ from flowctl.text import texts
 from flowctl.text.formatting import first_of, printable
 
 MOST_BY_CORES = 8
-"""The default concurrency on large machines, where one per core would take all slots of an agent."""
+"""The default concurrency on large machines, where one per core would take all of the slots."""
 _MOST_HOME_IMPORTS = 5
 
 
@@ -73,7 +73,8 @@ class Discovery:
             InvalidInput: it cannot be imported, or has no tasks.
             Refused: it has to run in its directory, which the hosts of the cluster lack.
         """
-        source, given = spec.source, _given_variables(spec)
+        source = spec.source
+        given = _given_variables(spec)
         shell = [name for name in shell_variables.own(os.environ) if name not in given]
         environ = _inherited_by_import(shell if spec.env_file else ()) | given
         report = probe(source, environ, spec.interpreter)
@@ -105,37 +106,45 @@ class Discovery:
     def _application(
         self, source: Source, report: Report, keys: dict[str, Any], local_reason: str
     ) -> Application:
-        found = report.description
-        processors = _processors(found, min(self._cores, MOST_BY_CORES))
-        applied = partial(self._applied_processors, source, found)
+        description = report.description
+        processors = _processors(description, min(self._cores, MOST_BY_CORES))
+        applied = partial(self._applied_processors, source, description)
         warn = self.warnings.append
-        return Application(processors, keys, warn, local_reason, found.entries, applied)
+        return Application(processors, keys, warn, local_reason, description.entries, applied)
 
-    def _network(self, source: Source, found: Description) -> NetworkChoice:
-        """Return the network for this and the earlier applications; raise `Refused` if they name different ones."""
+    def _network(self, source: Source, description: Description) -> NetworkChoice:
+        """Return the network for this and the earlier applications.
+
+        Raises `Refused` if they name different ones.
+        """
         if self._hosts_of is None:
-            return NetworkChoice(found.network)
-        if found.is_chosen and self._named_network not in ("", found.network):
+            return NetworkChoice(description.network)
+        if description.is_chosen and self._named_network not in ("", description.network):
             raise Refused(
-                f"the applications send to different networks: {self._named_network} and {found.network}",
+                "the applications send to different networks: "
+                f"{self._named_network} and {description.network}",
                 remedy="name the same network in both, or apply each one alone",
             )
-        if found.is_chosen:
-            self._named_network = found.network
+        if description.is_chosen:
+            self._named_network = description.network
         if self._named_network:
-            found = replace(found, network=self._named_network, is_chosen=True)
-        return self._network_of(source, found) if self._network_of else NetworkChoice(found.network)
+            description = replace(description, network=self._named_network, is_chosen=True)
+        return (
+            self._network_of(source, description)
+            if self._network_of
+            else NetworkChoice(description.network)
+        )
 
     def _applied_processors(
-        self, source: Source, found: Description, network: str
+        self, source: Source, description: Description, network: str
     ) -> list[ProcessorSpec]:
         """Return those of a Celery application; without a recipe, it names the network itself."""
         name = self.network.name if self._hosts_of else network
         spec = self._applied(name) if self._applied and source.celery else None
         return [
-            item
-            for item in (spec.processors if spec else ())
-            if item.source.celery == source.celery or item.name in found.processors
+            processor
+            for processor in (spec.processors if spec else ())
+            if processor.source.celery == source.celery or processor.name in description.processors
         ]
 
     def complete(self, spec: NetworkSpec, names: Collection[str]) -> NetworkSpec:
@@ -148,13 +157,13 @@ class Discovery:
         for name in names:
             values["processors"][name].pop("sockets", None)
             values["processors"][name]["source"].pop("snapshot", None)
-        sources = {item.source.application for item in spec.processors if item.name in names}
+        sources = {named.source.application for named in spec.processors if named.name in names}
 
-        def find(found: ProcessorSpec) -> Application | None:
-            return self.find(found) if found.source.application in sources else None
+        def find(processor: ProcessorSpec) -> Application | None:
+            return self.find(processor) if processor.source.application in sources else None
 
-        made = from_values(values, source=f"network {spec.name}", discover=find)
-        return replace(made, comments=spec.comments)
+        completed = from_values(values, source=f"network {spec.name}", discover=find)
+        return replace(completed, comments=spec.comments)
 
     def _choose(
         self, spec: ProcessorSpec, report: Report, copy: CopyDifferences, hosts: Hosts
@@ -181,11 +190,12 @@ class Discovery:
     def _inherited(
         self, spec: ProcessorSpec, shell: list[str], looked_up: set[str], hosts: Hosts
     ) -> list[str]:
-        """Return the variables of the shell for tasks that run as Celery's workers would: all of them."""
+        """Return the variables of the shell for tasks that run like Celery's workers: all."""
         may_store = hosts.stores_secrets and shell_variables.fit_in_secret(shell, os.environ)
         if shell and not hosts.stores_secrets:
             self.warnings.append(
-                "to give the tasks all variables of this shell: flowctl secret new-key, and apply again"
+                "to give the tasks all variables of this shell: flowctl secret new-key, "
+                "and apply again"
             )
         if not (may_store or self._is_private):
             return self._passed(spec, shell, looked_up)
@@ -203,7 +213,7 @@ class Discovery:
         return inherited
 
     def _passed(self, spec: ProcessorSpec, shell: list[str], looked_up: set[str]) -> list[str]:
-        """Return the variables of the shell that an application uses and its tasks get, and report them."""
+        """Return and report the shell's variables that an application uses and its tasks get."""
         used = shell_variables.used(shell, looked_up)
         if not spec.env_file:
             self.warnings += filter(None, [shell_variables.sentence(used, shell)])
@@ -229,23 +239,30 @@ class Discovery:
         return keys | parts | {"python": report.python}  # agents may run on another version
 
     def _with_parts(self, spec: ProcessorSpec, report: Report) -> dict[str, Any]:
-        """Return the source with the extras and groups that the import needs; a recipe only gets warnings."""
+        """Return the source with the extras and groups that the import needs.
+
+        A recipe only gets warnings.
+        """
         source = spec.source
         parts = dict[str, list[str]]()
         with suppress(FlowError, OSError):  # the plan reports it
-            found = optional_parts(
+            imported = optional_parts(
                 source, partial(_read, source), report.python, report.distributions
             )
-            for key, name, packages in found if source.dependencies else ():
+            needed = imported if source.dependencies else ()
+            for key, name, packages in needed:
                 parts.setdefault(key, []).append(name)
                 action = (
                     "hosts install that too"
                     if self._hosts_of
                     else f"add `{key}: [{name}]` to the source"
                 )
-                self.warnings.append(printable(
-                    f"{source.application} imports {first_of(packages)} of the {key[:-1]} {name}: {action}"
-                ))  # fmt: skip
+                self.warnings.append(
+                    printable(
+                        f"{source.application} imports {first_of(packages)} "
+                        f"of the {key[:-1]} {name}: {action}"
+                    )
+                )
         if not (parts and self._hosts_of):
             return {}
         inner = {"path": source.path} if source.path else {}
@@ -260,7 +277,7 @@ class Discovery:
 
 
 def _in_place(spec: ProcessorSpec, report: Report, hosts: Hosts | None) -> dict[str, Any]:
-    """Return the keys with which executors use the directory and the interpreter that the import used."""
+    """Return the keys with which executors use the directory and interpreter of the import."""
     source = spec.source
     folder = Path(spec.source.project, spec.source.path)
     paths = [*map(str, filter(Path.is_dir, [folder / "src"]))]
@@ -269,7 +286,8 @@ def _in_place(spec: ProcessorSpec, report: Report, hosts: Hosts | None) -> dict[
     if not (spec.requirements or spec.container.image):
         if spec.python and not spec.interpreter:
             raise InvalidInput(
-                f"python is {spec.python}, but the tasks in {folder} need the packages of {report.interpreter}",
+                f"python is {spec.python}, but the tasks in {folder} need the packages of "
+                f"{report.interpreter}",
                 remedy="remove `python`, or write the path of an interpreter there",
             )
         keys["python"] = report.interpreter
@@ -282,7 +300,10 @@ def _in_place(spec: ProcessorSpec, report: Report, hosts: Hosts | None) -> dict[
 
 
 def _own_packages(folder: Path, report: Report) -> set[str]:
-    """Return the subfolders with imported modules; many folders of data would end the search before them."""
+    """Return the subfolders with imported modules.
+
+    Many folders of data would end the search before them.
+    """
     top = os.path.join(folder.resolve(), "")  # noqa: PTH118
     inner = (file.removeprefix(top) for file in report.modules if file.startswith(top))
     return {path.partition("/")[0] for path in inner if "/" in path and "-packages/" not in path}
@@ -348,9 +369,12 @@ def _import_path(folders: Iterable[str]) -> dict[str, str]:
 
 
 def _as_at_home(spec: ProcessorSpec, first: HomeImport, shell: list[str]) -> HomeImport:
-    """Return an import without the variables of the files that the application loads itself, by its own rules.
+    """Return an import without the variables of the files that the application loads itself.
 
-    It gets only those without which it fails: the application needs them before it loads a file.
+    The application loads them by its own rules.
+
+    The import gets only those without which it fails: the application needs them before it
+    loads a file.
     """
     opened = first.report.opened
     others = tuple(file for file in spec.env_file if os.path.realpath(file.path) not in opened)
@@ -381,7 +405,7 @@ def _is_of_flowctl(name: str) -> bool:
 
 
 def _given_variables(spec: ProcessorSpec) -> dict[str, str]:
-    """Return the variables of a recipe as far as they are known here; secrets come from the shell."""
+    """Return the variables of a recipe that are known here; secrets come from the shell."""
     values: dict[str, str] = {}
     for file in spec.env_file:
         if file.shell or os.path.lexists(file.path):
@@ -393,18 +417,21 @@ def _given_variables(spec: ProcessorSpec) -> dict[str, str]:
 
 
 def _files(root: str, exclude: tuple[str, ...]) -> set[str]:
-    found = set[str]()
+    paths = set[str]()
     with suppress(OSError):  # the upload reports it
-        found.update(path for path, _ in islice(file_statuses(root, exclude), MAX_FILES + 1))
-    return found
+        paths.update(path for path, _ in islice(file_statuses(root, exclude), MAX_FILES + 1))
+    return paths
 
 
-def _processors(found: Description, by_cores: int) -> dict[str, dict[str, Any]]:
-    """Return the processors with their concurrency; only the default queue has processes while it is idle."""
-    most = found.concurrency or by_cores
+def _processors(description: Description, by_cores: int) -> dict[str, dict[str, Any]]:
+    """Return the processors with their concurrency.
+
+    Only the default queue has processes while it is idle.
+    """
+    most = description.concurrency or by_cores
     on_demand = {"concurrency": 0, "scale": {"min": 0, "max": most, "queue": 1, "cooldown": "5m"}}
-    sizes = {found.default: {"concurrency": most}}
+    sizes = {description.default: {"concurrency": most}}
     return {
         name: keys if "concurrency" in keys else sizes.get(name, on_demand) | keys
-        for name, keys in found.processors.items()
+        for name, keys in description.processors.items()
     }

@@ -23,7 +23,7 @@ _TRANSLATIONS = ".mo"
 
 
 def source_line(source: Source, kind: str) -> str:
-    """Return the line of a recipe that runs an application in a copy (`project`), or in place (`path`)."""
+    """Return the recipe line to run an application in a copy (`project`) or in place (`path`)."""
     place = f"path: {source.path or '.'}"
     if kind == "project":
         place = f"project: ., {place}" if source.path else "project: ."
@@ -48,22 +48,25 @@ class CopyDifferences:
         return ""
 
     def dotenv_files(self) -> list[str]:
-        """Return the absolute paths of the files of variables that the import reads, and a copy lacks."""
-        found = [file for file in sorted(self._left_out) if is_dotenv(Path(file).name)]
-        links = {file for file in found if os.path.realpath(file) != file}
-        return [file for file in found if not (file in links and os.path.realpath(file) in found)]
+        """Return the absolute paths of the dotenv files that the import reads and a copy lacks."""
+        files = [file for file in sorted(self._left_out) if is_dotenv(Path(file).name)]
+        links = {file for file in files if os.path.realpath(file) != file}
+        return [file for file in files if not (file in links and os.path.realpath(file) in files)]
 
     def new_env_files(self, spec: ProcessorSpec) -> list[str]:
         """Return the files that become the `env_file` of an application."""
         return [] if spec.env_file else self.dotenv_files()
 
     def has_unread_dotenv(self, folder: Path) -> bool:
-        """Return whether the folder of the code, or the project, has a `.env` that is neither uploaded nor read."""
+        """Return whether there is a `.env` that is neither uploaded nor read.
+
+        It is searched in the folder of the code, and in the project.
+        """
         files = {os.path.realpath(top / ".env") for top in (folder, self._root)}
         return any(map(os.path.isfile, files - {*self._uploaded, *self._report.opened}))
 
     def own_modules(self) -> dict[str, bytes]:
-        """Return the content of the uploaded modules that the import has loaded, by relative path."""
+        """Return the content of the uploaded modules that the import loaded, by relative path."""
         modules = {}
         for file in {*self._report.modules} & {*self._uploaded}:
             with suppress(OSError):  # the upload reports it
@@ -71,14 +74,14 @@ class CopyDifferences:
         return modules
 
     def lacking(self, replaced: Collection[str]) -> list[str]:
-        """Return the files that the import reads and a copy lacks, except for those that are `replaced`."""
+        """Return the files that the import reads and a copy lacks, except the `replaced` ones."""
         targets = {*map(os.path.realpath, replaced)}
         return self._inside(
             file for file in self._left_out if os.path.realpath(file) not in targets
         )
 
     def lacking_beside(self) -> list[str]:
-        """Return the files that the import reads outside of the project, but in a folder around it."""
+        """Return the files that the import reads outside the project, in a folder around it."""
         top = Path(*self._root.parts[:2])
         added_code = self._report.added_code
         return [
@@ -89,7 +92,7 @@ class CopyDifferences:
         ]
 
     def configuration(self) -> str:
-        """Return a phrase about the configuration that a copy would lack; empty if there is none."""
+        """Return a phrase about the configuration that a copy would lack; empty if none."""
         files = [
             file for file in self.lacking(self.dotenv_files()) if not file.endswith(_TRANSLATIONS)
         ]
@@ -97,18 +100,18 @@ class CopyDifferences:
 
     def data_settings(self, moved: Mapping[str, str]) -> list[str]:
         """Return the settings for data among those that move with a copy, as `NAME (path)`."""
-        found: dict[Path, str] = {}
+        names_by_path: dict[Path, str] = {}
         for name, path in self._data_paths(moved):
-            found.setdefault(path, name)
-        folders = found.keys() - {self._root, *self._root.parents}
+            names_by_path.setdefault(path, name)
+        folders = names_by_path.keys() - {self._root, *self._root.parents}
         return [
             printable(f"{name} ({os.path.relpath(path, self._root)})")
-            for path, name in found.items()
+            for path, name in names_by_path.items()
             if name == "MEDIA_ROOT" or not folders.intersection(path.parents)
         ]
 
     def _data_paths(self, moved: Mapping[str, str]) -> Iterator[tuple[str, Path]]:
-        """Yield the settings that name a place to write to, or one for which nothing is uploaded."""
+        """Yield the settings that name a place to write to, or one of which nothing is uploaded."""
         files = [Path(file) for file in self._uploaded if not Path(file).name.startswith(".git")]
         filled = {*files, *(folder for file in files for folder in file.parents)}
         for name, text in moved.items():
@@ -119,7 +122,10 @@ class CopyDifferences:
                 yield name, path
 
     def _inside(self, files: Iterable[str]) -> list[str]:
-        """Return the relative paths of the files in the project, without installed packages and bytecode."""
+        """Return the relative paths of the files in the project.
+
+        Installed packages and bytecode are left out.
+        """
         root = self._root
         inner = (Path(file).relative_to(root) for file in files if file.startswith(f"{root}/"))
         return sorted(

@@ -14,7 +14,7 @@ _READERS = frozenset(
 
 
 def warnings(modules: Mapping[str, bytes], names: Collection[str]) -> Iterator[str]:
-    """Yield a warning if functions in these modules, which are given by path, open a file of these names."""
+    """Yield a warning if functions in these modules (by path) open a file of these names."""
     places = [
         f"{printable(path)}:{line}"
         for path, content in sorted(modules.items())
@@ -44,7 +44,9 @@ def _reading_lines(content: bytes, names: Collection[str]) -> set[int]:
     functions = (
         node for node in ast.walk(tree) if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef)
     )
-    calls = (node for item in functions for node in ast.walk(item) if isinstance(node, ast.Call))
+    calls = (
+        node for function in functions for node in ast.walk(function) if isinstance(node, ast.Call)
+    )
     return {call.lineno for call in calls if _reads(call, names, aliases)}
 
 

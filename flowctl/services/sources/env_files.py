@@ -1,4 +1,4 @@
-"""The values of `env_file`: read when a recipe is planned, and stored as secrets when it is applied."""
+"""The values of `env_file`: read when a recipe is planned, stored as secrets when it is applied."""
 
 from __future__ import annotations
 
@@ -76,43 +76,48 @@ def plan(
         InvalidInput: a file is invalid, or is missing and has no stored values.
         Refused: tasks would lose a variable of the shell that they have now.
     """
-    before = {item.name: item.env_file for item in present.processors} if present else {}
+    before = (
+        {processor.name: processor.env_file for processor in present.processors} if present else {}
+    )
     files = {
         file.secret: file
-        for item in spec.processors
-        for file in item.env_file
-        if not control.is_remote and (is_file or file not in before.get(item.name, [file]))
+        for processor in spec.processors
+        for file in processor.env_file
+        if not control.is_remote and (is_file or file not in before.get(processor.name, [file]))
     }
-    lost = [file for found in before.values() for file in found if {*file.shell} & {*unset}]
+    applied = [file for of_processor in before.values() for file in of_processor]
+    lost = [file for file in applied if {*file.shell} & {*unset}]
     if not (files or lost):
         return EnvFiles(spec)
-    stored = {item.name: item.fingerprint for item in control.store.secrets.list_secrets(spec.name)}
+    stored = {
+        secret.name: secret.fingerprint for secret in control.store.secrets.list_secrets(spec.name)
+    }
     for file in lost:
         if file.secret in stored:
             _refuse_unset(file, [name for name in file.shell if name in unset], spec.name)
     # The same file in another directory, such as the checkout of a colleague, is no change.
-    known = {
-        file.secret: file for found in before.values() for file in found if is_file and file.path
-    }
-    found = EnvFiles(
-        replace(spec, processors=tuple(_with_paths(item, known) for item in spec.processors))
+    known = {file.secret: file for file in applied if is_file and file.path}
+    planned = EnvFiles(
+        replace(
+            spec, processors=tuple(_with_paths(processor, known) for processor in spec.processors)
+        )
     )
     read: dict[str, dict[str, str]] = {}
     earlier = {name: _earlier(spec, name) for name in files}
-    for name, file in sorted(files.items(), key=lambda item: len(earlier[item[0]])):
+    for name, file in sorted(files.items(), key=lambda pair: len(earlier[pair[0]])):
         if absence := _absence(file, spec.name, is_stored=name in stored):
-            found.warnings.append(absence)
+            planned.warnings.append(absence)
             continue
         given = {key: text for other in earlier[name] for key, text in read.get(other, {}).items()}
-        read[name] = values_of(file, given, found.warnings.append)
+        read[name] = values_of(file, given, planned.warnings.append)
         value = json.dumps(read[name], sort_keys=True).ljust(MIN_LENGTH)
         _check_size(len(value.encode()), file.path or "the shell")
         salt = stored.get(name, "").partition(":")[0] or os.urandom(16).hex()
         digest = hashlib.scrypt(value.encode(), salt=salt.encode(), n=1 << 14, r=8, p=1)
         if (fingerprint := f"{salt}:{digest[:16].hex()}") != stored.get(name):
-            found.changed[name] = value, fingerprint
-    found.warnings += _unused_by_builds(spec, read)
-    return found
+            planned.changed[name] = value, fingerprint
+    planned.warnings += _unused_by_builds(spec, read)
+    return planned
 
 
 def _unused_by_builds(spec: NetworkSpec, read: Mapping[str, Mapping[str, str]]) -> Iterator[str]:
@@ -144,8 +149,8 @@ def _absence(file: EnvFile, network: str, *, is_stored: bool) -> str:
 def _refuse_unset(file: EnvFile, names: list[str], network: str) -> None:
     raise Refused(
         f"the tasks have {first_of(names, 20)} from an earlier apply, but this shell does not",
-        remedy=f"set what is missing; or to do without: flowctl secret rm {address_of(network, file.secret)} "
-        "--force, and apply again",
+        remedy="set what is missing; or to do without: "
+        f"flowctl secret rm {address_of(network, file.secret)} --force, and apply again",
     )
 
 
@@ -158,10 +163,13 @@ def values_of(
 
 
 def _earlier(spec: NetworkSpec, name: str) -> list[str]:
-    """Return the files that come before this one in all processors that have it, as it is stored once."""
-    lists = ([file.secret for file in item.env_file] for item in spec.processors)
+    """Return the files that come before this one in all processors that have it.
+
+    Only these count, because the file is stored once.
+    """
+    lists = ([file.secret for file in processor.env_file] for processor in spec.processors)
     first, *others = (names[: names.index(name)] for names in lists if name in names)
-    return [found for found in first if all(found in names for names in others)]
+    return [secret for secret in first if all(secret in names for names in others)]
 
 
 def _with_paths(spec: ProcessorSpec, known: Mapping[str, EnvFile]) -> ProcessorSpec:
@@ -194,12 +202,16 @@ def parse(
     earlier: Mapping[str, str] | None = None,
     warn: Callable[[str], None] = lambda _: None,
 ) -> dict[str, str]:
-    """Return the variables of a dotenv file, without the settings of flowctl, which open the cluster.
+    """Return the variables of a dotenv file, without the settings of flowctl.
 
-    `${NAME}` refers to an earlier line, to the values of `earlier` files or to `environ`, and a name alone
-    takes its value from `environ`. Messages name only lines: any part of one may be a part of a password.
+    Those settings would give access to the cluster.
 
-    >>> parse("export A=1 # one\\nB='${A}'\\nC=${A}${X:-2}\\nHOST\\nFLOWCTL_HOME=/x", ".env", {"HOST": "db"})
+    `${NAME}` refers to an earlier line, to the values of `earlier` files or to `environ`, and a
+    name alone takes its value from `environ`. Messages name only lines: any part of one may be a
+    part of a password.
+
+    >>> text = "export A=1 # one\\nB='${A}'\\nC=${A}${X:-2}\\nHOST\\nFLOWCTL_HOME=/x"
+    >>> parse(text, ".env", {"HOST": "db"})
     {'A': '1', 'B': '${A}', 'C': '12', 'HOST': 'db'}
 
     Raises:
@@ -218,7 +230,8 @@ def parse(
         if not is_complete:
             unset.append(str(line))
     if unset:
-        place = f"{source}, line{'s' * (len(unset) > 1)} {first_of(unset)}"
+        noun = "lines" if len(unset) > 1 else "line"
+        place = f"{source}, {noun} {first_of(unset)}"
         warn(f"{place}: a variable is not set, and is left out; set it, or write ${{NAME:-}}")
     return {name: value for name, value in values.items() if not name.startswith("FLOWCTL_")}
 
@@ -241,13 +254,17 @@ def _expand(value: str, known: Mapping[str, str], place: str, depth: int = 0) ->
     parts = []
     position = 0
     is_complete = True
-    while found := _REFERENCE.search(value, position):
-        parts.append(value[position : found.start()])
-        name, skips_empty, operator = found.groups()
-        position = _end_of_word(value, found.end(), place, depth) if operator else found.end()
+    while reference := _REFERENCE.search(value, position):
+        parts.append(value[position : reference.start()])
+        name, skips_empty, operator = reference.groups()
+        position = (
+            _end_of_word(value, reference.end(), place, depth) if operator else reference.end()
+        )
         is_set = name in known and bool(known[name] or not skips_empty)
         if operator == ("+" if is_set else "-"):
-            text, has_values = _expand(value[found.end() : position - 1], known, place, depth + 1)
+            text, has_values = _expand(
+                value[reference.end() : position - 1], known, place, depth + 1
+            )
         elif operator == "?" and not is_set:
             raise InvalidInput(f"{place}: a required variable is not set", remedy="set it")
         else:

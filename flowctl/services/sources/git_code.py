@@ -58,47 +58,63 @@ def remote_commits(url: str) -> dict[str, str]:
 def _git(url: str, folder: str, *words: str, timeout: float = _TIMEOUT) -> bytes:
     command = ["git", *words]
     try:
-        done = subprocess.run(
-            command, cwd=folder, env=git_environment() | _ssh_variables(words), stdin=subprocess.DEVNULL,
-            capture_output=True, timeout=timeout, check=False,
+        process = subprocess.run(
+            command,
+            cwd=folder,
+            env=git_environment() | _ssh_variables(words),
+            stdin=subprocess.DEVNULL,
+            capture_output=True,
+            timeout=timeout,
+            check=False,
             start_new_session=True,  # without a terminal, the user's ssh asks no questions
-        )  # fmt: skip
+        )
     except subprocess.TimeoutExpired as error:
         raise InvalidInput(f"cannot read {url}: no answer within {timeout:.0f}s") from error
     except (OSError, subprocess.SubprocessError) as error:
         raise InvalidInput(f"cannot read {url}: {error}") from error
-    if done.returncode:
-        lines = done.stderr.decode(errors="replace").strip().splitlines() or ["git failed"]
+    if process.returncode:
+        lines = process.stderr.decode(errors="replace").strip().splitlines() or ["git failed"]
         reason = next((line for line in lines if line.startswith("fatal: ")), lines[-1])
         raise InvalidInput(f"cannot read {url}: {reason}")
-    return done.stdout
+    return process.stdout
 
 
 def _ssh_variables(words: Sequence[str]) -> dict[str, str]:
-    """Return the variable with which ssh tries no password, unless it would override a setting of the user."""
+    """Return the variable with which ssh tries no password.
+
+    There is none if it would override a setting of the user.
+    """
     if words[0] not in ("fetch", "ls-remote") or os.environ.keys() & {"GIT_SSH", "GIT_SSH_COMMAND"}:
         return {}
     configured = subprocess.run(
-        ["git", "config", "core.sshCommand"], cwd="/", env=git_environment(),
-        stdin=subprocess.DEVNULL, capture_output=True, timeout=_TIMEOUT, check=False,
-    )  # fmt: skip
+        ["git", "config", "core.sshCommand"],
+        cwd="/",
+        env=git_environment(),
+        stdin=subprocess.DEVNULL,
+        capture_output=True,
+        timeout=_TIMEOUT,
+        check=False,
+    )
     return {} if configured.stdout else {"GIT_SSH_COMMAND": "ssh -o BatchMode=yes"}
 
 
 def git_environment() -> dict[str, str]:
     """Return the variables for git, without those by which a git hook names its own repository."""
-    own = (
+    of_hook = (
         "GIT_DIR",
         "GIT_WORK_TREE",
         "GIT_INDEX_FILE",
         "GIT_OBJECT_DIRECTORY",
         "GIT_QUARANTINE_PATH",
     )
-    return {name: text for name, text in os.environ.items() if name not in own} | _ENVIRONMENT
+    return {name: text for name, text in os.environ.items() if name not in of_hook} | _ENVIRONMENT
 
 
 class Repository:
-    """The files of one commit of a repository, in a temporary folder that is removed with this object."""
+    """The files of one commit of a repository.
+
+    They are in a temporary folder that is removed with this object.
+    """
 
     def __init__(self, source: Source) -> None:
         """Fetch the commit that a `git` source names, without its history if possible.
@@ -151,7 +167,7 @@ class Repository:
         return {path: about.split()[0] for about, _, path in entries}
 
     def may_have(self, path: str) -> bool:
-        """Return whether a path exists, or leads into a submodule or link, whose content is unknown."""
+        """Return whether a path exists, or leads into a submodule or link of unknown content."""
         place = PurePosixPath(posixpath.normpath(path))
         is_unknown = any(self._modes.get(str(above)) in _ELSEWHERE for above in place.parents)
         return is_unknown or str(place) in self._modes or not place.parts
@@ -197,14 +213,14 @@ class Repository:
     def _files(self) -> dict[str, str]:
         """The file of each module."""
         start = f"{posixpath.normpath(self._source.path)}/".removeprefix("./")
-        found = {}
+        by_module = {}
         for file in self._modes:
             if file.startswith(start) and file.endswith(".py"):
-                words = file.removeprefix(start).removesuffix(".py").split("/")
-                words = words[:-1] if words[-1] == "__init__" else words
-                if words and all(map(is_identifier, words)):
-                    found[".".join(words)] = file
-        return found
+                parts = file.removeprefix(start).removesuffix(".py").split("/")
+                parts = parts[:-1] if parts[-1] == "__init__" else parts
+                if parts and all(map(is_identifier, parts)):
+                    by_module[".".join(parts)] = file
+        return by_module
 
     @property
     def modules(self) -> list[str]:
@@ -247,7 +263,7 @@ def _show(folder: str, ref: str, file: str) -> str | None:
         return None
     command = ["git", "-C", folder, "show", f"{ref}:{file}"]
     try:
-        done = subprocess.run(command, capture_output=True, timeout=_TIMEOUT, check=False)
-        return texts.decode(done.stdout, file) if done.returncode == 0 else None
+        process = subprocess.run(command, capture_output=True, timeout=_TIMEOUT, check=False)
+        return texts.decode(process.stdout, file) if process.returncode == 0 else None
     except (OSError, subprocess.SubprocessError, NotText):
         return None

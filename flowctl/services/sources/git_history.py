@@ -34,7 +34,9 @@ class GitHistory(Repository):
                 "repositories are not read in a browser or report", remedy="use flowctl in a shell"
             )
         allowed = control.settings.allowed_sources
-        if allowed and not any(source_addresses.matches(source.url, item) for item in allowed):
+        if allowed and not any(
+            source_addresses.matches(source.url, pattern) for pattern in allowed
+        ):
             raise Denied(
                 f'source "{redact(source.url)}" is not allowed on this host',
                 remedy="have its administrator add it to `allowed_sources`",
@@ -59,10 +61,10 @@ class GitHistory(Repository):
         """Return the commits, newest first."""
         log = "log", "--all", "--decorate=full", "--no-show-signature", _FORMAT
         rows = self._git(*log, "--date-order").decode(errors="replace").split("\n")
-        found = [_commit(*row.split("\0", 4)) for row in rows if row]
+        listed = [_commit(*row.split("\0", 4)) for row in rows if row]
         return [
             commit
-            for number, commit in enumerate(found)
+            for number, commit in enumerate(listed)
             if number < MOST or commit.tags or commit.branches or commit.id in self._running
         ]
 
@@ -79,10 +81,13 @@ class GitHistory(Repository):
         return then.read(self._source.module)
 
     def changes(self, old: str, new: str) -> str:
-        """Return the diff of the source's folder between two commits; empty if the old one is unknown."""
-        words = "diff", "--no-color", "--no-ext-diff", "--no-textconv", "-U2", old, new
+        """Return the diff of the source's folder between two commits.
+
+        It is empty if the old commit is unknown.
+        """
+        arguments = "diff", "--no-color", "--no-ext-diff", "--no-textconv", "-U2", old, new
         with suppress(InvalidInput):
-            return self._git(*words, "--", self._source.path or ".").decode(errors="replace")
+            return self._git(*arguments, "--", self._source.path or ".").decode(errors="replace")
         return ""
 
 
@@ -93,6 +98,10 @@ def _commit(name: str, seconds: str, author: str, refs: str, subject: str) -> Co
         return tuple(name.removeprefix(prefix) for name in names if name.startswith(prefix))
 
     return Commit(
-        id=name, at=datetime.fromtimestamp(int(seconds), UTC), author=author, subject=subject,
-        tags=under("refs/tags/"), branches=under("refs/heads/"),
-    )  # fmt: skip
+        id=name,
+        at=datetime.fromtimestamp(int(seconds), UTC),
+        author=author,
+        subject=subject,
+        tags=under("refs/tags/"),
+        branches=under("refs/heads/"),
+    )

@@ -1,4 +1,7 @@
-"""Which files of a project are ignored: git decides in a repository, and elsewhere the patterns of .gitignore."""
+"""Which files of a project are ignored.
+
+In a repository git decides, and elsewhere the patterns of .gitignore do.
+"""
 
 from __future__ import annotations
 
@@ -21,10 +24,19 @@ _TIMEOUT = 60.0
 _END = "\0"
 """Ends patterns and paths, so that a pattern does not match what is inside of a matching folder."""
 _CLASSES = {
-    "alnum": "a-zA-Z0-9", "alpha": "a-zA-Z", "blank": " \t", "cntrl": "\x01-\x1f\x7f", "digit": "0-9",
-    "graph": '"-~!', "lower": "a-z", "print": " -~", "punct": r':-@_`{-~"-,.!\-\[\\^', "space": " \t-\r",
-    "upper": "A-Z", "xdigit": "0-9a-fA-F",
-}  # fmt: skip
+    "alnum": "a-zA-Z0-9",
+    "alpha": "a-zA-Z",
+    "blank": " \t",
+    "cntrl": "\x01-\x1f\x7f",
+    "digit": "0-9",
+    "graph": '"-~!',
+    "lower": "a-z",
+    "print": " -~",
+    "punct": r':-@_`{-~"-,.!\-\[\\^',
+    "space": " \t-\r",
+    "upper": "A-Z",
+    "xdigit": "0-9a-fA-F",
+}
 """The character classes of git, which pathspec lacks."""
 
 
@@ -80,12 +92,12 @@ def rules_of(folder: Path, lines: Iterable[str]) -> Iterator[Rule]:
     for line in lines:
         text = re.sub(r"(?<!\\) +$", "", line)
         bare = re.sub(r"(^!?|/)\*\*+$", r"\1**/*", text.removesuffix("/"))
-        bare = re.sub(r"\[:(\w+):\](?=.*\])", lambda found: _CLASSES.get(found[1], ""), bare)
+        bare = re.sub(r"\[:(\w+):\](?=.*\])", lambda match: _CLASSES.get(match[1], ""), bare)
         with suppress(ValueError, re.error):  # in git, an invalid pattern matches nothing
-            for found in GitIgnoreSpec.from_lines([bare + _END]).patterns:
-                if bare and found.regex:
+            for compiled in GitIgnoreSpec.from_lines([bare + _END]).patterns:
+                if bare and compiled.regex:
                     prefix = os.path.join(folder, "")  # noqa: PTH118
-                    yield Rule(prefix, found.regex, not found.include, text.endswith("/"))
+                    yield Rule(prefix, compiled.regex, not compiled.include, text.endswith("/"))
 
 
 def _query_git(folder: Path) -> frozenset[str] | None:
@@ -94,9 +106,14 @@ def _query_git(folder: Path) -> frozenset[str] | None:
     command += ["--others", "--ignored", "--exclude-standard", "--directory"]
     try:
         output = subprocess.run(
-            command, cwd=folder, env=git_environment(), stdin=subprocess.DEVNULL,
-            capture_output=True, timeout=_TIMEOUT, check=True,
-        ).stdout  # fmt: skip
+            command,
+            cwd=folder,
+            env=git_environment(),
+            stdin=subprocess.DEVNULL,
+            capture_output=True,
+            timeout=_TIMEOUT,
+            check=True,
+        ).stdout
     except (OSError, subprocess.SubprocessError):
         return None
     paths = {folder / name for name in os.fsdecode(output).split("\0") if name}

@@ -28,7 +28,10 @@ _MISSING = 3
 
 
 def find_engine() -> str:
-    """Return the path of podman, or of docker if there is no podman or DOCKER_HOST is set; empty if there is none."""
+    """Return the path of podman, or of docker if there is no podman or DOCKER_HOST is set.
+
+    It is empty if there is neither.
+    """
     names = reversed(ENGINES) if os.environ.get("DOCKER_HOST") else ENGINES
     return next(filter(None, map(shutil.which, names)), "")
 
@@ -47,15 +50,20 @@ def read_module(image: str, module: str) -> str:
     name = module.partition(":")[0]
     command = [engine, "run", "--rm", "--network=none", "--entrypoint=python3", image]
     try:
-        done = subprocess.run(
-            [*command, "-c", _PROGRAM, name], stdin=subprocess.DEVNULL, capture_output=True,
-            timeout=_ENGINE_TIMEOUT, check=False,
-        )  # fmt: skip
+        process = subprocess.run(
+            [*command, "-c", _PROGRAM, name],
+            stdin=subprocess.DEVNULL,
+            capture_output=True,
+            timeout=_ENGINE_TIMEOUT,
+            check=False,
+        )
     except (OSError, subprocess.SubprocessError) as error:
         raise InvalidInput(f"cannot read {image}: {error}") from error
-    if done.returncode == _MISSING:
+    if process.returncode == _MISSING:
         raise NotFound("module", name, remedy=f"enter a module that {image} contains")
-    if done.returncode:
-        errors = done.stderr.decode(errors="replace").strip().splitlines() or ["the engine failed"]
+    if process.returncode:
+        errors = process.stderr.decode(errors="replace").strip().splitlines() or [
+            "the engine failed"
+        ]
         raise InvalidInput(f"cannot read {image}: {errors[-1]}")
-    return done.stdout.decode(errors="replace")
+    return process.stdout.decode(errors="replace")

@@ -1,4 +1,7 @@
-"""A restart moves git sources to the latest commit of their ref, which makes a version of the network."""
+"""A restart moves git sources to the latest commit of their ref.
+
+That makes a version of the network.
+"""
 
 from __future__ import annotations
 
@@ -23,9 +26,14 @@ def restart_with_latest(
 ) -> T:
     """Move the commits of these processors of one network and call `restart`, in one transaction.
 
-    A commit stays if the user may not change code, or if its ref cannot be read. Copies follow their original.
+    A commit stays if the user may not change code, or if its ref cannot be read. Copies follow
+    their original.
     """
-    fixed = [item for item in found if item.spec.source.commit and item.spec.original is None]
+    fixed = [
+        candidate
+        for candidate in found
+        if candidate.spec.source.commit and candidate.spec.original is None
+    ]
     latest = _latest(control, fixed) if fixed else []
 
     def work() -> T:
@@ -36,16 +44,16 @@ def restart_with_latest(
     return control.store.journal.run_locked(work) if latest else restart()
 
 
-def _latest(control: Control, found: Sequence[Processor]) -> list[tuple[Processor, Source]]:
+def _latest(control: Control, processors: Sequence[Processor]) -> list[tuple[Processor, Source]]:
     from flowctl.services.sources.planned_code import Origin, PlannedCode
 
     try:
-        control.may_write(Right.DEVELOP, found[0].network)
+        control.may_write(Right.DEVELOP, processors[0].network)
     except Denied:
         return []
     code = PlannedCode(control, Origin.RECIPE, lambda _file: None)
     moved = []
-    for processor in found:
+    for processor in processors:
         source = processor.spec.source
         with suppress(Refused):  # the ref was deleted
             if (commit := code.latest(processor.spec)) not in ("", source.commit):
@@ -61,7 +69,7 @@ def _move(control: Control, was: Processor, source: Source, command: str) -> Non
         return  # another user has changed it since the repository was read
     spec = replace(present.spec, source=source)
     changes = diff(
-        *(NetworkSpec(name=network, processors=(item,)) for item in (present.spec, spec))
+        *(NetworkSpec(name=network, processors=(version,)) for version in (present.spec, spec))
     )
     change_log.record_network_change(
         control,

@@ -1,7 +1,7 @@
 """The code of a planned network: the commits of its git sources, and what builds would find.
 
-A branch or tag becomes a commit when the plan is made. It is stored in the source, so versions and plans
-contain it, and all workers run it whenever they start.
+A branch or tag becomes a commit when the plan is made. It is stored in the source, so versions and
+plans contain it, and all workers run it whenever they start.
 """
 
 from __future__ import annotations
@@ -60,13 +60,18 @@ class PlannedCode:
         Raises:
             Refused: a ref, commit or folder does not exist.
         """
-        known = {item.name: item for item in present.processors} if present else {}
-        found = (
-            projects.fix(item, known.get(item.name), is_recipe=self._origin is Origin.RECIPE)
-            for item in spec.processors
+        known = {processor.name: processor for processor in present.processors} if present else {}
+        with_snapshots = (
+            projects.fix(
+                processor, known.get(processor.name), is_recipe=self._origin is Origin.RECIPE
+            )
+            for processor in spec.processors
         )
         return replace(
-            spec, processors=tuple(self._fix(item, known.get(item.name)) for item in found)
+            spec,
+            processors=tuple(
+                self._fix(processor, known.get(processor.name)) for processor in with_snapshots
+            ),
         )
 
     def latest(self, spec: ProcessorSpec) -> str:
@@ -171,13 +176,15 @@ class PlannedCode:
     def _check_filters(self, spec: ProcessorSpec, filters: set[str]) -> None:
         if "lfs" in filters and not shutil.which("git-lfs"):
             self.warnings.append(
-                f"the repository of {spec.name} has files in Git LFS, and builds fail on hosts that "
+                f"the repository of {spec.name} has files in Git LFS, "
+                "and builds fail on hosts that "
                 "lack git-lfs, as this machine does; install it"
             )
         if others := sorted(filters - {"lfs"}):
             self.warnings.append(
                 f"hosts do not run the filter {first_of(others)} of .gitattributes, so {spec.name} "
-                "gets those files as the repository stores them; if tasks read them, use a `project` source"
+                "gets those files as the repository stores them; if tasks read them, "
+                "use a `project` source"
             )
 
     def _check_dependencies(self, spec: ProcessorSpec, repository: Repository) -> None:
@@ -201,15 +208,18 @@ class PlannedCode:
             names = {file.name.partition(".")[0] for file in Path(source.path).glob("*")}
 
             def read(name: str) -> str | None:
-                found = text_of(replace(source, module=name), self._read)
-                return found[0] if found else None
+                module_text = text_of(replace(source, module=name), self._read)
+                return module_text[0] if module_text else None
 
             self._check_imports(spec, read, names.__contains__)
 
     def _refuse_missing(self, spec: ProcessorSpec, *folders: str) -> None:
         """Refuse a recipe whose code is in none of these folders, if agents have no others."""
         is_checked = self._is_only_host and self._origin is Origin.RECIPE
-        if is_checked and all(_is_missing(path) or os.path.isfile(path) for path in folders):  # noqa: PTH113
+        if is_checked and all(
+            _is_missing(path) or os.path.isfile(path)  # noqa: PTH113
+            for path in folders
+        ):
             raise Refused(
                 f'processor {spec.name}: this host has no folder "{folders[0]}"',
                 remedy="create it, or correct `source`",

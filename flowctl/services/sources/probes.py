@@ -1,4 +1,7 @@
-"""Runs `portable/applications/discovery.py` on the Python of a project, which need not be that of flowctl."""
+"""Runs `portable/applications/discovery.py` on the Python of a project.
+
+That need not be the Python of flowctl.
+"""
 
 from __future__ import annotations
 
@@ -69,13 +72,19 @@ class Report(Struct, frozen=True, kw_only=True):
     environ: dict[str, str] = {}
     """The environment variables after the import."""
     settings: list[tuple[str, str]] = []
-    """The texts, numbers and paths in its settings, each with a name such as `DATABASES.default.HOST`."""
+    """The texts, numbers and paths in its settings.
+
+    Each has a name such as `DATABASES.default.HOST`.
+    """
     path_settings: dict[str, str] = {}
     """The settings whose values are paths, by name."""
     configuration: list[str] = []
     """The files that were read, and are neither code nor part of a package or of the system."""
     outer_code: list[str] = []
-    """The folders and files outside of the directory from which it imports, except for the standard library."""
+    """The folders and files outside of the directory from which it imports.
+
+    The standard library is left out.
+    """
     own_import_path: list[str] = []
     """The folders from which it imports, except for installed packages."""
     added_code: list[str] = []
@@ -93,17 +102,20 @@ class Report(Struct, frozen=True, kw_only=True):
         return printable(" ".join((self.refusal or self.error or missing).split()))[:2000]
 
     def place_in(self, folder: Path, start: Path) -> str:
-        """Return the last line of the failure in a folder as ` (FILE:LINE)`, with its path from `start`."""
-        own = [
+        """Return the last line of the failure in a folder as ` (FILE:LINE)`.
+
+        The path of the file is relative to `start`.
+        """
+        places = [
             f" ({os.path.relpath(file, start)}:{line})"
             for file, line in self.frames
             if Path(file).is_relative_to(folder.resolve()) and "site-packages" not in file
         ]
-        return printable("".join(own[-1:]))
+        return printable("".join(places[-1:]))
 
 
 def probe(source: Source, environ: Mapping[str, str], interpreter: str = "") -> Report:
-    """Return the report of `interpreter`, or else of the first one that has the packages of an application.
+    """Return the report of `interpreter`, or of the first that has the application's packages.
 
     Raises:
         InvalidInput: the application cannot be imported, or has no tasks.
@@ -123,7 +135,9 @@ def probe(source: Source, environ: Mapping[str, str], interpreter: str = "") -> 
         failed.append((report, python))
         if not report.missing:
             break
-    report, python = next((item for item in failed if item[0].missing != framework), failed[0])
+    report, python = next(
+        (attempt for attempt in failed if attempt[0].missing != framework), failed[0]
+    )
     raise _error(source.application, folder, report, python)
 
 
@@ -150,10 +164,13 @@ def report_of(source: Source, environ: Mapping[str, str], python: str) -> Report
     ):
         with subprocess.Popen(
             [*command, os.path.realpath(source.project or source.path), report.name],
-            cwd=Path(source.project, source.path), process_group=0,
+            cwd=Path(source.project, source.path),
+            process_group=0,
             env={FILES_VARIABLE: files, **environ, **_SAME_ORDER},
-            stdin=subprocess.DEVNULL, stdout=output, stderr=output,
-        ) as process:  # fmt: skip
+            stdin=subprocess.DEVNULL,
+            stdout=output,
+            stderr=output,
+        ) as process:
             try:
                 os.waitid(os.P_PID, process.pid, os.WEXITED | os.WNOWAIT)
             finally:

@@ -1,4 +1,7 @@
-"""The snapshots of project sources: chosen when a plan is made, and read for plans, trials and displays."""
+"""The snapshots of project sources.
+
+They are chosen when a plan is made, and read for plans, trials and displays.
+"""
 
 from __future__ import annotations
 
@@ -36,7 +39,7 @@ _LISTED = 20
 
 
 class ProjectCode:
-    """The snapshots of one network: those in `blobs`, which are still to be stored, and stored ones."""
+    """The snapshots of one network: stored ones, and those in `blobs` that are not stored yet."""
 
     def __init__(self, control: Control, spec: NetworkSpec, blobs: Blobs | None = None) -> None:
         self._control = control
@@ -49,7 +52,9 @@ class ProjectCode:
     def fix(
         self, spec: ProcessorSpec, present: ProcessorSpec | None, *, is_recipe: bool
     ) -> ProcessorSpec:
-        """Return a processor with the snapshot of its project; only a recipe follows changes of the directory.
+        """Return a processor with the snapshot of its project.
+
+        Only a recipe follows changes of the directory.
 
         Raises:
             Refused: its snapshot is neither stored nor the content of the directory.
@@ -88,16 +93,16 @@ class ProjectCode:
         try:
             required = detect.required_python(spec.source, read)
             version = planned_python(spec)
-            found = detect.read_dependencies(spec.source, read, version)
-            if found.outdated:
-                raise InvalidInput(found.outdated)
-            for top in (
-                Path(spec.source.project).parents if found.file and not found.is_locked else ()
-            ):
+            listed = detect.read_dependencies(spec.source, read, version)
+            if listed.outdated:
+                raise InvalidInput(listed.outdated)
+            may_be_member = listed.file and not listed.is_locked
+            outer_folders = Path(spec.source.project).parents if may_be_member else ()
+            for top in outer_folders:
                 with suppress(OSError, NotText):
                     outer = texts.decode((top / "pyproject.toml").read_bytes(), "pyproject.toml")
                     member = os.path.relpath(spec.source.project, top)
-                    detect.check_workspace(found, outer, str(top), member)
+                    detect.check_workspace(listed, outer, str(top), member)
         except InvalidInput as error:
             raise Refused(f"processor {spec.name}: {error.message}", remedy=error.remedy) from error
         patches = (
@@ -108,13 +113,16 @@ class ProjectCode:
                 f"processor {spec.name}: python is {version}, but the project requires {required}"
             )
             raise Refused(message, remedy="change `python`, or remove it")
-        self._warn([*found.warnings, *_version_warnings(spec, found, is_new=is_new)])
+        self._warn([*listed.warnings, *_version_warnings(spec, listed, is_new=is_new)])
 
     def _warn(self, warnings: list[str]) -> None:
         self.warnings += [text for text in dict.fromkeys(warnings) if text not in self.warnings]
 
     def _check_imports(self, source: Source, env_files: Sequence[EnvFile]) -> None:
-        """Report the modules that the code imports and the files of variables that it opens, if they are not uploaded."""
+        """Report the files that the code needs and that are not uploaded.
+
+        These are modules that it imports, and files of variables that it opens.
+        """
         root = Path(source.project).resolve()
         files = _loaded_files(root) if _is_loaded(source) else self._imported_files(source)
         contents = {file: self.content(source.snapshot, file) for file in files}
@@ -124,29 +132,34 @@ class ProjectCode:
         if missing := sorted(file for file, content in contents.items() if content is None):
             ignored = _outermost_missing(missing[0], self.entries(source.snapshot))
             warning = (
-                f"the code imports {first_of(missing)}, which .gitignore or `exclude` leaves out of the "
-                f'upload; if tasks need it, commit it, or add `exclude: ["!/{ignored}"]` to the source'
+                f"the code imports {first_of(missing)}, which .gitignore or `exclude` leaves out "
+                "of the upload; if tasks need it, commit it, or add "
+                f'`exclude: ["!/{ignored}"]` to the source'
             )
             self._warn([printable(warning)])
 
     def _imported_files(self, source: Source) -> set[str]:
         """Return the files of the project to which the imports in the text of its module lead."""
-        found = set[str]()
+        imported = set[str]()
 
         def files_of(module: str) -> list[str]:
             files = (
                 file.partition("/")[2] for file in module_files(replace(source, module=module))
             )
-            return [file for file in files if os.path.isfile(f"{source.project}/{file}")]  # noqa: PTH113
+            return [
+                file
+                for file in files
+                if os.path.isfile(f"{source.project}/{file}")  # noqa: PTH113
+            ]
 
         def read(module: str) -> str:
             files = files_of(module)[:1]
-            found.update(files)
+            imported.update(files)
             content = self.content(source.snapshot, files[0]) if files else None
             return (content or b"").decode(errors="replace")
 
         foreign_packages(source.module.partition(":")[0], read, lambda _name: True)
-        return found
+        return imported
 
     def _check_module(self, spec: ProcessorSpec) -> None:
         """Refuse a project whose module exists, but is not uploaded."""
@@ -202,7 +215,7 @@ class ProjectCode:
             )
         settings = self._control.settings
         private = [*astuple(settings.paths), settings.secret_keys]
-        files = (file for item in self._spec.processors for file in item.env_file)
+        files = (file for processor in self._spec.processors for file in processor.env_file)
         private += [Path(file.path) for file in files if file.path]
         return read_project(folder, exclude, private)
 
@@ -233,19 +246,19 @@ class ProjectCode:
             place = posixpath.normpath(posixpath.join(place, name))
             if place in entries and entries[place].kind == "link":  # its target has no links
                 place = posixpath.normpath(f"{place}/../{os.fsdecode(blob(entries[place]))}")
-        found = entries.get(place)
-        return blob(found) if found and found.kind != "folder" else None
+        stored = entries.get(place)
+        return blob(stored) if stored and stored.kind != "folder" else None
 
     def text(self, source: Source) -> tuple[str, str] | None:
-        """Return the code of the module of a project and its file; None if the user cannot read it."""
+        """Return the code and the file of a project's module; None if the user cannot read it."""
 
         def read(file: str) -> str | None:
             content = self.content(source.snapshot, file.partition("/")[2])
             return None if content is None else texts.decode(content, file)
 
         with suppress(NotText, Denied, NotFound):
-            if found := text_of(source, read):
-                return found[0], found[1].partition("/")[2]
+            if module_text := text_of(source, read):
+                return module_text[0], module_text[1].partition("/")[2]
         return None
 
     def changed_files(self, changes: Changes) -> Iterator[tuple[str, tuple[str, ...]]]:
@@ -294,24 +307,24 @@ def _outermost_missing(file: str, uploaded: Collection[str]) -> str:
     return next((folder for folder in folders if folder not in uploaded), file)
 
 
-def _version_warnings(spec: ProcessorSpec, found: Dependencies, *, is_new: bool) -> Iterator[str]:
-    """Compare the versions of the tasks with those here, if the code runs in this environment too."""
+def _version_warnings(spec: ProcessorSpec, listed: Dependencies, *, is_new: bool) -> Iterator[str]:
+    """Compare the versions of the tasks with those here, if the code also runs here."""
     from flowctl.services.sources import installed_versions  # loads `packaging`
 
-    if found.file and (spec.source.application or _is_loaded(spec.source)):
+    if listed.file and (spec.source.application or _is_loaded(spec.source)):
         here = installed_versions.installed_here()
-        yield from installed_versions.differences(found, here)
+        yield from installed_versions.differences(listed, here)
         if is_new:
-            yield from installed_versions.unpinned(found, here)
+            yield from installed_versions.unpinned(listed, here)
         if is_new and not spec.python:
-            yield from installed_versions.forked(found, here)
+            yield from installed_versions.forked(listed, here)
 
 
 def stored_blobs(control: Control, spec: NetworkSpec) -> Blobs:
     """Return the stored code of a network, to run it in a private instance."""
     files = control.store.project_files
-    found = Blobs()
+    blobs = Blobs()
     for snapshot in {processor.source.snapshot for processor in spec.processors} - {""}:
         if owner := files.network_with(snapshot, spec.name):
-            found |= files.blobs_of(owner, snapshot)
-    return found
+            blobs |= files.blobs_of(owner, snapshot)
+    return blobs

@@ -26,7 +26,8 @@ _NEVER = frozenset(
 _ENVIRONMENT_MARKS = ("pyvenv.cfg", "conda-meta")
 _REMEDY = "list what the code does not need in .gitignore, or in `exclude` of the source"
 _SECRET_NAME = re.compile(
-    r"\.env(?:[._-].+|~)?(?<!example)(?<!sample)(?<!template)(?<!dist)|.+\.(?:env|keys?|p12|pfx|jks|keytab)"
+    r"\.env(?:[._-].+|~)?(?<!example)(?<!sample)(?<!template)(?<!dist)"
+    r"|.+\.(?:env|keys?|p12|pfx|jks|keytab)"
     r"|\.(?:netrc|pgpass|pypirc|git-credentials|htpasswd)|id_(?:rsa|dsa|ecdsa|ed25519)"
     r"|(?:credentials|secrets?)(?:\.(?:json|ya?ml|toml|ini|txt))?",
     re.IGNORECASE,
@@ -63,23 +64,27 @@ def _read_files(
     root = Path(folder).resolve()
     hidden = {os.path.realpath(path) for path in private}
     try:
-        found = _within_limits(root, _walk(root, exclude, hidden))
+        statuses = _within_limits(root, _walk(root, exclude, hidden))
         files = {
-            path: file for path, status in found.items() if (file := _read(root, path, status))
+            path: file for path, status in statuses.items() if (file := _read(root, path, status))
         }
     except OSError as error:
         is_root = error.filename in (None, root, str(root))
+        noun = "the project " if is_root else ""
         raise InvalidInput(
-            f"cannot read {'the project ' * is_root}{error.filename or root}: {error.strerror}",
+            f"cannot read {noun}{error.filename or root}: {error.strerror}",
             remedy="correct `project`" if is_root else _REMEDY,
         ) from error
-    return files, found.keys() - files.keys()
+    return files, statuses.keys() - files.keys()
 
 
 def copy_project(
     folder: str, target: Path, exclude: Sequence[str], private: Iterable[Path]
 ) -> None:
-    """Write the files that `read_project` reads into a new folder; raises as that does, or OSError."""
+    """Write the files that `read_project` reads into a new folder.
+
+    Raises the errors of `read_project`, or OSError.
+    """
     files, _ = _read_files(folder, exclude, private)
     target.mkdir(mode=0o700, parents=True)
     for path, (kind, content) in files.items():
@@ -90,7 +95,10 @@ def copy_project(
 def file_statuses(
     folder: str, exclude: Sequence[str] = (), private: Iterable[Path] = ()
 ) -> Iterator[tuple[str, os.stat_result]]:
-    """Yield the absolute path and the status of each file that `read_project` reads; raises OSError."""
+    """Yield the absolute path and the status of each file that `read_project` reads.
+
+    Raises OSError.
+    """
     root = Path(folder).resolve()
     hidden = {os.path.realpath(path) for path in private}
     for path, status in _walk(root, exclude, hidden):
@@ -109,7 +117,8 @@ def _warnings(skipped: Collection[str], files: dict[str, tuple[FileKind, bytes]]
     if secrets := [path for path, name, content in plain if _is_secret(name, content)]:
         yield (
             f"the upload contains what looks like secrets: {first_of(secrets)}; "
-            "list such files in .gitignore, or in `exclude` if they are committed, or use `env_file`"
+            "list such files in .gitignore, or in `exclude` if they are committed, "
+            "or use `env_file`"
         )
     lists = ((path, content) for path, name, content in plain if _PACKAGE_LIST.fullmatch(name))
     if logins := [path for path, content in lists if _LOGIN.search(content)]:
@@ -117,9 +126,11 @@ def _warnings(skipped: Collection[str], files: dict[str, tuple[FileKind, bytes]]
             f"the upload contains a URL with a password or token: {first_of(logins)}; "
             "give the login as a secret in `env`, or in ~/.netrc of each agent"
         )
-    if found := sorted(path for path, (_, content) in files.items() if content.startswith(_SQLITE)):
+    if databases := sorted(
+        path for path, (_, content) in files.items() if content.startswith(_SQLITE)
+    ):
         yield (
-            f"functions get a copy of the database {first_of(found)}; to share it, "
+            f"functions get a copy of the database {first_of(databases)}; to share it, "
             "list it in .gitignore and open it by an absolute path"
         )
 
@@ -164,7 +175,7 @@ def _is_secret(name: str, content: bytes) -> bool:
 
 
 def _is_backup(content: bytes) -> bool:
-    """Return whether a file is a backup or a dump of flowctl, which has inputs, links and tokens."""
+    """Return whether a file is a backup or dump of flowctl, which has inputs, links and tokens."""
     with suppress(zlib.error):
         content = zlib.decompressobj(wbits=_GZIP).decompress(content, len(_BACKUP))
     return content.startswith(_BACKUP)
@@ -206,22 +217,22 @@ def is_environment(folder: os.PathLike[str]) -> bool:
 def _within_limits(
     root: Path, files: Iterable[tuple[str, os.stat_result]]
 ) -> dict[str, os.stat_result]:
-    found = {}
+    statuses = {}
     for path, status in files:
-        found[path] = status
-        if len(found) > MAX_FILES:
-            folders = Counter(name.partition("/")[0] for name in found).most_common(3)
+        statuses[path] = status
+        if len(statuses) > MAX_FILES:
+            folders = Counter(name.partition("/")[0] for name in statuses).most_common(3)
             most = ", ".join(f"{name} ({count:,})" for name, count in folders)
             message = f"the project {root} has more than {MAX_FILES:,} files; most are in {most}"
             raise TooLarge(message, remedy=_REMEDY)
-    if (total := sum(status.st_size for status in found.values())) > MAX_SIZE:
-        largest = nlargest(5, ((status.st_size, path) for path, status in found.items()))
+    if (total := sum(status.st_size for status in statuses.values())) > MAX_SIZE:
+        largest = nlargest(5, ((status.st_size, path) for path, status in statuses.items()))
         raise TooLarge(
             f"the project {root} has {size(total)}, the limit is {size(MAX_SIZE)}; the largest "
             f"files are {', '.join(f'{path} ({size(count)})' for count, path in largest)}",
             remedy=_REMEDY,
         )
-    return found
+    return statuses
 
 
 def _read(root: Path, path: str, status: os.stat_result) -> tuple[FileKind, bytes] | None:

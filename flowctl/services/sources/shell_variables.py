@@ -1,4 +1,7 @@
-"""Chooses the variables of a shell that an application needs; the workers of Celery inherit them all."""
+"""Chooses the variables of a shell that an application needs.
+
+The workers of Celery inherit them all.
+"""
 
 from __future__ import annotations
 
@@ -13,10 +16,12 @@ from flowctl.model.networks.secret import MAX_SIZE
 from flowctl.text.formatting import first_of
 
 _OF_SESSION = re.compile(
-    r"PATH|HOME|LANG(?:UAGE)?|TZ|TE?MP(?:DIR)?|USER(?:NAME)?|LOGNAME|SHELL|(?:OLD)?PWD|SHLVL|HOSTNAME"
+    r"PATH|HOME|LANG(?:UAGE)?|TZ|TE?MP(?:DIR)?|USER(?:NAME)?|LOGNAME|SHELL"
+    r"|(?:OLD)?PWD|SHLVL|HOSTNAME"
     r"|_.*|PS\d|MAIL|EDITOR|VISUAL|\w*PAGER|\w*DISPLAY"
     r"|COLOR(?:TERM|FGBG)|(?:NO|FORCE|LS|GREP|GCC)_COLORS?|CLICOLOR\w*"
-    r"|COLUMNS|LINES|CI|(?:MAN|INFO)PATH|TERM(?:INAL|INFO.*|CAP|_PROGRAM.*|_SESSION_ID)?|LESS(?:OPEN|CLOSE)?"
+    r"|COLUMNS|LINES|CI|(?:MAN|INFO)PATH|TERM(?:INAL|INFO.*|CAP|_PROGRAM.*|_SESSION_ID)?"
+    r"|LESS(?:OPEN|CLOSE)?"
     r"|(?:LC|XDG|DBUS|UV|PIP|PIPENV|POETRY|PYENV|CONDA|NVM|PYTEST|FLOWCTL|SUDO)_.*"
     r"|SSH_(?:AUTH_SOCK|AGENT_PID|ASKPASS.*|CLIENT|CONNECTION|TTY)|GPG_(?:TTY|AGENT_INFO)"
     r"|GIT_(?:DIR|WORK_TREE|INDEX_FILE|ASKPASS|EDITOR|CONFIG.*)|COVERAGE_PROCESS_START"
@@ -26,9 +31,10 @@ _OF_SESSION = re.compile(
 _OF_TERMINALS = re.compile(
     r"(?:KITTY|KONSOLE|ITERM|ALACRITTY|WEZTERM|VTE|WT|WSL|DESKTOP|SYSTEMD|DIRENV|STARSHIP|ATUIN)_.*"
     r"|(?:TERM|TERMINAL|TERMINATOR|LESS|MOTD|GNOME)_.*"
-    r"|WINDOW(?:ID|PATH)?|STY|XAUTHORITY|SESSION_MANAGER|INVOCATION_ID|JOURNAL_STREAM|PROMPT_COMMAND"
+    r"|WINDOW(?:ID|PATH)?|STY|XAUTHORITY|SESSION_MANAGER|INVOCATION_ID"
+    r"|JOURNAL_STREAM|PROMPT_COMMAND"
 )
-"""Variables that usually differ between two terminals, but whose names an application may use, too."""
+"""Variables that usually differ between terminals, but whose names an application may use too."""
 _OF_PROGRAMS = re.compile(
     r"LANG(?:UAGE)?|LC_(?!TERMINAL).*|TZ|TMPDIR|CONDA_PREFIX|XDG_(?:CONFIG|DATA|CACHE|STATE)_HOME"
     r"|PYTHON(?:HASHSEED|UTF8|IOENCODING|WARNINGS|OPTIMIZE|DONTWRITEBYTECODE|TZPATH)"
@@ -49,7 +55,8 @@ def own(environ: Mapping[str, str]) -> list[str]:
     ['SQL_HOST']
     >>> own({"TERM": "xterm", "TERMS_URL": "/terms", "LS_COLORS": "", "BRAND_COLOR": "red"})
     ['BRAND_COLOR', 'TERMS_URL']
-    >>> own({"SSH_HOST": "a", "GIT_BRANCH": "b", "GIT_DIR": "/c", "LESSON_BUCKET": "d", "LESS": "-R"})
+    >>> of_git = {"GIT_BRANCH": "b", "GIT_DIR": "/c"}
+    >>> own({"SSH_HOST": "a", **of_git, "LESSON_BUCKET": "d", "LESS": "-R"})
     ['GIT_BRANCH', 'LESSON_BUCKET', 'SSH_HOST']
     """
     names = (name for name in environ if name.isascii() and name.isidentifier())
@@ -64,12 +71,12 @@ def of_session(environ: Mapping[str, str], interpreter: str) -> dict[str, str]:
     >>> of_session({"PATH": "/bin:/opt/bin:/bin", "TZ": "UTC", "TERM": "xterm"}, "/opt/bin/python")
     {'TZ': 'UTC', 'PATH': '/bin:/opt/bin'}
     """
-    found = {name: environ[name] for name in sorted(environ) if _OF_PROGRAMS.fullmatch(name)}
+    variables = {name: environ[name] for name in sorted(environ) if _OF_PROGRAMS.fullmatch(name)}
     folders = environ.get("PATH", os.defpath).split(os.pathsep)
     programs = Path(interpreter).parent
     if (programs.parent / "pyvenv.cfg").exists():  # executors put it first
         folders = [folder for folder in folders if Path(folder) != programs]
-    return found | {"PATH": os.pathsep.join(dict.fromkeys(folders))}
+    return variables | {"PATH": os.pathsep.join(dict.fromkeys(folders))}
 
 
 def fit_in_secret(names: Iterable[str], environ: Mapping[str, str]) -> bool:
@@ -84,7 +91,10 @@ def fit_in_secret(names: Iterable[str], environ: Mapping[str, str]) -> bool:
 
 
 def mentioned(folder: str, files: Iterable[str]) -> set[str]:
-    """Return the names that Python files of a folder may look up; one that ends with `_` is a prefix."""
+    """Return the names that Python files of a folder may look up.
+
+    A name that ends with `_` is a prefix.
+    """
     names = set[bytes]()
     for file in files:
         if file.endswith(".py") and not _TEST.search(file.removeprefix(folder)):
@@ -119,7 +129,8 @@ def sentence(passed: list[str], shell: Iterable[str]) -> str:
     """Return which variables tasks get and lack; empty if the shell has none.
 
     >>> sentence(["SQL_HOST"], ["A", "AWS_PROFILE", "SQL_HOST"])
-    'of the variables of this shell, tasks get SQL_HOST, but not AWS_PROFILE, A; a recipe with `env_file` chooses them'
+    'of the variables of this shell, tasks get SQL_HOST, but not AWS_PROFILE, A; \
+a recipe with `env_file` chooses them'
     """
     others = (name for name in shell if name not in passed)
     lacking = first_of(sorted(others, key=lambda name: not _LIKELY.search(name)))

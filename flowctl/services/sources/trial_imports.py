@@ -1,4 +1,4 @@
-"""Imports an application once more in a temporary copy, as a host would, and compares its settings."""
+"""Imports an application again in a temporary copy, as a host would, and compares its settings."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ class Trial(NamedTuple):
     changed: tuple[str, ...] = ()
     """The settings that have other values, and such variables as `$NAME`."""
     moved: Mapping[str, str] = {}
-    """The settings whose paths move with the copy, and the places that they would have in the project."""
+    """The settings whose paths move with the copy, with their places in the project."""
 
 
 def import_in_copy(
@@ -47,7 +47,9 @@ def import_in_copy(
     env_files: Collection[str],
     variables: Collection[str],
 ) -> Trial:
-    """Import with the `environ` of the tasks, and without their `env_files`; `variables` are compared, too.
+    """Import with the `environ` of the tasks, and without their `env_files`.
+
+    `variables` are compared, too.
 
     Raises:
         InvalidInput: the project cannot be uploaded.
@@ -75,7 +77,10 @@ def import_in_copy(
 
 
 class _Place:
-    """The place of a copy. It has the parents of the project, so that no `..` leaves the temporary folder."""
+    """The place of a copy.
+
+    It has the parents of the project, so that no `..` leaves the temporary folder.
+    """
 
     def __init__(self, source: Source, top: Path) -> None:
         self._top = top
@@ -84,11 +89,11 @@ class _Place:
         self.source = replace(source, project=str(self.root))
 
     def import_path(self, home: Report, given: str) -> str:
-        """Return a PYTHONPATH with which an editable installation does not lead back to the project."""
-        own = (Path(folder) for folder in home.own_import_path)
+        """Return a PYTHONPATH with which an editable install does not lead back to the project."""
+        folders = (Path(folder) for folder in home.own_import_path)
         inner = [
             str(self.root / folder.relative_to(self._project))
-            for folder in own
+            for folder in folders
             if folder.is_relative_to(self._project)
         ]
         installed = [folder for folder in home.packages if folder.endswith("-packages")]
@@ -101,8 +106,8 @@ class _Place:
 
     def inside(self, home: Report) -> dict[str, str]:
         """Return the settings that point into the project."""
-        found = home.path_settings.items()
-        return {name: path for name, path in found if Path(path).is_relative_to(self._project)}
+        settings = home.path_settings.items()
+        return {name: path for name, path in settings if Path(path).is_relative_to(self._project)}
 
     def moved(self, report: Report) -> dict[str, str]:
         """Return the settings that point into the copy or beside it."""
@@ -118,10 +123,10 @@ def _values(
 ) -> dict[str, set[str]]:
     """Return the values of the settings and of these variables; several modules may use a name."""
     of_environ = [(f"${name}", text) for name, text in report.environ.items() if name in variables]
-    found: dict[str, set[str]] = {}
+    by_name: dict[str, set[str]] = {}
     for name, text in (*report.settings, *of_environ):
-        found.setdefault(translate(name), set()).add(translate(text))
-    return found
+        by_name.setdefault(translate(name), set()).add(translate(text))
+    return by_name
 
 
 def _different(first: Mapping[str, set[str]], second: Mapping[str, set[str]]) -> set[str]:

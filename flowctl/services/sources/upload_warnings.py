@@ -76,14 +76,16 @@ class UploadWarnings:
             )
         if changed := [printable(name) for name in trial.changed]:
             yield (
-                f"in a copy of the project, {application} has other values of {first_of(changed, 20)}; "
+                "in a copy of the project, "
+                f"{application} has other values of {first_of(changed, 20)}; "
                 f"set them in `env` or `env_file`, upload what they depend on, {self._in_place}"
             )
 
     def _of_files(self) -> Iterator[str]:
         if lacking := [*self._copy.lacking(self._env_files), *self._copy.lacking_beside()]:
             yield (
-                f"{self._spec.source.application} reads files that are not uploaded: {first_of(lacking, 20)}; "
+                f"{self._spec.source.application} reads files that are not uploaded: "
+                f"{first_of(lacking, 20)}; "
                 "its tasks would run without them, such as with default settings; "
                 f"give their values in `env_file`, upload them, {self._in_place}"
             )
@@ -93,18 +95,26 @@ class UploadWarnings:
         files = [file for file in self._dotenv if trial.changed or not self._is_replaced(file)]
         if names := [printable(Path(file).name) for file in files]:
             yield (
-                f"tasks do not get {first_of(names, 20)} as files, only the variables of `env_file`, where later "
-                "files and the shell override earlier ones; check that the application needs no other order, "
+                f"tasks do not get {first_of(names, 20)} as files, "
+                "only the variables of `env_file`, where later "
+                "files and the shell override earlier ones; "
+                "check that the application needs no other order, "
                 "and reads them from os.environ"
             )
         else:
             loaded = {printable(Path(file).name) for file in self._env_files}
             yield from dotenv_readers.warnings(self._copy.own_modules(), loaded)
         if not self._env_files and self._copy.has_unread_dotenv(Path(source.project, source.path)):
-            yield "the file .env is not uploaded; if tasks read it when they run, list it in `env_file`"
+            yield (
+                "the file .env is not uploaded; if tasks read it when they run, "
+                "list it in `env_file`"
+            )
 
     def _is_replaced(self, file: str) -> bool:
-        """Return whether the trial shows all effects of a file: the import has only set its variables."""
+        """Return whether the trial shows all effects of a file.
+
+        It does if the import has only set the variables of the file.
+        """
         values = self._dotenv[file]
         report = self._home.report
         if os.path.realpath(file) not in self._env_files or values.keys() - report.environ.keys():
@@ -115,11 +125,11 @@ class UploadWarnings:
 
 def _values_by_file(files: list[str]) -> dict[str, dict[str, str]]:
     """Return the variables of files as an `env_file` has them."""
-    found: dict[str, dict[str, str]] = {}
+    by_file: dict[str, dict[str, str]] = {}
     earlier: dict[str, str] = {}
     for file in files:
-        found[file] = {}
+        by_file[file] = {}
         with suppress(FlowError):  # the plan reports it
-            found[file] = env_files.values_of(EnvFile(path=file, secret=""), earlier)
-        earlier |= found[file]
-    return found
+            by_file[file] = env_files.values_of(EnvFile(path=file, secret=""), earlier)
+        earlier |= by_file[file]
+    return by_file

@@ -1,4 +1,7 @@
-"""Code in a member of a uv workspace uploads the workspace, which has its lock file and the other members."""
+"""Uploads the whole uv workspace for code in one of its members.
+
+The workspace has the lock file and the other members.
+"""
 
 from __future__ import annotations
 
@@ -12,7 +15,10 @@ from flowctl.text import texts
 
 
 def upload_workspace(processor: dict[str, Any], project: Path) -> None:
-    """Change the source in the keys of a processor to the workspace, unless they have paths that start in `project`."""
+    """Change the source in the keys of a processor to the workspace.
+
+    It stays unchanged if the keys have paths that start in `project`.
+    """
     source = processor.get("source", {})
     has_paths = source.keys() & {"exclude", "dependencies"} or any(
         map(relative_path, map(str, processor.get("requirements", ())))
@@ -25,7 +31,9 @@ def upload_workspace(processor: dict[str, Any], project: Path) -> None:
 
 def _workspace_around(project: Path) -> Path:
     """Return the top of the workspace of which a project is a member; else the project."""
-    for top in project.parents if (project / "pyproject.toml").exists() else ():
+    if not (project / "pyproject.toml").exists():
+        return project
+    for top in project.parents:
         with suppress(OSError, FlowError):
             if (file := top / "pyproject.toml").is_file():
                 from flowctl.recipe.dependencies.detect import is_workspace_of  # loads `packaging`
