@@ -1,4 +1,7 @@
-"""Operations on the cluster, one module for each kind of object, used by all interfaces and daemons."""
+"""Operations on the cluster, used by all interfaces and daemons.
+
+There is one module for each kind of object.
+"""
 
 from flowctl.lazy_modules import load_on_first_use
 

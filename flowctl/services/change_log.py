@@ -1,7 +1,9 @@
-"""The change log: every change that a person makes, so that others can read it and most can be undone.
+"""The change log: every change that a person makes.
 
-A service passes its change as a function, with the objects that it changes. The change and its entry
-are one transaction.
+Others can read the changes, and most can be undone.
+
+A service passes its change as a function, with the objects that it changes. The change and its
+entry are one transaction.
 """
 
 from __future__ import annotations
@@ -36,10 +38,10 @@ def record_network_change(
 ) -> T:
     """Change a network by `act`, which only writes to the state and may be called more than once.
 
-    `changes` are those that `act` makes to the recipe, or the names of the processors whose requested
-    status or gate it changes; with `everything` also their code or locks. If nothing changed there is no
-    entry, unless `act` replaces workers: those of the processor `restarted`, and those whose code was
-    edited.
+    `changes` are those that `act` makes to the recipe, or the names of the processors whose
+    requested status or gate it changes; with `everything` also their code or locks. If nothing
+    changed there is no entry, unless `act` replaces workers: those of the processor `restarted`,
+    and those whose code was edited.
 
     Raises:
         Refused: another person locked an object that `act` changes.
@@ -92,8 +94,10 @@ def on_renamed(control: Control, command: str, act: Callable[[], None], changes:
         after = journal.desired_state(network)
         if control.author is None or before is None or after is None:
             return None, None
-        made = diff_renamed(before.spec, after.spec, changes.names)
-        entry = entry_of(control, "apply", command, network, differences(made, before, after))
+        recipe_changes = diff_renamed(before.spec, after.spec, changes.names)
+        entry = entry_of(
+            control, "apply", command, network, differences(recipe_changes, before, after)
+        )
         return None, replace(entry, result=described_changes(changes))
 
     journal.keep(work)
@@ -142,10 +146,12 @@ def note(
     *,
     network: str = "",
 ) -> int:
-    """Record a change that cannot be undone, and return the number of the entry; 0 without an author.
+    """Record a change that cannot be undone.
 
-    Without a `network`, it is that of the settings. A change that takes long is recorded first, without
-    a result.
+    Returns the number of the entry, or 0 without an author.
+
+    Without a `network`, it is that of the settings. A change that takes long is recorded first,
+    without a result.
     """
     if control.author is None:
         return 0
@@ -213,7 +219,10 @@ def entry_of(
 _SHARED = frozenset(
     {"user", "token", "secret-key", "agent", "host", "scheduler", "alerts", "library"}
 )
-"""Kinds of objects that belong to no network: entries about them are hidden from users who are limited to one."""
+"""Kinds of objects that belong to no network.
+
+Entries about them are hidden from users who are limited to one.
+"""
 _KINDS = {
     "requested": "processor",
     "gate": "processor",
@@ -237,9 +246,9 @@ def pages(
 ) -> Iterator[list[Entry]]:
     """Yield all changes, newest first, in pages of `rows`."""
     before = 0
-    while found := history(control, network, who=who, before=before, limit=rows):
-        yield found
-        before = found[-1].id
+    while page := history(control, network, who=who, before=before, limit=rows):
+        yield page
+        before = page[-1].id
 
 
 def find(control: Control, number: int) -> Entry:

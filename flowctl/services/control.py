@@ -1,8 +1,8 @@
 """`Control` combines what every service needs: settings, store, broker and clock.
 
-The broker connection is opened at its first use, as many commands only read the state. Interfaces and
-daemons get a `Control` from `open_control`. Interfaces only pass it to services, and never use its store
-or broker: tests/house/test_interfaces.py checks this.
+The broker connection is opened at its first use, as many commands only read the state. Interfaces
+and daemons get a `Control` from `open_control`. Interfaces only pass it to services, and never use
+its store or broker: tests/house/test_interfaces.py checks this.
 """
 
 from __future__ import annotations
@@ -78,13 +78,16 @@ class Control:
     author: Author | None = None
     """The author of changes; daemons have none, and their changes are not in the history."""
     token: Token | None = None
-    """Limits what this control reads and changes; None: nothing but its accounts at the servers does."""
+    """Limits what this control reads and changes.
+
+    If it is None, only the accounts at the servers limit it.
+    """
     is_remote: bool = False
-    """Whether the user is on another machine, and must not use the programs and keys of this one."""
+    """Whether the user is on another machine, and must not use this one's programs and keys."""
 
     @property
     def who(self) -> str:
-        """The user whose changes are recorded: the account at the database server, else `user@host`.
+        """The user whose changes are recorded: the account at the database server, or `user@host`.
 
         Empty for daemons.
         """
@@ -115,7 +118,7 @@ class Control:
         return replace(self, token=token, settings=settings, store=store)
 
     def for_user(self, interface: str, command: str = "") -> Control:
-        """Return this control for one command of a user, whose changes are recorded in the history."""
+        """Return this control for one command of a user, whose changes the history records."""
         batch = new_id() if command else ""
         who = self.token.author if self.token else current_user()
         author = Author(
@@ -157,8 +160,10 @@ class Control:
             self.may_write(Right.SEND, network)
         except Denied:
             self.refuse_readonly()
-            accounts, name = self.store.accounts, address_of(network, socket)
-            # No query for each message: the broker refuses those of a caller that has lost the socket.
+            accounts = self.store.accounts
+            name = address_of(network, socket)
+            # No query for each message: the broker refuses those of a caller that has lost the
+            # socket.
             account = accounts.cached
             if account and name not in account.sockets:
                 account = accounts.current()
@@ -176,14 +181,18 @@ class Control:
         if account and account.hides_payloads and account.role not in DAEMONS:
             raise Denied(
                 f"{account.name} may not read messages",
-                remedy=f"an administrator can allow it: flowctl user update {account.name} --payloads visible",
+                remedy=(
+                    "an administrator can allow it: "
+                    f"flowctl user update {account.name} --payloads visible"
+                ),
             )
 
     def _check_right(self, right: Right, networks: Sequence[str]) -> None:
         for network in networks:
             if self.token is not None and not self.token.may(right, network):
                 raise Denied(
-                    f"token {self.token.name} ({self.token.role}) has no right to {right} {_place(network)}",
+                    f"token {self.token.name} ({self.token.role}) has no right to "
+                    f"{right} {_place(network)}",
                     remedy="use a token with another role or other networks",
                 )
         self._check_own_account(right, networks)
@@ -229,8 +238,11 @@ def _check_account(account: Account, right: Right, network: str) -> None:
         )
     if not account.may(right, network):
         raise Denied(
-            f'{name} lacks the right "{right}" {_place(network)}: it is limited to {", ".join(account.networks)}',
-            remedy="name one of these with --network, or use an account that is not limited to them",
+            f'{name} lacks the right "{right}" {_place(network)}: '
+            f"it is limited to {', '.join(account.networks)}",
+            remedy=(
+                "name one of these with --network, or use an account that is not limited to them"
+            ),
         )
 
 
@@ -276,10 +288,12 @@ def open_control(
     connect_timeout: float = 15.0,
     worker_of: str = "",
 ) -> Iterator[Control]:
-    """Open the store and (lazily) the broker for a `with` block; `name` identifies the connection at the broker.
+    """Open the store and (lazily) the broker for a `with` block.
 
-    A broker that cannot be reached is an error after `connect_timeout` seconds. A worker names its agent in
-    `worker_of`, and shares connections to Postgres with the other workers of that agent.
+    `name` identifies the connection at the broker.
+
+    A broker that cannot be reached is an error after `connect_timeout` seconds. A worker names its
+    agent in `worker_of`, and shares connections to Postgres with the other workers of that agent.
     """
     from flowctl.state.store import open_store
 

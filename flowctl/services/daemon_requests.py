@@ -1,4 +1,7 @@
-"""The one way to send a request to agents, workers or the scheduler, to wait for responses, and to respond."""
+"""The one way to send a request to agents, workers or the scheduler.
+
+It also waits for responses, and responds.
+"""
 
 from __future__ import annotations
 
@@ -59,11 +62,17 @@ class OpenRequest(Generic[T]):
         self._store.requests.add(self._request(), self._clock.now())
 
     def replace_others(self) -> list[T]:
-        """Send the request in place of all others of its kind; return their responses that were not taken."""
+        """Send the request in place of all others of its kind.
+
+        Returns their responses that were not taken.
+        """
         return self._decode(self._store.requests.replace(self._request(), self._clock.now()))
 
     def renew(self) -> None:
-        """Extend the request, or send it again if it has expired: only for one that may be repeated."""
+        """Extend the request, or send it again if it has expired.
+
+        Use this only for a request that may be repeated.
+        """
         if not self._store.requests.renew(self.id, self._clock.now() + self._lifetime):
             self.send()
 
@@ -72,7 +81,10 @@ class OpenRequest(Generic[T]):
         return self._decode(self._store.requests.take(self.id))
 
     def wait(self, is_complete: Callable[[list[T]], bool], timeout: float) -> list[T]:
-        """Return the new responses as soon as they are complete, or those that arrived in `timeout` seconds."""
+        """Return the new responses as soon as they are complete.
+
+        After `timeout` seconds, returns those that have arrived.
+        """
         responses: list[T] = []
         for _ in poll(_PAUSES, timeout=time_left(timeout), clock=self._clock):
             responses += self.take()
@@ -109,7 +121,10 @@ A = TypeVar("A", bound=AgentResponse)
 
 
 def from_agents(request: OpenRequest[A], agents: Collection[str], timeout: float) -> list[A]:
-    """Send a request, and return the responses when these agents have responded or `timeout` seconds have passed."""
+    """Send a request, and return the responses when these agents have responded.
+
+    After `timeout` seconds, returns those that have arrived.
+    """
     with request:
         return request.wait(
             lambda responses: set(agents) <= {response.agent for response in responses}, timeout

@@ -39,8 +39,8 @@ def prepare(
 ) -> Deletion:
     """Return the deletion of an object; the kinds are those of the operation `delete`.
 
-    `purge` deletes waiting messages, too. `force` deletes the object although messages are waiting, or
-    although the agent still runs.
+    `purge` deletes waiting messages, too. `force` deletes the object although messages are waiting,
+    or although the agent still runs.
 
     Raises:
         NotFound: there is no such object.
@@ -59,7 +59,10 @@ def _network(control: Control, name: str, *, purge: bool, force: bool) -> Deleti
         yield f"network {name} deleted: {counts or 'it was empty'}"
         yield from running
         if limited := accounts.accounts_limited_to(control, name):
-            yield f"valid again after `undo`, but not for a new network of this name: {', '.join(limited)}"
+            yield (
+                "valid again after `undo`, but not for a new network of this name: "
+                f"{', '.join(limited)}"
+            )
 
     warnings = list(_lasting_losses(control, name, purge=purge))
     return Deletion(f"network {name} with everything in it", carry_out, warnings=warnings)
@@ -85,8 +88,8 @@ def _part(
     force: bool,
 ) -> Deletion:
     """Prepare the deletion of a part of a network, which is an edit of its recipe."""
-    found = find(control, name)
-    plan = network_edits.edit(control, found.network, without(found.name))
+    part = find(control, name)
+    plan = network_edits.edit(control, part.network, without(part.name))
 
     def carry_out() -> Iterator[str]:
         running = running_calls.describe_outliving(control, kind, name)
@@ -103,13 +106,13 @@ def _part(
 
 
 def _find_pinned(control: Control, name: str) -> Deployment:
-    found = fleet.deployment(control, name)
-    if not found.pinned:
+    deployment = fleet.deployment(control, name)
+    if not deployment.pinned:
         raise InvalidInput(
             f"deployment {name} is managed by the scheduler",
-            remedy=f"change the concurrency instead: flowctl scale {found.processor}=N",
+            remedy=f"change the concurrency instead: flowctl scale {deployment.processor}=N",
         )
-    return found
+    return deployment
 
 
 def _agent(control: Control, name: str, *, purge: bool, force: bool) -> Deletion:
@@ -124,26 +127,24 @@ def _agent(control: Control, name: str, *, purge: bool, force: bool) -> Deletion
 
 
 def _scheduler(control: Control, name: str, *, purge: bool, force: bool) -> Deletion:
-    found = fleet.scheduler(control, name)
+    scheduler = fleet.scheduler(control, name)
 
     def carry_out() -> Iterator[str]:
         fleet.remove_scheduler(control, name)
-        yield f"scheduler {found.name} deleted"
+        yield f"scheduler {scheduler.name} deleted"
 
-    return Deletion(f"scheduler {found.name}", carry_out)
+    return Deletion(f"scheduler {scheduler.name}", carry_out)
 
 
 def _call(control: Control, name: str, *, purge: bool, force: bool) -> Deletion:
-    found = calls.find(control, name)
+    call = calls.find(control, name)
 
     def carry_out() -> Iterator[str]:
-        call_filter = CallFilter(network=found.network, call_id=found.id)
+        call_filter = CallFilter(network=call.network, call_id=call.id)
         call_changes.delete(control, call_filter)
-        yield f"call {found.id} deleted"
+        yield f"call {call.id} deleted"
 
-    return Deletion(
-        f"call {found.id} of {found.socket}", carry_out, warnings=[call_changes.KEYS_END]
-    )
+    return Deletion(f"call {call.id} of {call.socket}", carry_out, warnings=[call_changes.KEYS_END])
 
 
 _PREPARE: dict[str, Callable[..., Deletion]] = {

@@ -44,7 +44,7 @@ def the_network(control: Control, network: str = "") -> str:
     """
     if named := scope(control, network):
         return named
-    known = [item.name for item in control.store.flows.networks()]
+    known = [existing.name for existing in control.store.flows.networks()]
     if len(known) == 1:
         return known[0]
     if not known:
@@ -58,7 +58,7 @@ def unknown_network_error(control: Control, network: str = "") -> NotFound | Non
     Call this only after nothing was found: records of deleted networks can still be read.
     """
     named = scope(control, network)
-    known = [item.name for item in control.store.flows.networks()] if named else []
+    known = [existing.name for existing in control.store.flows.networks()] if named else []
     if not named or named in known:
         return None
     return NotFound("network", named, near=nearest(named, known), remedy="flowctl ls networks")

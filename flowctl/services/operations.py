@@ -25,7 +25,10 @@ if TYPE_CHECKING:
     from flowctl.services.networks.recipes import Plan
 
 Run = Callable[[Control, str, str], Any]
-"""Changes the object with an address, by an argument that may be empty, and returns what the service returns."""
+"""Changes the object with an address, by an argument that may be empty.
+
+Returns what the service returns.
+"""
 
 
 class Danger(IntEnum):
@@ -185,16 +188,24 @@ OPERATIONS = (
     Operation(("pause",), _PROCESSOR, _processor(Desired.PAUSED)),
     Operation(("resume", "start"), _PROCESSOR, _processor(Desired.RUNNING)),
     Operation(
-        ("restart",), _PROCESSOR, lambda control, name, _: processors.restart(control, name),
+        ("restart",),
+        _PROCESSOR,
+        lambda control, name, _: processors.restart(control, name),
         Danger.MODERATE,
     ),
     Operation(("stop",), _PROCESSOR, _processor(Desired.STOPPED), Danger.MODERATE),
     Operation(("rename",), _PROCESSOR, _rename, Danger.MODERATE, "rename processor"),
     Operation(("copy",), _PROCESSOR, _copy("processor"), command="copy processor"),
     Operation(("pause",), frozenset({"socket"}), _socket(Desired.PAUSED), command="pause socket"),
-    Operation(("resume",), frozenset({"socket"}), _socket(Desired.RUNNING), command="resume socket"),
     Operation(
-        ("readdress",), frozenset({"socket"}), _replace_address, Danger.SEVERE, "update socket --new-address",
+        ("resume",), frozenset({"socket"}), _socket(Desired.RUNNING), command="resume socket"
+    ),
+    Operation(
+        ("readdress",),
+        frozenset({"socket"}),
+        _replace_address,
+        Danger.SEVERE,
+        "update socket --new-address",
         prompts=True,
     ),
     Operation(("pause",), _NETWORK, _network("pause"), command="pause network"),
@@ -206,34 +217,58 @@ OPERATIONS = (
     Operation(("copy",), _NETWORK, _copy("network"), Danger.MODERATE, "copy network"),
     Operation(("drain", "pause"), _AGENT, _agent(Desired.PAUSED), command="agent drain"),
     Operation(
-        ("evacuate",), _AGENT, _agent(Desired.PAUSED, move=True), Danger.MODERATE,
+        ("evacuate",),
+        _AGENT,
+        _agent(Desired.PAUSED, move=True),
+        Danger.MODERATE,
         "agent drain --move",
     ),
     Operation(("resume", "start"), _AGENT, _agent(Desired.RUNNING), command="agent resume"),
     Operation(("stop",), _AGENT, _agent(Desired.STOPPED), Danger.SEVERE, "agent stop"),
     Operation(
-        ("kill",), frozenset({"worker"}), lambda control, name, _: fleet.kill_worker(control, name),
-        Danger.SEVERE, prompts=True, atomic=False,
+        ("kill",),
+        frozenset({"worker"}),
+        lambda control, name, _: fleet.kill_worker(control, name),
+        Danger.SEVERE,
+        prompts=True,
+        atomic=False,
     ),
-    Operation(
-        ("restore",), frozenset({"version"}), _restore, Danger.MODERATE, prompts=True
-    ),
+    Operation(("restore",), frozenset({"version"}), _restore, Danger.MODERATE, prompts=True),
     Operation(("cancel",), frozenset({"call"}), _cancel, Danger.MODERATE, atomic=False),
-    Operation(("purge",), _QUEUED, _purge, Danger.MODERATE, "queue purge", prompts=True, atomic=False),
     Operation(
-        ("requeue",), frozenset({"queue", "socket"}), _requeue, Danger.MODERATE, "queue retry",
+        ("purge",), _QUEUED, _purge, Danger.MODERATE, "queue purge", prompts=True, atomic=False
+    ),
+    Operation(
+        ("requeue",),
+        frozenset({"queue", "socket"}),
+        _requeue,
+        Danger.MODERATE,
+        "queue retry",
         atomic=False,
     ),
     Operation(("move",), _QUEUED, _move, Danger.MODERATE, "queue move", atomic=False),
     *(
-        Operation(("delete",), frozenset({kind}), _delete(kind), danger, f"delete {kind}", prompts=True)
+        Operation(
+            ("delete",), frozenset({kind}), _delete(kind), danger, f"delete {kind}", prompts=True
+        )
         for kind, danger in (
-            ("network", Danger.SEVERE), ("processor", Danger.SEVERE), ("socket", Danger.SEVERE),
-            ("plug", Danger.MODERATE), ("deployment", Danger.MODERATE), ("scheduler", Danger.MODERATE),
+            ("network", Danger.SEVERE),
+            ("processor", Danger.SEVERE),
+            ("socket", Danger.SEVERE),
+            ("plug", Danger.MODERATE),
+            ("deployment", Danger.MODERATE),
+            ("scheduler", Danger.MODERATE),
         )
     ),
-    Operation(("forget", "delete"), _AGENT, _delete("agent"), Danger.SEVERE, "agent rm", prompts=True),
     Operation(
-        ("delete",), frozenset({"call"}), _delete("call"), Danger.MODERATE, "delete call", prompts=True
+        ("forget", "delete"), _AGENT, _delete("agent"), Danger.SEVERE, "agent rm", prompts=True
     ),
-)  # fmt: skip
+    Operation(
+        ("delete",),
+        frozenset({"call"}),
+        _delete("call"),
+        Danger.MODERATE,
+        "delete call",
+        prompts=True,
+    ),
+)

@@ -1,7 +1,8 @@
 """How the sends of users treat a database or a broker that does not answer; daemons wait as usual.
 
-A plain send needs only the broker. So once a send has found the database unreachable, the queries of later
-sends fail at once, and each has a fallback. Only a step inside of `needing_database` waits for it.
+A plain send needs only the broker. So once a send has found the database unreachable, the queries
+of later sends fail at once, and each has a fallback. Only a step inside of `needing_database` waits
+for it.
 """
 
 from __future__ import annotations
@@ -21,7 +22,10 @@ _NEEDS = "needs the database"
 
 
 class sending(during_outage):  # noqa: N801 - used like a function, as `contextlib.suppress`
-    """Surrounds a send of `count` messages; its errors get their `outcomes`. A client need not pass its control."""
+    """Surrounds a send of `count` messages; its errors get their `outcomes`.
+
+    A client need not pass its control.
+    """
 
     def __init__(self, control: Control | None = None, count: int = 1) -> None:
         is_daemon = control is not None and control.author is None
@@ -42,7 +46,9 @@ class LastKnown(Generic[T]):
         self.answers: dict[str, T] = {}
 
     def read(self, control: Control, name: str, query: Callable[[], T], subject: str) -> T:
-        """Return the answer to a query, or in an outage the last one; an error of the query forgets that.
+        """Return the answer to a query, or in an outage the last one.
+
+        If the query fails with another error, the last answer is forgotten.
 
         Raises:
             StateUnavailable: there is neither; the message says that `subject` needs the database.
@@ -92,7 +98,10 @@ def needing_database(control: Control, subject: str) -> Iterator[None]:
 
 @contextmanager
 def committing(ids: Sequence[str]) -> Iterator[None]:
-    """Surround the commit that accepts these calls; it may take effect although its connection is lost."""
+    """Surround the commit that accepts these calls.
+
+    It may take effect although its connection is lost.
+    """
     try:
         yield
     except StateUnavailable as error:

@@ -1,7 +1,9 @@
-"""Priorities on any broker: a message with another priority than the default of its queue waits in `QUEUE:PRIORITY`.
+"""Priorities on any broker.
 
-Such a queue is created for its first message. All who use a `Control` see these parts as one queue, in the order of
-their priorities. Only consumers name them, and have a separate prefetch for each.
+A message with another priority than the default of its queue waits in `QUEUE:PRIORITY`.
+
+Such a queue is created for its first message. All who use a `Control` see these parts as one queue,
+in the order of their priorities. Only consumers name them, and have a separate prefetch for each.
 """
 
 from __future__ import annotations
@@ -44,11 +46,13 @@ _priority = attrgetter("message.priority")
 
 
 class PriorityBroker:
-    """The interface `Broker`, which documents the methods, for queues that may consist of several."""
+    """The interface `Broker`, which documents the methods, for queues with several parts."""
 
     def __init__(self, broker: Broker, store: Store, clock: Clock) -> None:
-        self.physical, self._store, self._clock = broker, store, clock
+        self.physical = broker
         """The broker at which each part is a queue."""
+        self._store = store
+        self._clock = clock
         self._priorities: Mapping[str, tuple[str, ...]] = {}
         self._routes: dict[tuple[str, str], tuple[str, float]] = {}
 
@@ -90,7 +94,10 @@ class PriorityBroker:
         ]
 
     def _route(self, queue: str, priority: str) -> str:
-        """Return the part of a queue for a priority; without the database, the last known one or the queue."""
+        """Return the part of a queue for a priority.
+
+        Without the database, returns the last known part, or else the queue.
+        """
         if priority not in PRIORITIES or queue.endswith(DEAD):
             return queue
         part, until = self._routes.get((queue, priority), (queue, 0.0))
@@ -103,6 +110,7 @@ class PriorityBroker:
         return part
 
     def _provide(self, queue: str, priority: str) -> str:
+        """Return the part of a queue for a priority, which is recorded and created if necessary."""
         records = self._store.queue_traits
         if (owner := records.owner(QueueName(queue))) is None:
             return queue
@@ -128,7 +136,10 @@ class PriorityBroker:
     # Whole queues
 
     def _read(self, queues: Iterable[str]) -> dict[str, list[str]]:
-        """Return the parts of each queue in the order of delivery; without the database, those known last."""
+        """Return the parts of each queue in the order of delivery.
+
+        Without the database, returns those that were known last.
+        """
         # A part is not found by its own name, which locks and rights would not recognize.
         names = [name for name in queues if name == whole_queue(name)]
         if names != [LEADER_QUEUE]:  # workers that are cut off from the database read this one
@@ -140,7 +151,10 @@ class PriorityBroker:
         return list(chain.from_iterable(self._read(queues).values()))
 
     def _present_parts(self, queue: str) -> list[str]:
-        """Return the parts that exist, or else the queue, for which the broker then raises `NotFound`."""
+        """Return the parts that exist, or else the queue.
+
+        For a missing queue, the broker then raises `NotFound`.
+        """
         if not (parts := self._all_parts([queue])):
             raise NotFound("queue", queue)
         present = self.physical.depth(parts) if parts[1:] else {}
@@ -166,16 +180,16 @@ class PriorityBroker:
     def depth(self, queues: Iterable[str]) -> dict[str, Depth]:
         """Return the sums of the parts."""
         parts = self._read(queues)
-        found = self.physical.depth(list(chain.from_iterable(parts.values())))
+        depths = self.physical.depth(list(chain.from_iterable(parts.values())))
         for name in self._priorities.keys() & parts.keys():
-            if own := [found.pop(part) for part in parts[name] if part in found]:
-                found[name] = Depth(
-                    ready=sum(depth.ready for depth in own),
-                    unacked=sum(depth.unacked for depth in own),
-                    delayed=sum(depth.delayed for depth in own),
-                    consumers=max(depth.consumers for depth in own),
+            if of_parts := [depths.pop(part) for part in parts[name] if part in depths]:
+                depths[name] = Depth(
+                    ready=sum(depth.ready for depth in of_parts),
+                    unacked=sum(depth.unacked for depth in of_parts),
+                    delayed=sum(depth.delayed for depth in of_parts),
+                    consumers=max(depth.consumers for depth in of_parts),
                 )
-        return found
+        return depths
 
     def queues(self) -> list[str]:
         """Return the names of whole queues."""
@@ -183,17 +197,17 @@ class PriorityBroker:
 
     def peek(self, queue: str, *, limit: int = 50, offset: int = 0) -> list[Message]:
         """Return ready messages, by priority and then oldest first."""
-        found: list[Message] = []
+        messages: list[Message] = []
         *first, last = self._present_parts(queue)
         depths = self.physical.depth(first) if first else {}
         for part in first:
             ready = depths.get(part, Depth()).ready
-            if offset < ready and len(found) < limit:
-                found += self.physical.peek(part, limit=limit - len(found), offset=offset)
+            if offset < ready and len(messages) < limit:
+                messages += self.physical.peek(part, limit=limit - len(messages), offset=offset)
             offset = max(0, offset - ready)
-        if not found or len(found) < limit:
-            found += self.physical.peek(last, limit=limit - len(found), offset=offset)
-        return list(map(_with_whole_origin, found))
+        if not messages or len(messages) < limit:
+            messages += self.physical.peek(last, limit=limit - len(messages), offset=offset)
+        return list(map(_with_whole_origin, messages))
 
     def browse(self, queue: str) -> Iterator[list[Message]]:
         """Yield all ready messages in the order of `peek`."""
@@ -203,7 +217,7 @@ class PriorityBroker:
 
     def export(self, queues: Iterable[str], take: Callable[[list[Outgoing]], None]) -> None:
         """Pass copies of all messages to `take`, under the names of their whole queues."""
-        self.physical.export(self._all_parts(queues), lambda some: take(list(map(_whole, some))))
+        self.physical.export(self._all_parts(queues), lambda page: take(list(map(_whole, page))))
 
     def take_received(self) -> ReceivedMessages:
         """Return what this object has received, under the names of whole queues."""
@@ -216,13 +230,16 @@ class PriorityBroker:
     def locate(self, message_id: str, queues: Iterable[str]) -> QueuePosition | None:
         """Return where a message is; those of higher priorities are ahead of it."""
         parts = self._read(queues)
-        found = self.physical.locate(message_id, list(chain.from_iterable(parts.values())))
-        if found is None or found.queue not in (own := parts.get(whole_queue(found.queue), [])):
-            return found
-        ahead, higher = found.ahead, own[: own.index(found.queue)]
+        position = self.physical.locate(message_id, list(chain.from_iterable(parts.values())))
+        if position is None or position.queue not in (
+            siblings := parts.get(whole_queue(position.queue), [])
+        ):
+            return position
+        ahead = position.ahead
+        higher = siblings[: siblings.index(position.queue)]
         if ahead is not None and higher:
             ahead += sum(depth.ready for depth in self.physical.depth(higher).values())
-        return structs.replace(found, queue=whole_queue(found.queue), ahead=ahead)
+        return structs.replace(position, queue=whole_queue(position.queue), ahead=ahead)
 
     def purge(self, queue: str) -> int:
         """Remove the ready messages of all parts."""
@@ -238,7 +255,8 @@ class PriorityBroker:
         """Move ready messages, which keep their priorities."""
         if target != whole_queue(target):
             raise NotFound("queue", target)
-        parts, count = self._present_parts(source), 0
+        parts = self._present_parts(source)
+        count = 0
         if parts == [source] and target in self._priorities and source != target:
             return self._sort_into(source, target, ids, limit)
         for part in parts:
@@ -252,12 +270,13 @@ class PriorityBroker:
         if ids is not None:
             named = set(ids)
             every = chain.from_iterable(self.physical.browse(source))
-            found = [message for message in every if message.id in named]
-            return self._move_each(source, target, found[: limit or None])
+            chosen = [message for message in every if message.id in named]
+            return self._move_each(source, target, chosen[: limit or None])
         count = 0
         while size := min(_PAGE, limit - count if limit else _PAGE):
-            count += (some := self._move_each(source, target, self.peek(source, limit=size)))
-            if some < size:
+            moved = self._move_each(source, target, self.peek(source, limit=size))
+            count += moved
+            if moved < size:
                 break
         return count
 
@@ -291,7 +310,10 @@ class PriorityBroker:
 
 
 def is_ordered(store: Store, part: str) -> bool:
-    """Return whether the order of the messages in a part of a queue decides that of calls; False if that is unknown."""
+    """Return whether the order of the messages in a part of a queue decides that of calls.
+
+    Returns False if that is unknown.
+    """
     try:
         owner = store.queue_traits.owner(whole_queue(part))
     except FlowError:
@@ -308,6 +330,7 @@ def physical(broker: Broker) -> Broker:
 
 
 def _parts(queue: str, priorities: Sequence[str]) -> list[str]:
+    """Return the parts of a queue with these priorities, in the order of delivery."""
     if not priorities:
         return [queue]
     parts = [priority_queue(QueueName(queue), priority) for priority in priorities]
@@ -315,7 +338,10 @@ def _parts(queue: str, priorities: Sequence[str]) -> list[str]:
 
 
 def _with_whole_origin(message: Message) -> Message:
-    """Return a dead letter with the queue of its socket or plug; the broker names the part in which it expired."""
+    """Return a dead letter with the queue of its socket or plug.
+
+    The broker names the part in which it expired.
+    """
     origin = whole_queue(message.origin)
     return message if origin == message.origin else structs.replace(message, origin=origin)
 

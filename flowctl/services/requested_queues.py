@@ -23,7 +23,10 @@ PAGE = 500
 
 
 class RequestedQueues:
-    """A broker that requests from the scheduler what this account may not do itself; all else is direct."""
+    """A broker that requests from the scheduler what this account may not do itself.
+
+    All other operations go directly to the broker.
+    """
 
     is_requested = True
 
@@ -50,7 +53,8 @@ class RequestedQueues:
     def delete_all(self, queues: Iterable[str]) -> int:
         """Delete these queues and return how many there were.
 
-        Only those in the trash are deleted with messages. Others that received some meanwhile are kept.
+        Only those in the trash are deleted with messages. Others that received some meanwhile are
+        kept.
         """
         names = list(queues)
         act = (
@@ -78,11 +82,11 @@ class RequestedQueues:
         names = list(queues)
         if not names:
             return None
-        found = self._request(QueueAction.LOCATE, *names, ids=(message_id,))
-        if not found.messages:
+        answer = self._request(QueueAction.LOCATE, *names, ids=(message_id,))
+        if not answer.messages:
             return None
         return QueuePosition(
-            queue=QueueName(found.queue), message=found.messages[0], ahead=found.ahead
+            queue=QueueName(answer.queue), message=answer.messages[0], ahead=answer.ahead
         )
 
     def purge(self, queue: str) -> int:
@@ -136,7 +140,8 @@ class RequestedQueues:
                 renewed_at = now
             if now - renewed_at > SILENT:
                 raise BrokerUnavailable(
-                    "the scheduler stopped during this request, which may have taken effect in part",
+                    "the scheduler stopped during this request, "
+                    "which may have taken effect in part",
                     remedy="start a scheduler, then check the queue and repeat the command",
                 )
             return False

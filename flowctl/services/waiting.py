@@ -15,7 +15,10 @@ from flowctl.system.polling import poll
 LONGER = "increase --timeout"
 PAUSES = Backoff(0.005, 0.1, factor=1.5)
 GRACE = 5.0
-"""Seconds that an obstacle must last: daemons may be starting, and may not have seen a change yet."""
+"""Seconds that an obstacle must last.
+
+Daemons may be starting, and may not have seen a change yet.
+"""
 
 
 class ConditionState(Struct, frozen=True):
@@ -27,7 +30,10 @@ class ConditionState(Struct, frozen=True):
     remedy: str = LONGER
     """The remedy for a timeout, or for the obstacle."""
     grace: float = math.inf
-    """If it is finite, an obstacle prevents the condition: waiting ends after so many seconds without a change."""
+    """If it is finite, an obstacle prevents the condition.
+
+    Waiting then ends after so many seconds without a change.
+    """
 
     @property
     def is_blocked(self) -> bool:
@@ -45,8 +51,8 @@ def until(
 ) -> str:
     """Call `probe` until its condition is true, with growing pauses; return its last sentence.
 
-    `on_change` is called with every new sentence. A timeout of 0 waits for ever, or until the deadline of
-    `clock.within`.
+    `on_change` is called with every new sentence. A timeout of 0 waits for ever, or until the
+    deadline of `clock.within`.
 
     Raises:
         TimedOut: the time is up; the message contains the last sentence.

@@ -1,8 +1,9 @@
 """Accounts: users of Postgres and RabbitMQ, always changed together.
 
-Each change is a transaction of the database, whose last step changes RabbitMQ. If that or the commit fails,
-RabbitMQ gets its previous state back. After a crash in between, the same command completes the change.
-Roles and users belong to their whole server: those of other installations are never changed.
+Each change is a transaction of the database, whose last step changes RabbitMQ. If that or the
+commit fails, RabbitMQ gets its previous state back. After a crash in between, the same command
+completes the change. Roles and users belong to their whole server: those of other installations are
+never changed.
 """
 
 from __future__ import annotations
@@ -78,7 +79,9 @@ def add(control: Control, account: Account, management: str = "") -> Context:
                 remedy=f"flowctl user update {account.name}, or flowctl user passwd {account.name}",
             )
         control.store.accounts.add(account, password)
-        _note(control, "add", account.name, f"{account.role} account {account.name} added")
+        _record_in_history(
+            control, "add", account.name, f"{account.role} account {account.name} added"
+        )
 
     _change(control, users, account, password, insert)
     _declare_queues(control, account)
@@ -109,7 +112,7 @@ def update(control: Control, account: Account, management: str = "") -> bool:
     def write() -> None:
         check_managed(control, account.name)
         control.store.accounts.update(account)
-        _note(control, "update", account.name, f"account {account.name} changed")
+        _record_in_history(control, "update", account.name, f"account {account.name} changed")
 
     _change(control, users, account, "", write)
     users.disconnect(account.name)
@@ -131,7 +134,7 @@ def renew_password(control: Control, name: str, management: str = "") -> Context
     def write() -> None:
         check_managed(control, name)
         control.store.accounts.set_password(name, password)
-        _note(control, "passwd", name, f"new password for account {name}")
+        _record_in_history(control, "passwd", name, f"new password for account {name}")
 
     _change(control, users, account, password, write)
     users.disconnect(name)
@@ -148,13 +151,13 @@ def delete(control: Control, name: str, management: str = "") -> str:
     """
     users = _users(control, management)
     find(control, name)
-    if (own := control.store.accounts.current()) and own.name == name:
+    if (logged_in := control.store.accounts.current()) and logged_in.name == name:
         raise Refused("you cannot delete your own account", remedy="ask another administrator")
 
     def work() -> str:
         manager = control.store.accounts.manager(name)
         control.store.accounts.delete(name)
-        _note(control, "delete", name, f"account {name} deleted")
+        _record_in_history(control, "delete", name, f"account {name} deleted")
         if manager:
             return f"its role and its RabbitMQ user are kept for the installation in {manager}"
         kept = []
@@ -190,33 +193,35 @@ def accounts_limited_to(control: Control, network: str) -> list[str]:
 
 
 def follow_network(control: Control, network: str) -> str:
-    """Let the accounts of a renamed network use its queues; return what is left to do, or an empty text."""
-    own = control.store.accounts.current()
-    if control.token or (own and not own.may(Right.ADMINISTER)):
-        return (
-            f"accounts that are limited to it {_AFTER_UPDATE}; `flowctl doctor` lists them"
-            if own
-            else ""
-        )
-    found = [
+    """Let the accounts of a renamed network use its queues.
+
+    Returns what is left to do, or an empty text.
+    """
+    logged_in = control.store.accounts.current()
+    if control.token or (logged_in and not logged_in.may(Right.ADMINISTER)):
+        if not logged_in:
+            return ""
+        return f"accounts that are limited to it {_AFTER_UPDATE}; `flowctl doctor` lists them"
+    limited = [
         account for account in control.store.accounts.list_accounts() if network in account.networks
     ]
-    return renew_permissions(control, found)
+    return renew_permissions(control, limited)
 
 
 def follow_processor(control: Control, network: str, name: str) -> None:
-    """Let the callers of a renamed processor use its queues, if the user may; `problems` reports the rest."""
-    own = control.store.accounts.current()
-    if not control.token and (own is None or own.may(Right.ADMINISTER)):
-        found = [
+    """Let the callers of a renamed processor use its queues, if the user may.
+
+    Otherwise `problems` reports their outdated permissions.
+    """
+    logged_in = control.store.accounts.current()
+    if not control.token and (logged_in is None or logged_in.may(Right.ADMINISTER)):
+        prefix = socket_prefix(address_of(network, name))
+        callers = [
             account
             for account in control.store.accounts.list_accounts()
-            if any(
-                socket.startswith(socket_prefix(address_of(network, name)))
-                for socket in account.sockets
-            )
+            if any(socket.startswith(prefix) for socket in account.sockets)
         ]
-        renew_permissions(control, found)
+        renew_permissions(control, callers)
 
 
 def check_changeable(control: Control) -> None:
@@ -230,14 +235,17 @@ def _management() -> str:
 
 
 def renew_permissions(control: Control, found: Sequence[Account]) -> str:
-    """Give accounts the permissions at RabbitMQ that match their rights; return what is left to do."""
+    """Give accounts the permissions at RabbitMQ that match their rights.
+
+    Returns what is left to do.
+    """
     if not found or not control.settings.shared:
         return ""
     try:
         users = _users(control, _management())
     except Unavailable as error:
         return f"{first_of([account.name for account in found])} {_AFTER_UPDATE}: {error.message}"
-    left = []
+    unchanged = []
     for account in found:
         try:
             check_managed(control, account.name)
@@ -245,8 +253,8 @@ def renew_permissions(control: Control, found: Sequence[Account]) -> str:
                 users.put(account)
                 users.disconnect(account.name)
         except (Conflict, InvalidInput, Unavailable):
-            left.append(account.name)
-    return f"{first_of(left)} {_AFTER_UPDATE}" if left else ""
+            unchanged.append(account.name)
+    return f"{first_of(unchanged)} {_AFTER_UPDATE}" if unchanged else ""
 
 
 def problems(control: Control, management: str = "") -> Iterator[tuple[str, str]]:
@@ -254,8 +262,8 @@ def problems(control: Control, management: str = "") -> Iterator[tuple[str, str]
     from flowctl.broker.rabbit.management.management import RabbitAccounts
 
     store = control.store
-    own = control.store.accounts.current()
-    is_administrator = own is None or own.may(Right.ADMINISTER)
+    logged_in = control.store.accounts.current()
+    is_administrator = logged_in is None or logged_in.may(Right.ADMINISTER)
     if not control.settings.shared or not is_administrator or not store.accounts.list_accounts():
         return
     if statement := store.accounts.missing_grant():
@@ -282,7 +290,10 @@ def list_accounts(control: Control) -> list[Account]:
 
 
 def current(control: Control) -> Account | None:
-    """Return the account that the database server authenticated; None for the owner and other roles."""
+    """Return the account that the database server authenticated.
+
+    Returns None for the owner and for other roles.
+    """
     return control.store.accounts.current()
 
 
@@ -308,10 +319,14 @@ def check_logins_possible(control: Control) -> None:
     Raises:
         Denied: it uses an account that may not.
     """
-    own = control.store.accounts.current()
-    if own is not None and own.role is not Role.API and not own.may(Right.ADMINISTER):
+    logged_in = control.store.accounts.current()
+    if (
+        logged_in is not None
+        and logged_in.role is not Role.API
+        and not logged_in.may(Right.ADMINISTER)
+    ):
         raise Denied(
-            f"account {own.name} ({own.role}) cannot check the logins of others",
+            f"account {logged_in.name} ({logged_in.role}) cannot check the logins of others",
             remedy="use an account with the role api",
         )
 
@@ -321,9 +336,9 @@ def context_of(control: Control, account: Account, password: str) -> Context:
     settings = control.settings
     # Moving messages needs their content, so the scheduler does it for those who may not see that.
     is_direct = is_unlimited(account) and (account.role in DAEMONS or not account.hides_payloads)
-    options = (
-        {} if is_direct else {"exchange": "socket" if account.role is Role.CALLER else "network"}
-    )
+    options: dict[str, str] = {}
+    if not is_direct:
+        options["exchange"] = "socket" if account.role is Role.CALLER else "network"
     return Context(
         name=settings.context if settings.context != DEFAULT else account.name,
         state=with_login(settings.state, account.name, password),
@@ -340,13 +355,18 @@ def _users(control: Control, management: str) -> RabbitAccounts:
         Refused: the state or the broker is a file.
     """
     control.may_write()
-    own = control.store.accounts.current()
-    if own is not None and not own.may(Right.ADMINISTER):  # that of a daemon
-        raise Denied(f"account {own.name} may not manage accounts", remedy="ask an administrator")
+    logged_in = control.store.accounts.current()
+    if logged_in is not None and not logged_in.may(Right.ADMINISTER):  # that of a daemon
+        raise Denied(
+            f"account {logged_in.name} may not manage accounts", remedy="ask an administrator"
+        )
     if not control.settings.shared:
         raise Refused(
             "accounts need Postgres and RabbitMQ: the only account of a SQLite file is its owner",
-            remedy="move the cluster: flowctl backup, then flowctl recover with the URLs of both servers",
+            remedy=(
+                "move the cluster: flowctl backup, "
+                "then flowctl recover with the URLs of both servers"
+            ),
         )
     from flowctl.broker.rabbit.management.management import RabbitAccounts
 
@@ -356,6 +376,7 @@ def _users(control: Control, management: str) -> RabbitAccounts:
 
 
 def _check(control: Control, account: Account) -> None:
+    """Check that the networks of an account exist, and that its role supports its limits."""
     for network in account.networks:
         control.store.flows.network(network)
     if account.networks and account.role in DAEMONS:
@@ -394,5 +415,5 @@ def _change(
         raise
 
 
-def _note(control: Control, action: str, name: str, result: str) -> None:
+def _record_in_history(control: Control, action: str, name: str, result: str) -> None:
     change_log.note(control, action, f"flowctl user {action} {name}", (f"user/{name}",), result)

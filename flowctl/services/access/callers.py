@@ -33,8 +33,8 @@ def limited_to(control: Control, login: Login, names: Sequence[str]) -> Login:
     if not names:
         raise InvalidInput("a caller needs sockets", remedy="add --socket NETWORK/PROCESSOR.SOCKET")
     places = [split(control, name) for text in names for name in text.split(",")]
-    found = [control.store.flows.socket(name, network) for network, name in places]
-    return _with_sockets(login, [socket.address for socket in found])
+    sockets = [control.store.flows.socket(name, network) for network, name in places]
+    return _with_sockets(login, [socket.address for socket in sockets])
 
 
 def _with_sockets(login: Login, sockets: Sequence[str]) -> Login:

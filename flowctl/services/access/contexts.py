@@ -129,8 +129,8 @@ def change_urls(config: Path, change: Callable[[str], str]) -> bool:
         tables = [document, *document.get("contexts", {}).values()]
         return [(table, name) for table in tables for name in ("state", "broker") if name in table]
 
-    found = [str(table[name]) for table, name in places(toml_source.read(config).document)]
-    changed = {url: new for url in found if (new := change(url)) != url}
+    urls = [str(table[name]) for table, name in places(toml_source.read(config).document)]
+    changed = {url: new for url in urls if (new := change(url)) != url}
 
     def write(file: TOMLDocument) -> None:
         for table, name in places(file):
@@ -166,8 +166,8 @@ def read(text: str, place: str) -> list[Context]:
         document = json.loads(text) if is_json else toml_source.parse(text, place).document
     except ValueError as error:
         raise InvalidInput(f"{place}: invalid JSON: {error}") from None
-    if found := contexts_in(document, Path(place)):
-        return list(found.values())
+    if contexts := contexts_in(document, Path(place)):
+        return list(contexts.values())
     raise InvalidInput(
         f"{place} contains no context", remedy="give the whole output of `flowctl user add`"
     )

@@ -17,11 +17,14 @@ from flowctl.services.control import Control
 from flowctl.text.formatting import first_of
 
 _DELETED = "~deleted"
-"""Makes a name that no network can have: without any name, an account or token is valid in all networks."""
+"""A suffix that makes a name which no network can have.
+
+The name cannot simply be removed: without any, an account or token is valid in all networks.
+"""
 
 
 def warnings(control: Control, network: str) -> list[str]:
-    """Return what a plan for a new network reports about the rights that `end` will end, and about what stays."""
+    """Return the warnings of a plan for a new network: what `end` will end, and what stays."""
     notes = []
     if logins := _former_logins(control, network):
         names = ", ".join(logins)
@@ -32,8 +35,9 @@ def warnings(control: Control, network: str) -> list[str]:
         and _has_logins(control)
     ):
         notes.append(
-            f"users of this network will not read the records of the deleted network {network}, but they get"
-            f" its keys, and the messages that it has left in queues and in the trash (flowctl queue ls -n {network})"
+            f"users of this network will not read the records of the deleted network {network}, "
+            "but they get its keys, and the messages that it has left in queues and in the trash "
+            f"(flowctl queue ls -n {network})"
         )
     return notes
 
@@ -55,8 +59,11 @@ def end(control: Control, network: str) -> None:
     users = (control.token, store.accounts.current())
     if any(user and not user.may(Right.ADMINISTER) for user in users):
         raise Refused(
-            f"a new network {network} would inherit the rights in a deleted one: {first_of(logins)}",
-            remedy="choose another name, undo the deletion, or let an administrator create the network",
+            f"a new network {network} would inherit the rights in a deleted one: "
+            f"{first_of(logins)}",
+            remedy=(
+                "choose another name, undo the deletion, or let an administrator create the network"
+            ),
         )
     if any(network in account.networks for account in store.accounts.list_accounts()):
         accounts.check_changeable(control)
@@ -65,19 +72,23 @@ def end(control: Control, network: str) -> None:
 
 
 def _former_logins(control: Control, network: str) -> list[str]:
-    """Return who would inherit; nobody if the user is limited to this name, and so continues the network."""
+    """Return the accounts and tokens that would inherit rights in a new network of this name.
+
+    There are none if the user is limited to this name, and so continues the network.
+    """
     return [] if control.limits() else accounts.accounts_limited_to(control, network)
 
 
 def _remove(control: Control, network: str) -> list[Account]:
+    """Remove a network from all tokens and accounts; return the changed accounts."""
     store = control.store
     if any(present.name == network for present in store.flows.networks()):
         return []
     tokens = [token for token in store.tokens.list_tokens() if network in token.networks]
     limited = [account for account in store.accounts.list_accounts() if network in account.networks]
-    changed = [_without(account, network) for account in limited]
+    changed = [_without_network(account, network) for account in limited]
     for token in tokens:
-        store.tokens.limit(_without(token, network))
+        store.tokens.limit(_without_network(token, network))
     if changed:
         store.accounts.run_locked(lambda: list(map(store.accounts.update, changed)))
     objects = (
@@ -89,7 +100,7 @@ def _remove(control: Control, network: str) -> list[Account]:
     return changed
 
 
-def _without(login: Login, network: str) -> Login:
+def _without_network(login: Login, network: str) -> Login:
     networks = tuple(name for name in login.networks if name != network)
     sockets = tuple(name for name in login.sockets if not name.startswith(address_prefix(network)))
     if not networks:

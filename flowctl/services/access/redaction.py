@@ -1,7 +1,7 @@
 """Removes secrets from texts and documents that leave the cluster.
 
-Known values are replaced wherever they occur. Other passwords, tokens and keys are recognized by what
-surrounds them, such as `password=` or a URL.
+Known values are replaced wherever they occur. Other passwords, tokens and keys are recognized by
+what surrounds them, such as `password=` or a URL.
 """
 
 from __future__ import annotations
@@ -21,7 +21,10 @@ from flowctl.services.control import Control
 
 STARS = "***"
 _SHORTEST_VARIABLE = 6
-"""Shorter values of variables in recipes, such as `yes` or `8080`, would match other text everywhere."""
+"""The minimum length of a value of a recipe's variable that is treated as a secret.
+
+Shorter ones, such as `yes` or `8080`, would match other text everywhere.
+"""
 _NAME = (
     r"(?:password|passwd|passphrase|secret|token|(?:api|access|private)[_-]?key|credential"
     r"|authorization|cookie)"
@@ -82,15 +85,35 @@ _PATTERNS = tuple(
         ),
     )
 )
-"""Each with words in lower case, one of which is in every match: searching for them first is much faster."""
+"""Hints, pattern and replacement.
+
+The hints are words in lower case, one of which is in every match: searching for them first is much
+faster.
+"""
 _SWITCHES = frozenset({"true", "false", "none", "null"})
 """Values of variables such as TOKENIZERS_PARALLELISM."""
 _IDENTIFIERS = frozenset(
     {
-        "name", "source", "target", "task", "module", "network", "processor", "agent", "host", "kind",
-        "type", "route", "argument", "gather", "group", "secret", "credentials", "library",
+        "name",
+        "source",
+        "target",
+        "task",
+        "module",
+        "network",
+        "processor",
+        "agent",
+        "host",
+        "kind",
+        "type",
+        "route",
+        "argument",
+        "gather",
+        "group",
+        "secret",
+        "credentials",
+        "library",
     }
-)  # fmt: skip
+)
 """Keys of names that other objects refer to, and of names of secrets."""
 _WORD = re.compile(r"[^\s\"'(),:;=\[\]{}<>|]{6,}")
 _IS_DATUM = re.compile(r"[\d@]|.{16}")
@@ -128,7 +151,7 @@ class Redactor:
         return text
 
     def value(self, value: Any) -> Any:
-        """Return a document of dicts, lists and texts without secrets, and without values of variables.
+        """Return a document of dicts, lists and texts without secrets and values of variables.
 
         >>> Redactor().value({"env": {"A": "1", "B": {"secret": "b"}}, "db_password": "x"})
         {'env': {'A': '***', 'B': {'secret': 'b'}}, 'db_password': '***'}
@@ -136,16 +159,19 @@ class Redactor:
         if isinstance(value, str):
             return self.text(value)
         if isinstance(value, list | tuple):
-            return [self.value(item) for item in value]
+            return [self.value(member) for member in value]
         if isinstance(value, dict):
-            return {key: self._member(str(key), item) for key, item in value.items()}
+            return {key: self._member(str(key), member) for key, member in value.items()}
         return value
 
     def _member(self, key: str, value: Any) -> Any:
+        """Return the redacted value of a key of a dict."""
         if key == "env" and isinstance(value, dict):
-            return {name: STARS if isinstance(item, str) else item for name, item in value.items()}
+            return {
+                name: STARS if isinstance(member, str) else member for name, member in value.items()
+            }
         if isinstance(value, list | tuple) and key not in _IDENTIFIERS:
-            return [self._member(key, item) for item in value]
+            return [self._member(key, member) for member in value]
         if not isinstance(value, str):
             return self.value(value)
         if key in _IDENTIFIERS:
@@ -198,7 +224,7 @@ def of_cluster(control: Control) -> Iterator[str]:
         StateUnavailable: the database does not answer.
     """
     for processor in control.store.flows.processors(""):
-        values = [item for item in processor.spec.env.values() if isinstance(item, str)]
+        values = [value for value in processor.spec.env.values() if isinstance(value, str)]
         yield from (value for value in values if len(value) >= _SHORTEST_VARIABLE)
     keys = secret_keys.PrivateKeys(control.settings.secret_keys)
     for secret in control.store.secrets.list_secrets():

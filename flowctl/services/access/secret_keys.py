@@ -1,4 +1,6 @@
-"""The file with the private keys that decrypt secrets: one key in each line, readable by its owner only.
+"""The file with the private keys that decrypt secrets.
+
+It has one key in each line, and is readable by its owner only.
 
 Hosts that run agents have a copy. A new key is added to the file, and the older ones stay in it for
 values that were encrypted with them.
@@ -26,9 +28,9 @@ class PrivateKeys:
 
     def __init__(self, path: Path) -> None:
         self._path = path
-        self._text = ""
+        self._read_text = ""
         with suppress(Misconfigured):  # reported if a key is needed
-            self._text = _text(path)
+            self._read_text = _read_text(path)
 
     def decrypt(self, secret: Secret) -> str:
         """Return the value of a secret.
@@ -42,10 +44,10 @@ class PrivateKeys:
         name = address_of(secret.network, secret.name)
         private = None
         with suppress(Misconfigured):  # the file may have been repaired since
-            private = _by_id(self._text, self._path).get(secret.key_id)
+            private = _keys_by_id(self._read_text, self._path).get(secret.key_id)
         if private is None:
-            self._text = _text(self._path)
-            private = _by_id(self._text, self._path).get(secret.key_id)
+            self._read_text = _read_text(self._path)
+            private = _keys_by_id(self._read_text, self._path).get(secret.key_id)
         if private is None:
             raise Refused(
                 f"secret {name} cannot be decrypted on this host: "
@@ -67,7 +69,7 @@ def read(path: Path) -> dict[str, str]:
     Raises:
         Misconfigured: it cannot be read, or contains something else.
     """
-    return _by_id(_text(path), path)
+    return _keys_by_id(_read_text(path), path)
 
 
 def add(path: Path, private: str) -> None:
@@ -80,16 +82,16 @@ def add(path: Path, private: str) -> None:
     try:
         path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
         # Appended, so that two users who add a key at the same time keep both.
-        number = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o600)
-        with os.fdopen(number, "a") as file:
+        descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o600)
+        with os.fdopen(descriptor, "a") as file:
             file.write(f"{private}\n")
             file.flush()
-            os.fsync(number)
+            os.fsync(descriptor)
     except OSError as error:
         raise Misconfigured(f"cannot write {path}: {error.strerror}") from error
 
 
-def _text(path: Path) -> str:
+def _read_text(path: Path) -> str:
     try:
         return texts.read(path)
     except FileNotFoundError:
@@ -98,7 +100,7 @@ def _text(path: Path) -> str:
         raise Misconfigured(f"cannot read {path}: {error}", remedy=REMEDY) from error
 
 
-def _by_id(text: str, path: Path) -> dict[str, str]:
+def _keys_by_id(text: str, path: Path) -> dict[str, str]:
     from flowctl.config import encryption
 
     try:

@@ -108,7 +108,10 @@ def check_value(value: str) -> None:
 
 
 def list_secrets(control: Control, network: str = "") -> list[ListedSecret]:
-    """Return the secrets of a network (or of all), and those that recipes refer to but have no value."""
+    """Return the secrets of a network (or of all).
+
+    Secrets that recipes refer to but that have no value are included.
+    """
     network = scope(control, network)
     users = defaultdict[tuple[str, str], list[str]](list)
     stable = control.store.secrets.of_stable_sides(network)
@@ -117,12 +120,12 @@ def list_secrets(control: Control, network: str = "") -> list[ListedSecret]:
         for name in processor.spec.all_secrets().union(previous):
             users[processor.network, name].append(processor.name)
     stored = {
-        (item.network, item.name): item for item in control.store.secrets.list_secrets(network)
+        (entry.network, entry.name): entry for entry in control.store.secrets.list_secrets(network)
     }
-    found = []
+    listed = []
     for key in sorted(stored.keys() | users.keys()):
         secret = stored.get(key)
-        found.append(
+        listed.append(
             ListedSecret(
                 network=key[0],
                 name=key[1],
@@ -131,11 +134,11 @@ def list_secrets(control: Control, network: str = "") -> list[ListedSecret]:
                 updated_by=secret.updated_by if secret else "",
             )
         )
-    return found
+    return listed
 
 
 def missing_secrets(control: Control, network: str) -> list[str]:
-    """Return the full names of the secrets that processors of a network use and that have no value."""
+    """Return the full names of the secrets that a network's processors use and that are not set."""
     return [
         address_of(secret.network, secret.name)
         for secret in list_secrets(control, network)
@@ -152,10 +155,15 @@ def delete(control: Control, address: str, *, force: bool = False) -> str:
     """
     network, name = _address(control, address)
     control.may_write(Right.DEVELOP, network)
-    stored = {item.name: item.used_by for item in list_secrets(control, network) if item.updated_at}
+    stored = {
+        secret.name: secret.used_by
+        for secret in list_secrets(control, network)
+        if secret.updated_at
+    }
     if (users := stored.get(name)) and not force:
         raise Refused(
-            f"secret {address_of(network, name)} is used by {plural(len(users), 'processor')}: {first_of(users)}",
+            f"secret {address_of(network, name)} is used by {plural(len(users), 'processor')}: "
+            f"{first_of(users)}",
             remedy="remove it from their recipe, or add --force; they cannot run without it",
         )
     _change_and_record(
@@ -177,7 +185,9 @@ def new_key(control: Control) -> SecretKey:
 
 
 def reencrypt(control: Control) -> tuple[str, list[str]]:
-    """Encrypt all values with the newest key; return its ID, and the names of those that had an older one.
+    """Encrypt all values with the newest key.
+
+    Returns its ID, and the names of those that had an older one.
 
     This machine needs the private parts of all these keys. Running functions are not interrupted.
 
@@ -215,9 +225,9 @@ def keys_for_hosts(control: Control) -> str:
     """
     if not control.store.secrets.encryption_keys():
         _create_key(control, only_first=True)
-    here = secret_keys.read(control.settings.secret_keys)
-    known = (key.id for key in control.store.secrets.encryption_keys())
-    return "".join(f"{here[key_id]}\n" for key_id in known if key_id in here)
+    local_keys = secret_keys.read(control.settings.secret_keys)
+    key_ids = (key.id for key in control.store.secrets.encryption_keys())
+    return "".join(f"{local_keys[key_id]}\n" for key_id in key_ids if key_id in local_keys)
 
 
 def provide(control: Control, spec: NetworkSpec, environ: Mapping[str, str]) -> None:
@@ -241,14 +251,16 @@ def provide(control: Control, spec: NetworkSpec, environ: Mapping[str, str]) -> 
 
 
 def renew(control: Control, spec: NetworkSpec, environ: Mapping[str, str]) -> list[str]:
-    """Replace what an earlier session has provided; return warnings of the secrets that may not be meant.
+    """Replace what an earlier session has provided.
+
+    Returns warnings about the secrets that may not have the intended value.
 
     Raises:
         InvalidInput: a variable has a value that a secret cannot have.
     """
     variables = _variables(spec)
     warnings = []
-    stored = {item.name: item for item in control.store.secrets.list_secrets(spec.name)}
+    stored = {secret.name: secret for secret in control.store.secrets.list_secrets(spec.name)}
     for name, variable in sorted(variables.items()):
         value = environ.get(variable)
         if name in stored and stored[name].fingerprint != _OF_VARIABLE:
@@ -295,6 +307,7 @@ def _set_from_variable(control: Control, address: str, variable: str, value: str
 
 
 def _address(control: Control, address: str) -> tuple[str, str]:
+    """Return the network and the name of a secret."""
     network, name = split(control, address)
     return network or the_network(control), name
 

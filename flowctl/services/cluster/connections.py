@@ -29,8 +29,8 @@ def warnings(control: Control, planned: Sequence[NetworkSpec]) -> list[str]:
     """Return a warning if the workers would need more connections than Postgres allows."""
     if control.settings.state.startswith("sqlite:"):
         return []
-    found = at_database(control, planned)
-    return [found.sentence] if found.remedy else []
+    finding = at_database(control, planned)
+    return [finding.sentence] if finding.remedy else []
 
 
 def at_database(control: Control, planned: Sequence[NetworkSpec] = ()) -> Finding:
@@ -103,14 +103,12 @@ def most_workers(fleet: Fleet, planned: Sequence[NetworkSpec] = ()) -> int:
         total = 0
         for spec in specs:
             hosts = max(1, sum(is_eligible(agent, spec) for agent in agents))
-            most = (
-                0
-                if spec.idle_after
-                else min(
-                    spec.executors_for(spec.scale.max if spec.scale else spec.concurrency), hosts
-                )
-            )
-            total += max(most, present[network, spec.name]) if spec.enabled else 0
+            most = 0
+            if not spec.idle_after:
+                concurrency = spec.scale.max if spec.scale else spec.concurrency
+                most = min(spec.executors_for(concurrency), hosts)
+            if spec.enabled:
+                total += max(most, present[network, spec.name])
         return total
 
     stored: dict[str, list[ProcessorSpec]] = {}

@@ -24,15 +24,22 @@ _MOST_EVENTS = 10_000
 
 
 def describe_left_files(control: Control, agent: Agent) -> str:
-    """Return a warning if tasks that are to leave an agent have files or state on its host; else an empty text."""
+    """Return a warning if tasks that are to leave an agent have files or state on its host.
+
+    Otherwise the text is empty.
+    """
     deployments = control.store.fleet.deployments(agent=agent.name)
-    leaving = {(item.network, item.processor) for item in deployments if not item.pinned}
+    leaving = {
+        (deployment.network, deployment.processor)
+        for deployment in deployments
+        if not deployment.pinned
+    }
     networks = {network for network, _ in leaving} & networks_with_files(agent)
     processors = [
-        item.address
-        for item in control.store.flows.processors()
-        if (item.network, item.name) in leaving and item.network not in networks
-        if has_state_on_host(item.spec) and not item.spec.host
+        processor.address
+        for processor in control.store.flows.processors()
+        if (processor.network, processor.name) in leaving and processor.network not in networks
+        if has_state_on_host(processor.spec) and not processor.spec.host
     ]
     if not (names := [*sorted(networks), *processors]):
         return ""
@@ -55,7 +62,7 @@ def check_empty(control: Control, name: str) -> ConditionState:
     if fleet.leader(control) is None:
         missing = findings.NO_SCHEDULER
         return ConditionState(False, f"{sentence}; {missing.text}", missing.remedy, 4 * GRACE)
-    if any(item.requested_status is Desired.REMOVED for item in left):
+    if any(deployment.requested_status is Desired.REMOVED for deployment in left):
         return ConditionState(False, sentence + _awaited_calls(control, name))
     if reasons := _why_all_stay(control, agent, left):
         remedy = (
@@ -67,32 +74,38 @@ def check_empty(control: Control, name: str) -> ConditionState:
 
 def _awaited_calls(control: Control, agent: str) -> str:
     workers = control.store.fleet.workers(agent=agent)
-    ending = [item for item in workers if item.status is WorkerStatus.DRAINING and item.busy]
+    ending = [
+        worker for worker in workers if worker.status is WorkerStatus.DRAINING and worker.busy
+    ]
     return f"; {running_calls.of_draining_workers(control, ending)}" if ending else ""
 
 
 def _why_all_stay(control: Control, agent: Agent, left: Sequence[Deployment]) -> list[str]:
-    """Return why the scheduler could not move each of these deployments; nothing while one may still move."""
+    """Return why the scheduler could not move each of these deployments.
+
+    The list is empty while one of them may still move.
+    """
     since = agent.updated_at - _CLOCK_ERROR
     events = control.store.events.list(
         kind="deployment", action=STAYS, since=since, newest=True, limit=_MOST_EVENTS
     )
     notes = {(event.network, event.object): event.note for event in events}
-    if any((item.network, item.name) not in notes for item in left):
+    if any((deployment.network, deployment.name) not in notes for deployment in left):
         return []
     layout = Layout(control.store.fleet.snapshot())
-    if any(_is_changing(layout, item) for item in left):
+    if any(_is_changing(layout, deployment) for deployment in left):
         return []
     return [
-        f"{address_of(item.network, item.name)} stays {notes[item.network, item.name]}"
-        for item in left
+        f"{address_of(deployment.network, deployment.name)} "
+        f"stays {notes[deployment.network, deployment.name]}"
+        for deployment in left
     ]
 
 
 def _is_changing(layout: Layout, deployment: Deployment) -> bool:
-    """Return whether the processor of a deployment has the surplus of a move, or a worker that ends."""
+    """Return whether a deployment's processor has the surplus of a move, or a worker that ends."""
     key = owner_of(deployment)
     if deployment.pinned or key not in layout.processors:
         return False
-    deployed = sum(item.concurrency for item in layout.active[key])
+    deployed = sum(active.concurrency for active in layout.active[key])
     return key in layout.ending or deployed > target_concurrency(layout.processors[key])

@@ -22,13 +22,17 @@ def has_ended(paths: Paths, agent: Agent) -> bool:
     lock = agent_lock(agent_folder(paths, agent.name))
     with suppress(OSError):
         is_ours = lock.read_bytes() == str(agent.pid).encode()
-        # The lock decides, as the agent may be in a container; but to test it could refuse one that starts.
+        # The lock decides, as the agent may be in a container; but to test it could refuse one that
+        # starts.
         return is_ours and not arguments(agent.pid) and not is_locked(lock)
     return False
 
 
 def mark(paths: Paths, agents: Iterable[Agent]) -> list[Agent]:
-    """Return agents, with those that have ended as suspect: the scheduler needs seconds to notice it."""
+    """Return agents, with those that have ended as suspect.
+
+    The scheduler needs seconds to notice it.
+    """
     return [
         replace(agent, status=AgentStatus.SUSPECT)
         if agent.status not in _NOTICED and has_ended(paths, agent)
@@ -38,7 +42,10 @@ def mark(paths: Paths, agents: Iterable[Agent]) -> list[Agent]:
 
 
 def record_stop(control: Control) -> None:
-    """Record what the ended agents could not: that they have stopped. Their workers must have ended."""
+    """Record that the ended agents have stopped, which they could not do themselves.
+
+    Their workers must have ended.
+    """
     fleet = control.store.fleet
     for agent in fleet.agents():
         if agent.status is AgentStatus.STOPPED or not has_ended(control.settings.paths, agent):

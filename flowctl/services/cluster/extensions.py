@@ -1,4 +1,4 @@
-"""The extensions of the leading scheduler: whether it has those of a recipe, and which of them fail."""
+"""The extensions of the leading scheduler: whether it has those of a recipe, and which fail."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def check_names(
     """
     before = extension_findings.chosen(present) if present else {}
     chosen = extension_findings.chosen(spec)
-    if not (new := {path: found for path, found in chosen.items() if before.get(path) != found}):
+    if not (new := {path: choice for path, choice in chosen.items() if before.get(path) != choice}):
         return
     leader = fleet.leader(control)
     report = control.store.scheduling.extensions()

@@ -31,10 +31,10 @@ def node(control: Control, name: str) -> Node:
         NotFound: there is none.
     """
     known = nodes(control)
-    for item in known:
-        if name in (item.name, item.hostname):
-            return item
-    raise NotFound("node", name, near=nearest(name, [item.name for item in known]))
+    for candidate in known:
+        if name in (candidate.name, candidate.hostname):
+            return candidate
+    raise NotFound("node", name, near=nearest(name, [candidate.name for candidate in known]))
 
 
 def agents(control: Control) -> list[Agent]:
@@ -52,7 +52,10 @@ def agent(control: Control, name: str) -> Agent:
 
 
 def request_agent(control: Control, name: str, desired: Desired, *, move: bool = False) -> Agent:
-    """Request that an agent run, drain or stop; with `move`, the work of a drained one goes to others."""
+    """Request that an agent run, drain or stop.
+
+    With `move`, the work of a drained one goes to others.
+    """
     control.may_write(Right.OPERATE)
     agent(control, name)
     verb = "resume" if desired is Desired.RUNNING else "drain"
@@ -75,9 +78,9 @@ def describe_effect(found: Agent) -> str:
     return f"agent {found.name} is {found.status}: it {later} when it is started ({_start(found)})"
 
 
-def _start(found: Agent) -> str:
+def _start(stopped: Agent) -> str:
     """Return how to start an agent again."""
-    if found.resources.is_service:
+    if stopped.resources.is_service:
         return f"on its host: {START_AGENT}"
     return "flowctl up -d, or agentd on its host"
 
@@ -104,9 +107,9 @@ def remove_agent(control: Control, name: str, *, force: bool = False) -> None:
         Refused: it is still running, or still has deployments.
     """
     control.may_write(Right.OPERATE)
-    found = agent(control, name)
-    if found.status not in GONE and not force:
-        raise Refused(f"agent {name} is {found.status}", remedy=f"flowctl agent stop {name}")
+    record = agent(control, name)
+    if record.status not in GONE and not force:
+        raise Refused(f"agent {name} is {record.status}", remedy=f"flowctl agent stop {name}")
     claims = deployments(control, agent=name)
     if claims and not force:
         raise Refused(
@@ -125,10 +128,10 @@ def deployments(
     control: Control, network: str = "", processor: str = "", agent: str = ""
 ) -> list[Deployment]:
     """Return deployments: all, or those of a network, a processor, an agent."""
-    found = control.store.fleet.deployments(
+    matching = control.store.fleet.deployments(
         network=scope(control, network), processor=processor, agent=agent
     )
-    return list(found)
+    return list(matching)
 
 
 def deployment(control: Control, address: str) -> Deployment:
@@ -145,16 +148,19 @@ def workers(
     control: Control, network: str = "", processor: str = "", agent: str = ""
 ) -> list[Worker]:
     """Return workers: all, or those of a network, a processor, an agent."""
-    found = control.store.fleet.workers(
+    matching = control.store.fleet.workers(
         network=scope(control, network), processor=processor, agent=agent
     )
-    return list(found)
+    return list(matching)
 
 
 def with_releases(control: Control, found: Iterable[Worker]) -> list[Worker]:
     """Return workers with their `release`."""
     releases = control.store.worker_reports.releases()
-    return [replace(item, release=releases.get((item.name, item.pid), "")) for item in found]
+    return [
+        replace(candidate, release=releases.get((candidate.name, candidate.pid), ""))
+        for candidate in found
+    ]
 
 
 def worker(control: Control, name: str) -> Worker:
@@ -164,10 +170,10 @@ def worker(control: Control, name: str) -> Worker:
         NotFound: there is none; the message offers the nearest name.
     """
     known = list(control.store.fleet.workers())
-    for item in known:
-        if item.name == name:
-            return item
-    raise NotFound("worker", name, near=nearest(name, [item.name for item in known]))
+    for candidate in known:
+        if candidate.name == name:
+            return candidate
+    raise NotFound("worker", name, near=nearest(name, [candidate.name for candidate in known]))
 
 
 def kill_worker(control: Control, name: str) -> Worker:
@@ -180,9 +186,9 @@ def kill_worker(control: Control, name: str) -> Worker:
         Refused: it has no process now, or its agent does not run.
     """
     control.refuse_readonly()
-    found = worker(control, name)
-    control.may_write(Right.OPERATE, found.network)
-    host = agent(control, found.agent)
+    target = worker(control, name)
+    control.may_write(Right.OPERATE, target.network)
+    host = agent(control, target.agent)
     if host.status in GONE:
         raise Refused(
             f"cannot kill worker {name}: agent {host.name} is {host.status}",
@@ -190,7 +196,7 @@ def kill_worker(control: Control, name: str) -> Worker:
         )
 
     def kill() -> Worker:
-        killed = control.store.fleet.kill_worker(found.name)
+        killed = control.store.fleet.kill_worker(target.name)
         description = f"process {killed.pid} on {killed.agent}"
         change_log.note(
             control,
@@ -223,10 +229,10 @@ def scheduler(control: Control, name: str) -> Scheduler:
         NotFound: there is none.
     """
     known = schedulers(control)
-    for item in known:
-        if name in (item.holder, item.name):
-            return item
-    raise NotFound("scheduler", name, near=nearest(name, [item.name for item in known]))
+    for candidate in known:
+        if name in (candidate.holder, candidate.name):
+            return candidate
+    raise NotFound("scheduler", name, near=nearest(name, [candidate.name for candidate in known]))
 
 
 def remove_scheduler(control: Control, name: str) -> None:
@@ -237,14 +243,14 @@ def remove_scheduler(control: Control, name: str) -> None:
         Refused: it runs.
     """
     control.may_write(Right.OPERATE)
-    found = scheduler(control, name)
-    if found.is_running:
-        raise Refused(f"scheduler {found.name} runs", remedy=f"stop schedulerd on {found.host}")
+    record = scheduler(control, name)
+    if record.is_running:
+        raise Refused(f"scheduler {record.name} runs", remedy=f"stop schedulerd on {record.host}")
 
     def remove() -> None:
-        control.store.schedulers.forget(found.name)
-        command = f"flowctl delete scheduler {found.name}"
-        change_log.note(control, "remove", command, (f"scheduler/{found.name}",), "forgotten")
+        control.store.schedulers.forget(record.name)
+        command = f"flowctl delete scheduler {record.name}"
+        change_log.note(control, "remove", command, (f"scheduler/{record.name}",), "forgotten")
 
     control.store.journal.run_locked(remove)
 

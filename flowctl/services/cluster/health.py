@@ -27,7 +27,10 @@ _SHOWN = 5
 KEEPS_RUNNING = "the previous version keeps running"
 """The first line of an error while the previous version still runs."""
 _RECONNECT = 60.0
-"""Seconds that a worker may be without database or broker before waiting for it ends: they may be starting."""
+"""Seconds that a worker may be without database or broker before waiting for it ends.
+
+The database or the broker may be starting.
+"""
 
 
 def check_desired(processor: Processor) -> waiting.ConditionState:
@@ -47,10 +50,12 @@ class Before(Struct, frozen=True, kw_only=True):
 
 def before(control: Control, network: str = "") -> Before:
     """Return the state of the processors of a network (or of all), to wait for a change later."""
-    found = control.store.flows.processors(network)
+    stored = control.store.flows.processors(network)
     return Before(
-        versions={(item.network, item.name): _version(item) for item in found},
-        workers=frozenset((item.name, item.pid) for item in control.store.fleet.workers(network)),
+        versions={(processor.network, processor.name): _version(processor) for processor in stored},
+        workers=frozenset(
+            (worker.name, worker.pid) for worker in control.store.fleet.workers(network)
+        ),
     )
 
 
@@ -65,7 +70,9 @@ def await_processors(
     timeout: float = 0.0,
     on_change: Callable[[str], None] = lambda _sentence: None,
 ) -> str:
-    """Wait until these (network, processor) are in their desired state; `since` is the state before the change.
+    """Wait until these (network, processor) are in their desired state.
+
+    `since` is the state before the change.
 
     Raises:
         TimedOut: the time is up; the message tells what is missing.
@@ -88,7 +95,9 @@ def await_network(
     timeout: float = 0.0,
     on_change: Callable[[str], None] = lambda _sentence: None,
 ) -> str:
-    """Wait until all processors of a network are in their desired state; `since` is the state before the change.
+    """Wait until all processors of a network are in their desired state.
+
+    `since` is the state before the change.
 
     Raises:
         TimedOut: the time is up; the message tells what is missing.
@@ -104,11 +113,11 @@ def _with_fixed_goals(
     read: Callable[[], Sequence[Processor]], check: Callable[[], waiting.ConditionState]
 ) -> Callable[[], waiting.ConditionState]:
     """Return `check`, which then raises `Refused` if these processors get other desired states."""
-    goals = {(item.network, item.name): _goal(item) for item in read()}
+    goals = {(processor.network, processor.name): _goal(processor) for processor in read()}
 
     def look() -> waiting.ConditionState:
         state = check()  # first, so that it cannot succeed by a change that is not compared
-        present = {(item.network, item.name): _goal(item) for item in read()}
+        present = {(processor.network, processor.name): _goal(processor) for processor in read()}
         for (network, name), goal in goals.items():
             if (now := present.get((network, name), "deleted or renamed")) != goal:
                 raise Refused(
@@ -133,9 +142,12 @@ def _goal(processor: Processor) -> str:
 def check_processors(
     control: Control, names: Sequence[tuple[str, str]], since: Before = NOTHING_BEFORE
 ) -> waiting.ConditionState:
-    """Return whether these (network, processor) are in their desired state; `Refused` if one is in error."""
-    found = [control.store.flows.processor(name, network) for network, name in names]
-    every = [item for one in found for item in processors.with_copies(control, one)]
+    """Return whether these (network, processor) are in their desired state.
+
+    Raises `Refused` if one is in error.
+    """
+    named = [control.store.flows.processor(name, network) for network, name in names]
+    every = [member for processor in named for member in processors.with_copies(control, processor)]
     return _check_processors(control, every, since)
 
 
@@ -147,56 +159,66 @@ def check_network(
 
 
 def _check_processors(
-    control: Control, found: Sequence[Processor], since: Before
+    control: Control, stored: Sequence[Processor], since: Before
 ) -> waiting.ConditionState:
-    seen = [live(control, processor) for processor in found]
-    for processor in seen:
+    current = [live(control, processor) for processor in stored]
+    for processor in current:
         refuse_broken(processor)
-    missing = [(item, state) for item in seen if not (state := _check_placed(control, item)).done]
+    placed = [(processor, _check_placed(control, processor)) for processor in current]
+    missing = [(processor, placement) for processor, placement in placed if not placement.done]
     if missing:
         state = _find_blocked(control, missing) or _add_missing_daemon(control, missing[0][1])
-        return _with_calls(control, seen, state)
-    late = [item for item in seen if _is_served_by_old(control, item, since)]
+        return _with_calls(control, current, state)
+    late = [processor for processor in current if _is_served_by_old(control, processor, since)]
     sentence = "the workers of {} are being replaced"
-    if not late and (names := _with_old_plugs(control, seen)):
+    if not late and (names := _with_old_plugs(control, current)):
         sentence = "the workers of {} have not read its plugs yet"
-        late = [item for item in seen if item.name in names]
+        late = [processor for processor in current if processor.name in names]
         if not late:  # a sender in another network
             return waiting.ConditionState(False, sentence.format(names[0]))
     if late:
         missing = [
-            (item, waiting.ConditionState(False, sentence.format(item.name))) for item in late
+            (processor, waiting.ConditionState(False, sentence.format(processor.name)))
+            for processor in late
         ]
-        return _with_calls(control, seen, _find_blocked(control, missing) or missing[0][1])
-    working = [item for item in seen if not item.spec.network]
-    for item in working:
-        if not item.spec.scale and (calls := running_calls.beyond_concurrency(control, item)):
+        return _with_calls(control, current, _find_blocked(control, missing) or missing[0][1])
+    working = [processor for processor in current if not processor.spec.network]
+    for processor in working:
+        calls = "" if processor.spec.scale else running_calls.beyond_concurrency(control, processor)
+        if calls:
             state = waiting.ConditionState(False, calls)
-            return _find_blocked(control, [(item, state)]) or state
+            return _find_blocked(control, [(processor, state)]) or state
     return waiting.ConditionState(
         True, _summarize_statuses(working) or "the network has no processors"
     )
 
 
 def _with_calls(
-    control: Control, found: Sequence[Processor], missing: waiting.ConditionState
+    control: Control, current: Sequence[Processor], missing: waiting.ConditionState
 ) -> waiting.ConditionState:
     """Add the calls to the sentence that ending workers of these processors wait for."""
-    calls = running_calls.of_ending_workers(control, found)
+    calls = running_calls.of_ending_workers(control, current)
     return structs.replace(missing, sentence=f"{missing.sentence}; {calls}") if calls else missing
 
 
 def _check_placed(control: Control, processor: Processor) -> waiting.ConditionState:
-    """Return the same as `check_desired`, with its builds; not done while it runs on agents that no longer fit."""
+    """Return the same as `check_desired`, with its builds.
+
+    It is not done while the processor runs on agents that no longer fit.
+    """
     state = check_desired(processor)
     if state.done and _must_move(control, processor):
         return waiting.ConditionState(False, f"{processor.name} is being moved")
     if not state.done and processor.status is ProcessorStatus.STARTING:
-        own = control.store.fleet.deployments(processor.network, processor.name)
+        deployments = control.store.fleet.deployments(processor.network, processor.name)
         if hosts := sorted(
-            {item.agent for item in own if item.status is DeploymentStatus.BUILDING}
+            {
+                deployment.agent
+                for deployment in deployments
+                if deployment.status is DeploymentStatus.BUILDING
+            }
         ):
-            sentence = f"{state.sentence}; building its environment on {_some(hosts)}"
+            sentence = f"{state.sentence}; building its environment on {_short_list(hosts)}"
             return structs.replace(state, sentence=sentence)
     return state
 
@@ -212,7 +234,7 @@ def _must_move(control: Control, processor: Processor) -> bool:
 def _find_blocked(
     control: Control, missing: Sequence[tuple[Processor, waiting.ConditionState]]
 ) -> waiting.ConditionState | None:
-    """Return the state of the first of these processors that cannot get further, with the obstacle."""
+    """Return the state of the first of these processors that cannot progress, with the obstacle."""
     agents = fleet.agents(control)
     has_scheduler = fleet.leader(control) is not None
     is_short = any(blocked.lacks_room(processor) for processor, _ in missing)
@@ -228,9 +250,9 @@ def _find_blocked(
             return _blocked_state(
                 findings.missing_agent(agents) or findings.about(processor, "", why), state
             )
-        own = control.store.fleet.deployments(*place)
+        deployments = control.store.fleet.deployments(*place)
         now = control.clock.now()
-        if absent := blocked.absent_agent(own, agents, now, has_scheduler=has_scheduler):
+        if absent := blocked.absent_agent(deployments, agents, now, has_scheduler=has_scheduler):
             return _blocked_state(absent, state)
         for worker in control.store.fleet.workers(*place):
             if worker.status is WorkerStatus.UNREACHABLE:
@@ -249,7 +271,10 @@ def _blocked_state(
 def with_consumer(
     control: Control, queue: str, state: waiting.ConditionState
 ) -> waiting.ConditionState:
-    """Return a condition that needs the consumer of a queue, with the obstacle if that takes no messages."""
+    """Return a condition that needs the consumer of a queue.
+
+    If the consumer takes no messages, the condition includes the obstacle.
+    """
     text = unserved_queue(control, queue)
     if not text:
         return state
@@ -258,19 +283,19 @@ def with_consumer(
         return _blocked_state(
             findings.about_queue(queue, "", text, f"flowctl queue peek {queue}"), state
         )
-    found = live(control, control.store.flows.processor(name, network))
-    desired = check_desired(found)
-    is_held = bool(socket_state.find_obstacles(found, among=socket_state.BESIDE_STATUS))
-    if is_held or desired.done or found.status is ProcessorStatus.ERROR:
-        return _blocked_state(findings.about(found, text, f"flowctl why {name}"), state)
+    consumer = live(control, control.store.flows.processor(name, network))
+    desired = check_desired(consumer)
+    is_held = bool(socket_state.find_obstacles(consumer, among=socket_state.BESIDE_STATUS))
+    if is_held or desired.done or consumer.status is ProcessorStatus.ERROR:
+        return _blocked_state(findings.about(consumer, text, f"flowctl why {name}"), state)
     both = structs.replace(state, sentence=f"{state.sentence}; {desired.sentence}")
-    return _find_blocked(control, [(found, both)]) or state
+    return _find_blocked(control, [(consumer, both)]) or state
 
 
-def _with_old_plugs(control: Control, found: Sequence[Processor]) -> list[str]:
-    """Return those of these processors, and of their senders in other networks, that use former plugs."""
+def _with_old_plugs(control: Control, current: Sequence[Processor]) -> list[str]:
+    """Return those of these processors, and of their senders in other networks, with old plugs."""
     names = defaultdict[str, set[str]](set)
-    for processor in found:
+    for processor in current:
         names[processor.network].add(processor.name)
     for plug in [plug for network in names for plug in control.store.flows.plugs(network)]:
         if has_network(plug.spec.source):
@@ -285,18 +310,18 @@ def _summarize_statuses(processors: Sequence[Processor]) -> str:
     names = defaultdict[ProcessorStatus, list[str]](list)
     for processor in processors:
         names[processor.status].append(processor.name)
-    return "; ".join(f"{_some(group)}: {status}" for status, group in names.items())
+    return "; ".join(f"{_short_list(group)}: {status}" for status, group in names.items())
 
 
-def _some(names: Sequence[str]) -> str:
+def _short_list(names: Sequence[str]) -> str:
     more = f" and {len(names) - _SHOWN} more" if len(names) > _SHOWN else ""
     return ", ".join(names[:_SHOWN]) + more
 
 
 def check_progress(control: Control, network: str, name: str) -> waiting.ConditionState:
     """Return the progress of a processor without waiting."""
-    found = control.store.flows.processor(name, network)
-    return check_desired(live(control, found))
+    processor = control.store.flows.processor(name, network)
+    return check_desired(live(control, processor))
 
 
 def _add_missing_daemon(
@@ -312,24 +337,29 @@ def _add_missing_daemon(
 
 
 def unserved_reason(control: Control, network: str, name: str) -> str:
-    """Return why the calls of a processor, or of `processor.socket`, are not executed now; empty if they are."""
+    """Return why the calls of a processor, or of `processor.socket`, are not executed now.
+
+    The text is empty if they are.
+    """
     try:
-        found = control.store.flows.processor(processor_of(SocketName(name)), network)
-        if request := socket_state.main_obstacle(found, name, among=socket_state.BESIDE_STATUS):
+        processor = control.store.flows.processor(processor_of(SocketName(name)), network)
+        if request := socket_state.main_obstacle(processor, name, among=socket_state.BESIDE_STATUS):
             return request.finding.text
-        found = live(control, found)
+        processor = live(control, processor)
     except StateDenied:  # callers do not see workers
         return ""
-    standing = check_desired(found)
-    is_serving = found.running_concurrency and socket_state.takes_messages(found, name)
-    starts_on_demand = found.spec.scale is not None and not socket_state.is_held(found, name)
+    standing = check_desired(processor)
+    is_serving = processor.running_concurrency and socket_state.takes_messages(processor, name)
+    starts_on_demand = processor.spec.scale is not None and not socket_state.is_held(
+        processor, name
+    )
     if is_serving or (standing.done and starts_on_demand):
         return ""
     return _add_missing_daemon(control, standing).sentence
 
 
 def consumer_of(control: Control, queue: str) -> tuple[str, str]:
-    """Return the network and name of the processor that consumes a queue; empty if there is none."""
+    """Return the network and name of the processor that consumes a queue; empty if none does."""
     network, socket = _target_of(control, queue)
     return network, processor_of(SocketName(socket))
 
@@ -354,9 +384,9 @@ def unserved_queue(control: Control, queue: str) -> str:
 
 def live(control: Control, processor: Processor) -> Processor:
     """Return a processor with its current status."""
-    mine = (processor.network, processor.name)
-    deployments = control.store.fleet.deployments(*mine)
-    return _with_derived_status(processor, deployments, control.store.fleet.workers(*mine))
+    place = (processor.network, processor.name)
+    deployments = control.store.fleet.deployments(*place)
+    return _with_derived_status(processor, deployments, control.store.fleet.workers(*place))
 
 
 def _with_derived_status(
@@ -368,33 +398,34 @@ def _with_derived_status(
     """
     # Errors concern a deployment; in any other state the text is a shortage of slots.
     lack = "" if processor.status is ProcessorStatus.ERROR else processor.error
-    seen = judge(processor, deployments, workers, lack)
+    observed = judge(processor, deployments, workers, lack)
     return structs.replace(
         processor,
-        status=seen.status,
-        error=seen.error,
-        deployed_concurrency=seen.deployed,
-        running_concurrency=seen.running,
+        status=observed.status,
+        error=observed.error,
+        deployed_concurrency=observed.deployed,
+        running_concurrency=observed.running,
     )
 
 
 def _is_served_by_old(control: Control, processor: Processor, since: Before) -> bool:
     """Return whether a worker still runs the version from before the change."""
-    mine = (processor.network, processor.name)
+    place = (processor.network, processor.name)
     version = _version(processor)
-    if since.versions.get(mine, version) == version:
+    if since.versions.get(place, version) == version:
         return False
     serving = {
-        item.name
-        for item in control.store.fleet.deployments(*mine)
-        if item.requested_status is not Desired.REMOVED and item.status is not DeploymentStatus.LOST
+        deployment.name
+        for deployment in control.store.fleet.deployments(*place)
+        if deployment.requested_status is not Desired.REMOVED
+        and deployment.status is not DeploymentStatus.LOST
     }
     return any(
         (worker.generation, worker.requested_restarts) != version
         if worker.generation >= 0
         # Its agent does not know its version, and replaces the process.
         else (worker.name, worker.pid) in since.workers
-        for worker in control.store.fleet.workers(*mine)
+        for worker in control.store.fleet.workers(*place)
         if worker.deployment in serving
     )
 
@@ -438,7 +469,7 @@ def with_live_status(
         deployed[deployment.network, deployment.processor].append(deployment)
     for worker in workers:
         working[worker.network, worker.processor].append(worker)
-    found = [
+    current = [
         _with_derived_status(
             processor,
             deployed[processor.network, processor.name],
@@ -446,4 +477,4 @@ def with_live_status(
         )
         for processor in control.store.flows.processors(network)
     ]
-    return tuple(with_totals(found))
+    return tuple(with_totals(current))

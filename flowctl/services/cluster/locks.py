@@ -29,7 +29,7 @@ def lock(control: Control, kind: str, address: str, reason: str = "") -> Lock:
     """
     network, name = _find(control, kind, address)
     control.may_write(Right.OPERATE, network)
-    made = Lock(
+    new_lock = Lock(
         network=network,
         kind=kind,
         name=name,
@@ -42,15 +42,17 @@ def lock(control: Control, kind: str, address: str, reason: str = "") -> Lock:
         network,
         "lock",
         f"flowctl lock {kind} {address}",
-        lambda: control.store.journal.lock(made),
+        lambda: control.store.journal.lock(new_lock),
         changes=[name] if name else [],
         everything=True,
     )
-    return made
+    return new_lock
 
 
 def unlock(control: Control, kind: str, address: str, *, force: bool = False) -> Lock | None:
-    """Unlock an object and return the lock that it had; `force` also removes that of another person.
+    """Unlock an object and return the lock that it had.
+
+    `force` also removes that of another person.
 
     Raises:
         NotFound: there is no such object.
@@ -87,8 +89,8 @@ def _find(control: Control, kind: str, address: str) -> tuple[str, str]:
         raise InvalidInput(f"cannot lock a {kind}", remedy="use one of " + ", ".join(KINDS))
     if kind == "network":
         return control.store.flows.network(address).name, ""
-    found = processors.find(control, address)
-    return found.network, found.name
+    processor = processors.find(control, address)
+    return processor.network, processor.name
 
 
 def _author(control: Control) -> str:

@@ -53,45 +53,48 @@ def request(control: Control, address: str, desired: Desired) -> Processor:
         Refused: its present status does not allow it, or its recipe disables it.
     """
     control.refuse_readonly()
-    found = find(control, address)
-    control.may_write(Right.OPERATE, found.network)
-    if desired is Desired.RUNNING and not found.spec.enabled:
+    processor = find(control, address)
+    control.may_write(Right.OPERATE, processor.network)
+    if desired is Desired.RUNNING and not processor.spec.enabled:
         raise Refused(
-            f"processor {found.name} is disabled: its recipe says `enabled: false`",
-            remedy=f"flowctl edit processor/{found.name}",
+            f"processor {processor.name} is disabled: its recipe says `enabled: false`",
+            remedy=f"flowctl edit processor/{processor.name}",
         )
     verb = _VERBS[desired]
     flows = control.store.flows
-    _, *copies = with_copies(control, found)
+    _, *copies = with_copies(control, processor)
     others = [copy.name for copy in copies if may_request(copy.requested_status, desired)]
 
     def act() -> Processor:
         for name in others:
-            flows.request(found.network, name, desired)
-        return flows.request(found.network, found.name, desired)
+            flows.request(processor.network, name, desired)
+        return flows.request(processor.network, processor.name, desired)
 
-    return _change_and_record(control, found, verb, "", act, [found.name, *others])
+    return _change_and_record(control, processor, verb, "", act, [processor.name, *others])
 
 
 def _change_and_record(
     control: Control,
-    found: Processor,
+    processor: Processor,
     verb: str,
     amount: str,
     act: Callable[[], T],
     changes: Changes | Sequence[str],
 ) -> T:
-    """Change a processor and write the entry; that of a copy, which no recipe contains, cannot be undone."""
-    network = found.network
-    command = f"flowctl {verb} {found.address}{amount}"
-    if found.spec.original is None:
+    """Change a processor and write the entry.
+
+    The change of a copy, which no recipe contains, cannot be undone.
+    """
+    network = processor.network
+    command = f"flowctl {verb} {processor.address}{amount}"
+    if processor.spec.original is None:
         return change_log.record_network_change(
             control, network, verb, command, act, changes=changes
         )
 
     def work() -> T:
         value = act()
-        objects = (f"processor/{found.name}",)
+        objects = (f"processor/{processor.name}",)
         change_log.note(control, verb, command, objects, "done", network=network)
         return value
 
@@ -101,22 +104,28 @@ def _change_and_record(
 def restart(control: Control, address: str) -> Processor:
     """Replace the workers of a processor; running calls finish first."""
     control.refuse_readonly()
-    found = find(control, address)
-    control.may_write(Right.OPERATE, found.network)
-    _, *copies = with_copies(control, found)
+    processor = find(control, address)
+    control.may_write(Right.OPERATE, processor.network)
+    _, *copies = with_copies(control, processor)
 
     def act() -> Processor:
         for copy in copies:
-            control.store.flows.restart(found.network, copy.name)
-        return control.store.flows.restart(found.network, found.name)
+            control.store.flows.restart(processor.network, copy.name)
+        return control.store.flows.restart(processor.network, processor.name)
 
     def restart_and_record() -> Processor:
         return change_log.record_network_change(
-            control, found.network, "restart", command, act, changes=(), restarted=found.name
+            control,
+            processor.network,
+            "restart",
+            command,
+            act,
+            changes=(),
+            restarted=processor.name,
         )
 
-    command = f"flowctl restart {found.address}"
-    return restart_with_latest(control, [found], command, restart_and_record)
+    command = f"flowctl restart {processor.address}"
+    return restart_with_latest(control, [processor], command, restart_and_record)
 
 
 def scale(control: Control, address: str, amount: str) -> Processor:
@@ -131,40 +140,51 @@ def scale(control: Control, address: str, amount: str) -> Processor:
 
 
 def _scale(control: Control, address: str, amount: str) -> Processor:
-    found = find(control, address)
-    control.may_write(Right.OPERATE, found.network)
-    if found.spec.network:
-        names = [copy.name for copy in with_copies(control, found)[1:]]
+    processor = find(control, address)
+    control.may_write(Right.OPERATE, processor.network)
+    if processor.spec.network:
+        names = [copy.name for copy in with_copies(control, processor)[1:]]
         raise Refused(
-            f"{found.name} is network {found.spec.network}, whose processors are scaled one by one",
-            remedy=f"flowctl scale {found.network}/{names[0] if names else 'PROCESSOR'}=N",
+            f"{processor.name} is network {processor.spec.network}, "
+            "whose processors are scaled one by one",
+            remedy=f"flowctl scale {processor.network}/{names[0] if names else 'PROCESSOR'}=N",
         )
-    concurrency = resolve_concurrency(found.spec.concurrency, amount)
-    _refuse_outside(control, found, concurrency)
-    spec = msgspec.structs.replace(found.spec, concurrency=concurrency)
-    changes = diff(_alone(found.network, found.spec), _alone(found.network, spec))
+    concurrency = resolve_concurrency(processor.spec.concurrency, amount)
+    _refuse_outside(control, processor, concurrency)
+    spec = msgspec.structs.replace(processor.spec, concurrency=concurrency)
+    changes = diff(
+        _network_with_only(processor.network, processor.spec),
+        _network_with_only(processor.network, spec),
+    )
     return _change_and_record(
-        control, found, "scale", f"={concurrency}", lambda: control.store.flows.replace_spec(found, spec),
+        control,
+        processor,
+        "scale",
+        f"={concurrency}",
+        lambda: control.store.flows.replace_spec(processor, spec),
         changes,
-    )  # fmt: skip
+    )
 
 
-def _alone(network: str, spec: ProcessorSpec) -> NetworkSpec:
+def _network_with_only(network: str, spec: ProcessorSpec) -> NetworkSpec:
     return NetworkSpec(name=network, processors=(spec,))
 
 
-def _refuse_outside(control: Control, found: Processor, concurrency: int) -> None:
-    """Refuse a concurrency that makes the recipe of the network invalid, so that it could not be edited."""
-    scale = found.spec.scale
-    name = found.name
+def _refuse_outside(control: Control, processor: Processor, concurrency: int) -> None:
+    """Refuse a concurrency that makes the recipe of the network invalid.
+
+    Such a recipe could no longer be edited.
+    """
+    scale = processor.spec.scale
+    name = processor.name
     if scale and not scale.min <= concurrency <= scale.max:
         raise InvalidInput(
             f"{name} scales automatically, concurrency {scale.min} to {scale.max}",
             remedy=f"flowctl edit processor/{name} changes these bounds",
         )
-    if concurrency >= found.spec.concurrency:  # which was valid
+    if concurrency >= processor.spec.concurrency:  # which was valid
         return
-    claims = control.store.fleet.deployments(found.network, name)
+    claims = control.store.fleet.deployments(processor.network, name)
     fixed = sum(claim.concurrency for claim in claims if claim.pinned)
     if fixed > max(concurrency, scale.max if scale else 0):
         raise InvalidInput(

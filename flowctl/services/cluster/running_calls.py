@@ -22,20 +22,23 @@ _SHORT_ID = 12
 
 
 def workers_of(control: Control, kind: str, name: str) -> list[Worker]:
-    """Return the workers with a process of a processor, network or agent, on agents that are alive."""
+    """Return the workers of a processor, network or agent that have a process and a live agent."""
     store = control.store.fleet
     if kind == "processor":
         members = processors.with_copies(control, processors.find(control, name))
-        found = [worker for item in members for worker in store.workers(item.network, item.name)]
+        workers = [
+            worker for member in members for worker in store.workers(member.network, member.name)
+        ]
     else:
-        found = store.workers(network=name) if kind == "network" else store.workers(agent=name)
-    return _alive(control, found)
+        workers = store.workers(network=name) if kind == "network" else store.workers(agent=name)
+    return _alive(control, workers)
 
 
-def _alive(control: Control, found: Sequence[Worker]) -> list[Worker]:
+def _alive(control: Control, workers: Sequence[Worker]) -> list[Worker]:
+    """Return the workers that have a process, on agents that are alive."""
     store = control.store.fleet
-    alive = {agent.name for agent in store.agents() if agent.status in ALIVE} if found else ()
-    return [worker for worker in found if worker.pid and worker.agent in alive]
+    alive = {agent.name for agent in store.agents() if agent.status in ALIVE} if workers else ()
+    return [worker for worker in workers if worker.pid and worker.agent in alive]
 
 
 def describe(control: Control, kind: str, *names: str) -> str:
@@ -44,14 +47,14 @@ def describe(control: Control, kind: str, *names: str) -> str:
     if kind != "agent":
         return _of_workers(control, workers)
     # Workers of deleted and renamed networks have no record.
-    return _text([call for call in _running_calls(control) if call.agent in names], workers)
+    return _calls_text([call for call in _running_calls(control) if call.agent in names], workers)
 
 
 def _of_workers(control: Control, workers: Sequence[Worker]) -> str:
-    names = {w.name for w in workers}
-    networks = sorted({w.network for w in workers})
+    names = {worker.name for worker in workers}
+    networks = sorted({worker.network for worker in workers})
     calls = [call for network in networks for call in _running_calls(control, network)]
-    return _text([call for call in calls if call.worker in names], workers)
+    return _calls_text([call for call in calls if call.worker in names], workers)
 
 
 def _running_calls(control: Control, network: str = "") -> list[Call]:
@@ -62,13 +65,13 @@ def _running_calls(control: Control, network: str = "") -> list[Call]:
     return control.store.traffic.calls.page(call_filter)[0]
 
 
-def _text(calls: Sequence[Call], workers: Sequence[Worker]) -> str:
+def _calls_text(calls: Sequence[Call], workers: Sequence[Worker]) -> str:
     """Count and name calls; those that started in the last second have no record yet."""
     count = max(len(calls), sum(worker.busy for worker in workers))
     names = [f"{call.id[:_SHORT_ID]} of {call.socket}" for call in calls]
-    return (
-        plural(count, "running call") + (f" ({first_of(names)})" if names else "") if count else ""
-    )
+    if not count:
+        return ""
+    return plural(count, "running call") + (f" ({first_of(names)})" if names else "")
 
 
 def describe_awaited(control: Control, verb: str, kind: str, name: str, *, force: bool) -> str:
@@ -77,8 +80,12 @@ def describe_awaited(control: Control, verb: str, kind: str, name: str, *, force
         return ""
     if force:  # it reaches only workers with a record
         known = {worker.name for worker in workers_of(control, kind, name)}
-        others = [c for c in _running_calls(control) if c.agent == name and c.worker not in known]
-        calls = _text(others, ())
+        others = [
+            call
+            for call in _running_calls(control)
+            if call.agent == name and call.worker not in known
+        ]
+        calls = _calls_text(others, ())
         remedy = "to end them: flowctl cancel CALL"
     else:
         calls = describe(control, kind, name)
@@ -87,13 +94,13 @@ def describe_awaited(control: Control, verb: str, kind: str, name: str, *, force
 
 
 def describe_outliving(control: Control, kind: str, name: str) -> list[str]:
-    """Return a sentence about the calls that will continue after an object is deleted, if there are any."""
+    """Return a sentence about the calls that will continue after an object is deleted, if any."""
     calls = describe(control, kind, name) if kind in ("network", "processor") else ""
     return [f"its workers first finish {calls}; to end them: flowctl cancel CALL"] if calls else []
 
 
 def of_ending_workers(control: Control, found: Sequence[Processor]) -> str:
-    """Return a sentence about the calls that delay the end of workers of these processors, if any."""
+    """Return a sentence about the calls that delay the end of these processors' workers, if any."""
     names = {(processor.network, processor.name) for processor in found}
     workers = [
         worker

@@ -63,13 +63,20 @@ def describe(control: Control, socket: Socket) -> str:
 
 def _other_ways(control: Control, socket: Socket) -> Iterator[str]:
     """Yield where the function of a paused socket can still run."""
-    others = [own for own in control.store.flows.sockets(socket.network) if not own.paused]
-    near = [own for own in others if own.processor == socket.processor]
-    if same := [own.name for own in near if own.spec.task and own.spec.task == socket.spec.task]:
+    others = [other for other in control.store.flows.sockets(socket.network) if not other.paused]
+    siblings = [other for other in others if other.processor == socket.processor]
+    if same := [
+        other.name for other in siblings if other.spec.task and other.spec.task == socket.spec.task
+    ]:
         yield f"its function still runs in {first_of(same)}"
-    general = [own for own in others if own.spec.task == OTHER_TASKS and own not in near]
-    if general and any(own.spec.task == OTHER_TASKS for own in near):
-        yield f"if sent to another queue, it still runs in {first_of([own.name for own in general])}"
+    general = [
+        other for other in others if other.spec.task == OTHER_TASKS and other not in siblings
+    ]
+    if general and any(other.spec.task == OTHER_TASKS for other in siblings):
+        yield (
+            "if sent to another queue, it still runs in "
+            f"{first_of([other.name for other in general])}"
+        )
 
 
 def await_workers(

@@ -24,14 +24,17 @@ def find_installed(name: str = NAME) -> Distribution | None:
 
 
 def direct_requirement() -> str:
-    """Return a requirement that names where flowctl was installed from; empty if that is unknown or gone."""
-    texts = (found.read_text("direct_url.json") for found in distributions(name=NAME))
+    """Return a requirement that names where flowctl was installed from.
+
+    It is empty if that is unknown or gone.
+    """
+    texts = (installed.read_text("direct_url.json") for installed in distributions(name=NAME))
     origin = json.loads(next(filter(None, texts), "{}"))
     url = origin.get("url", "")
     if not url or (url.startswith("file:") and not Path(unquote(urlsplit(url).path)).exists()):
         return ""
-    if control := origin.get("vcs_info"):
-        url = f"{control['vcs']}+{url}@{control['commit_id']}"
+    if vcs := origin.get("vcs_info"):
+        url = f"{vcs['vcs']}+{url}@{vcs['commit_id']}"
     if folder := origin.get("subdirectory"):
         url += f"#subdirectory={folder}"
     return f"{NAME} @ {url}"
@@ -43,11 +46,11 @@ def conflicting_distributions() -> Iterator[str]:
     That is an earlier release, which was called "flowctl", or a stranger's program. To uninstall
     either deletes files of this one.
     """
-    for found in distributions():
+    for installed in distributions():
         if any(
             point.group == "console_scripts" and point.name in _PROGRAMS
-            for point in found.entry_points
+            for point in installed.entry_points
         ):
-            name = found.metadata["Name"]  # only now: reading the metadata of all takes long
+            name = installed.metadata["Name"]  # only now: reading the metadata of all takes long
             if name != NAME:
-                yield f"{name} {found.version}"
+                yield f"{name} {installed.version}"

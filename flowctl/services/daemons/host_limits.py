@@ -16,10 +16,10 @@ from flowctl.system import procfs
 
 def usable_cores(proc: Path = procfs.SELF) -> int:
     """Return the number of CPUs that this process may use, rounded up."""
-    quotas = [_quota(_words(group / "cpu.max")) for group in _groups(proc, "")]
+    quotas = [_quota(_read_fields(group / "cpu.max")) for group in _groups(proc, "")]
     for group in _groups(proc, "cpu"):
         files = group / "cpu.cfs_quota_us", group / "cpu.cfs_period_us"
-        quotas.append(_quota([word for file in files for word in _words(file)]))
+        quotas.append(_quota([word for file in files for word in _read_fields(file)]))
     return max(1, math.ceil(min([len(os.sched_getaffinity(0)), *quotas])))
 
 
@@ -29,7 +29,7 @@ def memory_limit(proc: Path = procfs.SELF) -> int | None:
         *(group / "memory.max" for group in _groups(proc, "")),
         *(group / "memory.limit_in_bytes" for group in _groups(proc, "memory")),
     ]
-    limits = [int(word) for file in files for word in _words(file) if word.isdecimal()]
+    limits = [int(word) for file in files for word in _read_fields(file) if word.isdecimal()]
     return min(limits, default=None)
 
 
@@ -41,7 +41,7 @@ def _quota(words: list[str]) -> float:
     return quota / period
 
 
-def _words(file: Path) -> list[str]:
+def _read_fields(file: Path) -> list[str]:
     with suppress(OSError):
         return file.read_text().split()
     return []
@@ -52,16 +52,17 @@ def _groups(proc: Path, controller: str) -> Iterator[Path]:
 
     An empty `controller` means version 2.
     """
-    if (own := procfs.control_groups(proc).get(controller)) is None:
+    if (group := procfs.control_groups(proc).get(controller)) is None:
         return
     for mount in procfs.mounts(proc):
         is_version_1 = mount.kind == "cgroup" and controller in mount.options
         if is_version_1 if controller else mount.kind == "cgroup2":
-            yield from _path(mount, own)
+            yield from _path(mount, group)
 
 
-def _path(mount: procfs.Mount, own: str) -> Iterator[Path]:
-    inner = PurePosixPath(own)
+def _path(mount: procfs.Mount, group: str) -> Iterator[Path]:
+    """Yield the folder of a control group in a mount, then its parents up to the mount point."""
+    inner = PurePosixPath(group)
     top = Path(mount.place)
     # A container often mounts its own group only, while its path is that on the host.
     is_inside = inner.is_relative_to(mount.root) and ".." not in inner.parts

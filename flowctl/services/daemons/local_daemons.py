@@ -1,7 +1,7 @@
 """Starts, finds and stops the daemons of `flowctl up` on this machine.
 
-Their pids and start times are recorded in the run directory, so that `down` never stops another process
-that reused a pid.
+Their pids and start times are recorded in the run directory, so that `down` never stops another
+process that reused a pid.
 """
 
 from __future__ import annotations
@@ -35,7 +35,10 @@ from flowctl.system.files import write_atomically
 
 MIN_SLOTS = 32
 GRACE = 45.0
-"""Seconds for a daemon to stop; for an agent or worker, from its last heartbeat: it waits for calls."""
+"""Seconds for a daemon to stop.
+
+For an agent or worker they count from its last heartbeat, because it waits for calls.
+"""
 
 
 class Member(msgspec.Struct, frozen=True, kw_only=True):
@@ -109,8 +112,8 @@ def start_of(pid: int) -> str:
 def start(settings: Settings, order: StartRequest, *, detached: bool) -> list[Member]:
     """Start the scheduler and the agents; without `detached` they end with this process.
 
-    If some daemons of an earlier start still run, the missing ones are started again with their options.
-    Returns the daemons that were started now.
+    If some daemons of an earlier start still run, the missing ones are started again with their
+    options. Returns the daemons that were started now.
 
     Raises:
         Conflict: they run already, and so cannot end with this process.
@@ -274,7 +277,9 @@ def _readiness(control: Control, members: Sequence[Member]) -> waiting.Condition
             raise Refused(
                 f"{member.program} ended: {last_words(member)}", remedy=f"read {member.log}"
             )
-    serving = {a.name: a.pid for a in control.store.fleet.agents() if a.status in ALIVE}
+    serving = {
+        agent.name: agent.pid for agent in control.store.fleet.agents() if agent.status in ALIVE
+    }
     for member in members:
         if member.program == "agentd" and serving.get(member.name) != member.pid:
             return waiting.ConditionState(False, f"agent {member.name} is not running yet")
@@ -312,8 +317,8 @@ def stop(
 ) -> list[Member]:
     """Stop these daemons, agents first, and wait for their end; return those that had to be killed.
 
-    Running calls finish first, unless `force` interrupts them. `on_wait` is called every second while
-    agents have not ended. The record is kept while other daemons are running.
+    Running calls finish first, unless `force` interrupts them. `on_wait` is called every second
+    while agents have not ended. The record is kept while other daemons are running.
     """
     others = [member for member in alive(paths) if member not in members]
     killed: list[Member] = []
@@ -333,7 +338,7 @@ def stop(
 
 
 def _request_stop(paths: Paths, member: Member) -> None:
-    """Send SIGTERM once, however often it is requested: a second signal interrupts running calls."""
+    """Send SIGTERM only once, however often it is requested: a second one interrupts calls."""
     try:
         stop_marker(paths, member.pid, member.started).touch(exist_ok=False)
     except FileExistsError:
@@ -353,9 +358,13 @@ def _changed_at(file: Path) -> int:
 def await_end(
     group: Mapping[Member, Path], clock: Clock, on_wait: Callable[[], None]
 ) -> list[Member]:
-    """Wait for processes to end while they renew these heartbeat files; kill and return the others."""
+    """Wait for processes to end while they renew these heartbeat files.
+
+    Kills and returns those that stop renewing them.
+    """
     beats: list[int] = []
-    deadline, reported_at = 0.0, clock.monotonic()
+    deadline = 0.0
+    reported_at = clock.monotonic()
 
     def look() -> waiting.ConditionState:
         nonlocal beats, deadline, reported_at

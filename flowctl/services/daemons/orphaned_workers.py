@@ -19,7 +19,7 @@ from flowctl.services.daemons.local_daemons import Member
 
 def find(paths: Paths) -> dict[Member, Path]:
     """Return the workers of this home that have no agent, each with its heartbeat file."""
-    found = {}
+    orphans = {}
     for worker in running_workers():
         folder = worker.assignment.parent
         is_ours = folder.is_absolute() and folder.parent.resolve() == paths.run.resolve()
@@ -27,8 +27,8 @@ def find(paths: Paths) -> dict[Member, Path]:
             name = unquote(worker.assignment.stem)
             started = local_daemons.start_of(worker.pid)
             member = Member(name=name, program="worker", pid=worker.pid, started=started, log="")
-            found[member] = worker.assignment.with_suffix(".status")
-    return found
+            orphans[member] = worker.assignment.with_suffix(".status")
+    return orphans
 
 
 def stop(workers: Mapping[Member, Path], clock: Clock, *, force: bool) -> list[Member]:

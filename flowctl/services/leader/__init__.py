@@ -1,4 +1,7 @@
-"""What the jobs of the leading scheduler share: cached networks, and snapshots of the fleet and the queues."""
+"""What the jobs of the leading scheduler share.
+
+These are cached networks, and snapshots of the fleet and the queues.
+"""
 
 from flowctl.lazy_modules import load_on_first_use
 

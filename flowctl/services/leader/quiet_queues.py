@@ -1,8 +1,8 @@
 """Finds the queues that need no frequent checks: the empty ones of processors that have no calls.
 
-A message in such a queue goes to a worker at once, or starts one if the processor is idle. Either changes the
-record of that worker. Until then the queues stay empty, unless an operator or an outage interferes. So they
-are checked in turns, and a host may have thousands of them at little cost.
+A message in such a queue goes to a worker at once, or starts one if the processor is idle. Either
+changes the record of that worker. Until then the queues stay empty, unless an operator or an outage
+interferes. So they are checked in turns, and a host may have thousands of them at little cost.
 """
 
 from __future__ import annotations
@@ -107,14 +107,21 @@ def awake(workers: Iterable[Worker]) -> set[Key]:
 
 
 def _beats_without_calls(model: CachedFlows, fleet: Fleet) -> Beats:
+    """Return the heartbeats of the workers of each processor that has no calls to run."""
     running = {agent.name for agent in fleet.agents if agent.status is AgentStatus.RUNNING}
-    others = {(item.network, item.processor) for item in fleet.workers if not _is_free(item)}
-    delaying = {(item.network, item.name) for item in fleet.processors if _delays_calls(item)}
-    others |= delaying & awake(fleet.workers)
-    others |= {model.consumers[queue] for queue in model.held}
+    excluded = {
+        (worker.network, worker.processor) for worker in fleet.workers if not _is_free(worker)
+    }
+    delaying = {
+        (processor.network, processor.name)
+        for processor in fleet.processors
+        if _delays_calls(processor)
+    }
+    excluded |= delaying & awake(fleet.workers)
+    excluded |= {model.consumers[queue] for queue in model.held}
     beats: Beats = defaultdict(list)
     for worker in fleet.workers:
-        if (key := (worker.network, worker.processor)) not in others and worker.agent in running:
+        if (key := (worker.network, worker.processor)) not in excluded and worker.agent in running:
             beats[key].append(worker.heartbeat_at)
     return dict(beats)
 

@@ -1,6 +1,7 @@
 """Follows logs in batches of limited size: lines that arrive too fast are counted and dropped.
 
-After a burst of lines the logs are read from their end, and the number of dropped lines is reported.
+After a burst of lines the logs are read from their end, and the number of dropped lines is
+reported.
 """
 
 from __future__ import annotations
@@ -58,23 +59,23 @@ class Tail:
 
     def poll(self, control: Control) -> Piece:
         """Return the lines since the last call; at first, the existing ones."""
-        found: list[Line] = []
+        new_lines: list[Line] = []
         dropped = 0
         for file in logs.files(control.settings.paths.logs, self._filter):
             lines, left = self._read_new_lines(file)
             # What functions print has their socket as its source, but belongs to their worker, too.
             source = logs.source_of(file)
-            found += [line for line in lines if self._matches(line, source)]
+            new_lines += [line for line in lines if self._matches(line, source)]
             dropped += left
-        found = logs.in_order(found)
-        came = len(found) + dropped
-        if len(found) > self._most:
-            dropped += len(found) - self._most
-            found = found[-self._most :]
+        new_lines = logs.in_order(new_lines)
+        came = len(new_lines) + dropped
+        if len(new_lines) > self._most:
+            dropped += len(new_lines) - self._most
+            new_lines = new_lines[-self._most :]
         first = self._first
         self._first = False
         return Piece(
-            lines=tuple(found),
+            lines=tuple(new_lines),
             came=0 if first else came,
             dropped=0 if first else dropped,
             at=control.clock.monotonic(),

@@ -1,7 +1,7 @@
 """The logs of daemons and workers and the output of functions on this machine, merged by time.
 
-Daemons write one line of JSON for each record. Other lines (a crash, a stray print) get the time of the
-previous record, so that tracebacks stay together.
+Daemons write one line of JSON for each record. Other lines (a crash, a stray print) get the time of
+the previous record, so that tracebacks stay together.
 """
 
 from __future__ import annotations
@@ -79,9 +79,15 @@ class Filter(Struct, frozen=True, kw_only=True):
     network: str = ""
     """Only workers of this network; daemons log about all networks."""
     only_workers: bool = False
-    """Whether logs of daemons are excluded; the database sets it for accounts limited to networks."""
+    """Whether logs of daemons are excluded.
+
+    The database sets it for accounts limited to networks.
+    """
     without_output: bool = False
-    """Whether lines of the code of processors are excluded; the database sets it if payloads are hidden."""
+    """Whether lines of the code of processors are excluded.
+
+    The database sets it if payloads are hidden.
+    """
     tags: tuple[str, ...] = ()
     """Only lines of the runs that this selector matches; the reader applies it, not the hosts."""
 
@@ -111,11 +117,14 @@ def read(
 def of_tagged_runs(
     control: Control, log_filter: Filter, streams: list[list[Line]]
 ) -> list[list[Line]]:
-    """Return of each stream the lines that the runs with the filter's tags printed, or that name one of them."""
+    """Return the lines of each stream that belong to the runs with the filter's tags.
+
+    These are the lines that such a run printed, or that name one.
+    """
     if not (log_filter.tags and any(streams)):
         return streams
-    found = control.store.tags.matches(log_filter.tags, log_filter.network, _MOST_RUNS)
-    runs = {match.run_id for match in found}
+    matches = control.store.tags.matches(log_filter.tags, log_filter.network, _MOST_RUNS)
+    runs = {match.run_id for match in matches}
     return [
         [line for line in lines if not runs.isdisjoint([line.run_id, *_ID.findall(line.text)])]
         for lines in streams
@@ -123,7 +132,10 @@ def of_tagged_runs(
 
 
 class TaggedLines:
-    """Filters new lines by tags. A run may get its tags after it has printed, so the newest other lines are kept."""
+    """Filters new lines by tags.
+
+    A run may get its tags after it has printed, so the newest other lines are kept.
+    """
 
     def __init__(self, log_filter: Filter) -> None:
         self._filter = log_filter
@@ -132,12 +144,12 @@ class TaggedLines:
     def take(self, control: Control, new: Iterable[Line]) -> list[Line]:
         """Return those of the new and the kept lines whose runs match now."""
         lines = [*self._kept, *new]
-        (found,) = of_tagged_runs(control, self._filter, [lines])
+        (matching,) = of_tagged_runs(control, self._filter, [lines])
         if self._filter.tags:
-            taken = set(map(id, found))
+            taken = set(map(id, matching))
             others = [line for line in lines if line.run_id and id(line) not in taken]
             self._kept = others[-_MOST_UNTAGGED:]
-        return found
+        return matching
 
 
 def restrict_filter(control: Control, log_filter: Filter) -> Filter:
@@ -177,31 +189,35 @@ def follow(
     matches = matcher(log_filter)
     folder = control.settings.paths.logs
     offsets = {file: file.stat().st_size for file in files(folder, log_filter)}
-    seen: dict[str, None] = {}
+    shown_calls: dict[str, None] = {}
     since = control.clock.now()
     tagged = TaggedLines(log_filter)
     for _ in poll(_PAUSE):
         # Read before the files, which then have the lines of these calls, if they were logged.
         printed = list(_printed_lines(control, replace(log_filter, since=since)))
-        found = files(folder, log_filter)
-        fresh = [line for file in found for line in _read_new_lines(file, offsets, log_filter)]
+        log_files = files(folder, log_filter)
+        fresh = [line for file in log_files for line in _read_new_lines(file, offsets, log_filter)]
         fresh = tagged.take(control, [*fresh, *others()])
-        seen.update(dict.fromkeys(line.call_id for line in fresh if line.call_id))
-        fresh += [line for line in printed if line.call_id not in seen]
-        seen.update(dict.fromkeys(line.call_id for line in fresh if line.call_id))
+        shown_calls.update(dict.fromkeys(line.call_id for line in fresh if line.call_id))
+        fresh += [line for line in printed if line.call_id not in shown_calls]
+        shown_calls.update(dict.fromkeys(line.call_id for line in fresh if line.call_id))
         if batch := in_order(line for line in fresh if matches(line)):
             yield batch
         since = max(since, control.clock.now() - timedelta(seconds=30))
 
 
 def files(folder: Path, log_filter: Filter) -> list[Path]:
-    """Return the logs in a folder that a filter includes: those of daemons, and of workers of its network."""
+    """Return the logs in a folder that a filter includes.
+
+    These are the logs of daemons, and of workers of its network.
+    """
     workers = [
         file
         for file in (folder / "workers").glob("*.log")
         if log_filter.network in ("", network_of(source_of(file)))
     ]
-    return sorted([*([] if log_filter.only_workers else folder.glob("*.log")), *workers])
+    daemons = [] if log_filter.only_workers else list(folder.glob("*.log"))
+    return sorted([*daemons, *workers])
 
 
 def network_of(worker: str) -> str:
@@ -267,18 +283,18 @@ def _read_new_lines(file: Path, offsets: dict[Path, int], log_filter: Filter) ->
 
 
 def parse(source: str, text: str, at: datetime = _EARLIEST) -> list[Line]:
-    """Return the lines of a log with their moments; `at` is that of lines before the first record."""
+    """Return the lines of a log with their times; `at` is that of lines before the first record."""
     level = "info"
-    found = []
+    lines = []
     for raw in hide_links(text, "***").splitlines():  # logs that 0.5.0 wrote have them
         record = _record(raw)
         if record is None:
-            found.append(Line(at=at, source=source, level=level, text=without_sequences(raw)))
+            lines.append(Line(at=at, source=source, level=level, text=without_sequences(raw)))
             continue
         at = _moment(record.get("at"), at)
         level = str(record.get("level", "info"))
         if "stream" in record:
-            found.append(_print_of(record, at, source))
+            lines.append(_print_of(record, at, source))
             continue
         rest = {key: value for key, value in record.items() if key not in _OWN}
         more = " ".join(f"{key}={value}" for key, value in rest.items())
@@ -286,10 +302,10 @@ def parse(source: str, text: str, at: datetime = _EARLIEST) -> list[Line]:
             f"{record['message']} {more}".rstrip(),
             *str(record.get("traceback") or "").splitlines(),
         ]
-        found += [
-            Line(at=at, source=source, level=level, text=without_sequences(item)) for item in texts
+        lines += [
+            Line(at=at, source=source, level=level, text=without_sequences(part)) for part in texts
         ]
-    return found
+    return lines
 
 
 def _print_of(record: dict[str, object], at: datetime, source: str) -> Line:
@@ -306,6 +322,7 @@ def _print_of(record: dict[str, object], at: datetime, source: str) -> Line:
 
 
 def _record(raw: str) -> dict[str, object] | None:
+    """Return the JSON record in a line of a log; None if the line is something else."""
     if not raw.startswith("{"):
         return None
     try:
@@ -316,6 +333,7 @@ def _record(raw: str) -> dict[str, object] | None:
 
 
 def _moment(text: object, before: datetime) -> datetime:
+    """Return the time in a record, or `before` if it is invalid."""
     try:
         return datetime.fromisoformat(str(text)).astimezone(UTC)
     except ValueError:
@@ -327,8 +345,8 @@ def _printed_lines(control: Control, log_filter: Filter) -> Iterator[Line]:
     # Filters of calls go by when they were received, which may be long before their end.
     begin = log_filter.since - _LONG if log_filter.since else None
     which = CallFilter(network=control.settings.network, since=begin, tags=log_filter.tags)
-    found, _ = control.store.traffic.calls.page(replace(which, limit=_MOST_CALLS, most=0))
-    for listed in found:
+    recorded, _ = control.store.traffic.calls.page(replace(which, limit=_MOST_CALLS, most=0))
+    for listed in recorded:
         ended = listed.finished_at
         if ended is None or (log_filter.since is not None and ended < log_filter.since):
             continue

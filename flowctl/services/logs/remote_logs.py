@@ -1,7 +1,7 @@
 """Logs of other hosts, which their agents send while a client follows them.
 
-The request expires half a minute after the client stops renewing it. An agent that shares the log directory
-with the client sends nothing.
+The request expires half a minute after the client stops renewing it. An agent that shares the log
+directory with the client sends nothing.
 """
 
 from __future__ import annotations
@@ -62,10 +62,10 @@ def place(folder: Path) -> str:
     except OSError:  # hidden from services with ProcSubset=pid
         kernel = os.uname().nodename
     try:
-        found = folder.stat()
+        status = folder.stat()
     except OSError:
         return f"{kernel}:{folder}"
-    return f"{kernel}:{found.st_dev}:{found.st_ino}"
+    return f"{kernel}:{status.st_dev}:{status.st_ino}"
 
 
 class LogResponse:
@@ -121,7 +121,7 @@ class HostLogs:
         self._request = request
         self._is_sent = bool(expected or absent)
         self._absent = dict(absent)
-        """The agents that could not respond when the request was made, and have not done so since."""
+        """The agents that could not respond when the request was made, and have not since."""
         self._last_answer_at = dict.fromkeys(expected, now)
         """When each agent last responded."""
         self._speakers: dict[str, str] = {}
@@ -217,7 +217,10 @@ def request_logs(control: Control, log_filter: Filter) -> HostLogs:
 
 
 def _may_have_other_lines(control: Control, agent: Agent, log_filter: Filter) -> bool:
-    """Return False for an agent with the folders of this process, or one that stopped before the time of a filter."""
+    """Return whether an agent may have log lines that this process cannot read itself.
+
+    It has none if it shares this process's folders, or stopped before the time of the filter.
+    """
     if os.access(agent_lock(agent_folder(control.settings.paths, agent.name)), os.F_OK):
         return False
     is_earlier = log_filter.since is not None and agent.heartbeat_at < log_filter.since

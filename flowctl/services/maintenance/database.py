@@ -17,14 +17,15 @@ CLIENTS_FIRST = (
 def make_ready(control: Control, *, allow_newer: bool = False, allow_older: bool = False) -> None:
     """Check the schema; create it in an empty local database.
 
-    With `allow_newer`, later migrations are accepted unless they exclude this program. `allow_older` also accepts
-    the schema of 0.6.0, on which sends work; what needs a later migration raises `SchemaMismatch` when it is used.
+    With `allow_newer`, later migrations are accepted unless they exclude this program.
+    `allow_older` also accepts the schema of 0.6.0, on which sends work; what needs a later
+    migration raises `SchemaMismatch` when it is used.
 
     Raises:
         SchemaMismatch: the database is older or newer than this program.
     """
-    found, _ = control.store.schema()
-    if found == 0 and control.settings.state.startswith("sqlite:"):
+    version, _ = control.store.schema()
+    if version == 0 and control.settings.state.startswith("sqlite:"):
         control.store.migrate()
     if allow_older:
         control.store.check_for_sender()
@@ -35,12 +36,15 @@ def make_ready(control: Control, *, allow_newer: bool = False, allow_older: bool
 
 
 def require_own_schema(control: Control) -> None:
-    """Raise `SchemaMismatch` unless the schema is that of this program; call it before a sender changes networks."""
+    """Raise `SchemaMismatch` unless the schema is that of this program.
+
+    Call it before a sender changes networks.
+    """
     control.store.check_schema()
 
 
 def schema_versions(control: Control) -> tuple[int, int]:
-    """Return the schema version of the database, 0 if it has no tables, and that of this program."""
+    """Return the schema version of the database (0 without tables), and that of this program."""
     return control.store.schema()
 
 

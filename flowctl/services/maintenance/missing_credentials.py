@@ -14,7 +14,7 @@ from flowctl.text.formatting import first_of, plural
 
 def warnings(control: Control) -> list[str]:
     """Return what is missing after a restoration, each with its remedy."""
-    return [found.sentence for found in (*passwords(control), *keys(control))]
+    return [finding.sentence for finding in (*passwords(control), *keys(control))]
 
 
 def passwords(control: Control) -> Iterator[Finding]:

@@ -1,7 +1,7 @@
 """Removal of unused container images by the agents of all hosts, on request.
 
-Agents remove an image after a week without use. Every account may send requests to agents, so they only
-list the images, unless there is an order for the request among the retention times, which only
+Agents remove an image after a week without use. Every account may send requests to agents, so they
+only list the images, unless there is an order for the request among the retention times, which only
 administrators can write.
 """
 
@@ -17,8 +17,11 @@ from flowctl.services.daemon_requests import OpenRequest, from_agents
 
 KIND = "images"
 LEAST_AGE = 2 * 3600.0
-"""Seconds for which unused images are kept: agents that share a host mark those they need each hour,
-and an environment may still be built with one."""
+"""Seconds for which unused images are kept.
+
+Agents that share a host mark those they need each hour, and an environment may still be built with
+one.
+"""
 ANSWER_TIMEOUT = 60.0
 """Seconds to wait for the agents, which remove the images meanwhile."""
 _ANSWERING = frozenset({AgentStatus.RUNNING, AgentStatus.DRAINING})
@@ -52,7 +55,7 @@ def agents(control: Control) -> set[str]:
 
 
 def collect(control: Control, age: float, *, is_dry_run: bool = False) -> Unused:
-    """Have all agents remove the images that flowctl pulled and their hosts did not use for `age` seconds.
+    """Have all agents remove the images that flowctl pulled and that were unused for `age` seconds.
 
     With `is_dry_run` they only count them.
 
@@ -77,13 +80,13 @@ def collect(control: Control, age: float, *, is_dry_run: bool = False) -> Unused
     finally:
         if not is_dry_run:
             control.store.retention.take_back(_order(request.id))
-    found = {(answer.place, image) for answer in answers for image in answer.images}
+    images = {(answer.place, image) for answer in answers for image in answer.images}
     silent = queried - {answer.agent for answer in answers}
-    return Unused(count=len(found), silent=tuple(sorted(silent)))
+    return Unused(count=len(images), silent=tuple(sorted(silent)))
 
 
 def ordered_age(control: Control, request: str) -> float:
-    """Return the age of the images to remove; 0 if no administrator has ordered it for this request."""
+    """Return the age of the images to remove; 0 if no administrator ordered it for this request."""
     ages = {age.kind: age.seconds for age in control.store.retention.ages()}
     return ages.get(_order(request), 0.0)
 
