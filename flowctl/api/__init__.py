@@ -1,5 +1,6 @@
 """The HTTP API, `flowctl serve`: call sockets, read status and records, follow events.
 
-`server` runs it, `application` has the routes, `access` checks tokens and limits, `calls`, `reading`
-and `streams` answer requests, `problems` describes errors, `openapi` (with `fixed_operations` and `references`) describes the API.
+`server` runs it, `application` has the routes, `access` checks tokens and limits, `calls`,
+`reading` and `streams` answer requests, `problems` describes errors, `openapi` (with
+`fixed_operations` and `references`) describes the API.
 """

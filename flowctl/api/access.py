@@ -1,4 +1,4 @@
-"""What every request passes: the limit of parallel requests, its token, and the size of its body."""
+"""The checks of every request: the limit of parallel requests, its token and its body size."""
 
 from __future__ import annotations
 
@@ -39,7 +39,9 @@ class SlowRequest(TimedOut):
 
 
 def token_of(session: ClientSession, request: Request, known: KnownAccess | None = None) -> Token:
-    """Return the token of a request; blocks. With `known`, this also works while the database is unreachable.
+    """Return the token of a request; blocks.
+
+    With `known`, this also works while the database is unreachable.
 
     Raises:
         Unauthorized: there is none, or it is not valid any more.

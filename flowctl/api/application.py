@@ -68,7 +68,8 @@ def application(
     async def call(request: Request) -> Response:
         return await (calls.cancel if request.method == "DELETE" else reading.one)(request)
 
-    # All other handlers begin with `token_of`. Describe these with `fixed_operations.without_token`.
+    # All other handlers begin with `token_of`. Describe these with
+    # `fixed_operations.without_token`.
     without_token = [
         Route("/", _page),
         Route(_HEALTH, Health(session).answer),
@@ -146,7 +147,7 @@ async def _handle_internal_error(_request: Request, _error: Exception) -> Respon
 
 
 class Health:
-    """Answers whether the database and the broker do. Checks at the same time share one result."""
+    """Reports whether the database and the broker respond. Concurrent checks share one result."""
 
     def __init__(self, session: ClientSession) -> None:
         self._session = session
@@ -158,11 +159,11 @@ class Health:
         """Answer a request."""
         if self._check is None or self._check.done():
             loop = asyncio.get_running_loop()
-            self._check = loop.run_in_executor(self._thread, self._look)
+            self._check = loop.run_in_executor(self._thread, self._check_servers)
         await asyncio.shield(self._check)
         return json_response({"status": "ok"})
 
-    def _look(self) -> None:
+    def _check_servers(self) -> None:
         with within(_HEALTH_TIMEOUT):
             check_servers(self._session.control)
 
@@ -192,13 +193,13 @@ class _Guard:
             return
         is_health = scope["path"] == _HEALTH
         if self._active[is_health] >= self._limits.requests:
-            full = problem(
+            overloaded = problem(
                 503,
                 f"{self._active[is_health]} requests are being answered",
                 remedy="try again",
                 headers={"Retry-After": "1"},
             )
-            await full(scope, receive, send_guarded)
+            await overloaded(scope, receive, send_guarded)
             return
         self._active[is_health] += 1
         try:

@@ -1,4 +1,7 @@
-"""Decisions about approvals: with a token, or on the page of a link. Only POST decides; mail scanners open links."""
+"""Decisions about approvals: with a token, or on the page of a link.
+
+Only POST decides; mail scanners open links.
+"""
 
 from __future__ import annotations
 
@@ -29,15 +32,19 @@ _HEADERS = {
     "X-Robots-Tag": "noindex",
 }
 _PAGE = """<!doctype html>
-<html lang="en"><meta charset="utf-8"><meta name="viewport" content="width=device-width, initial-scale=1">
+<html lang="en"><meta charset="utf-8"><meta name="viewport" content="width=device-width, \
+initial-scale=1">
 <title>{title}</title>
 <style>
 :root {{ color-scheme: light dark }}
-body {{ font: 1rem/1.5 system-ui, sans-serif; max-width: 38rem; margin: 3rem auto; padding: 0 1rem }}
-pre {{ background: #8882; padding: 1rem; border-radius: .4rem; white-space: pre-wrap; overflow-wrap: anywhere }}
+body {{ font: 1rem/1.5 system-ui, sans-serif; max-width: 38rem; \
+margin: 3rem auto; padding: 0 1rem }}
+pre {{ background: #8882; padding: 1rem; border-radius: .4rem; \
+white-space: pre-wrap; overflow-wrap: anywhere }}
 label, input, textarea {{ display: block; width: 100%; box-sizing: border-box; font: inherit }}
 label {{ margin: 1rem 0 }} input, textarea {{ padding: .4rem }}
-button {{ font: inherit; color: white; border: 0; border-radius: .4rem; padding: .6rem 1.6rem; margin-right: .6rem }}
+button {{ font: inherit; color: white; border: 0; border-radius: .4rem; \
+padding: .6rem 1.6rem; margin-right: .6rem }}
 [value=approve] {{ background: #1a7f37 }} [value=reject] {{ background: #cf222e }}
 </style>
 <h1>{title}</h1>
@@ -49,7 +56,8 @@ _FORM = """<p>{waits}</p>
 <form method="post"><button disabled hidden></button>
 <label>Your name <input name="name" required maxlength="{name}" autocomplete="name"></label>
 <label>Comment <textarea name="comment" rows="2" maxlength="{comment}"></textarea></label>
-<button name="verdict" value="approve">Approve</button><button name="verdict" value="reject">Reject</button>
+<button name="verdict" value="approve">Approve</button>\
+<button name="verdict" value="reject">Reject</button>
 </form>"""
 
 
@@ -89,15 +97,17 @@ class ApprovalHandlers:
         token = request.path_params["token"]
         try:
             if request.method != "POST":
-                found = await asyncio.to_thread(approvals.find_by_link, control, token)
+                approval = await asyncio.to_thread(approvals.find_by_link, control, token)
                 return _page(
-                    f"Approval: {found.socket}", await asyncio.to_thread(self._form, found)
+                    f"Approval: {approval.socket}", await asyncio.to_thread(self._form, approval)
                 )
             form = parse_qs((await body_of(request, _FORM_LIMITS)).decode(errors="replace"))
-            word, name, comment = (form.get(key, [""])[0] for key in ("verdict", "name", "comment"))
-            if word not in _VERDICTS:
+            choice, name, comment = (
+                form.get(key, [""])[0] for key in ("verdict", "name", "comment")
+            )
+            if choice not in _VERDICTS:
                 raise InvalidInput("choose Approve or Reject")
-            verdict = _VERDICTS[word]
+            verdict = _VERDICTS[choice]
             await asyncio.to_thread(
                 approvals.decide_by_link, control, token, verdict, name, comment
             )
@@ -111,11 +121,11 @@ class ApprovalHandlers:
             return _page("Not available", "<p>Open the link again later.</p>", status_of(error))
         return _page(verdict.capitalize(), "<p>Your decision is recorded.</p>")
 
-    def _form(self, found: Approval) -> str:
-        value = escape(value_text(approvals.whole_value(self._session.control, found)))
-        waits = f"Waiting since {found.since:%Y-%m-%d %H:%M %Z}."
-        if found.expires_at:
-            waits += f" Expires {found.expires_at:%Y-%m-%d %H:%M %Z}."
+    def _form(self, approval: Approval) -> str:
+        value = escape(value_text(approvals.whole_value(self._session.control, approval)))
+        waits = f"Waiting since {approval.since:%Y-%m-%d %H:%M %Z}."
+        if approval.expires_at:
+            waits += f" Expires {approval.expires_at:%Y-%m-%d %H:%M %Z}."
         return _FORM.format(waits=waits, value=value, name=approvals.MAX_NAME, comment=MAX_COMMENT)
 
 

@@ -137,7 +137,10 @@ class CallHandlers:
         return self._streams.values(pending, authorize)
 
     def _present_address(self, request: Request, token: Token) -> str:
-        """Return the socket of a request; tokens name it as it is now, and senders perhaps as it was."""
+        """Return the socket of a request.
+
+        Tokens contain the present name of a socket, while senders may use a former one.
+        """
         address = f"{request.path_params['network']}/{request.path_params['socket']}"
         try:
             self._session.socket(address, follows=False)
@@ -152,7 +155,7 @@ class CallHandlers:
     def _checked_input(
         self, request: Request, address: str, body: bytes, *, is_awaited: bool
     ) -> tuple[Socket, Sequence[Payload]]:
-        """Return the socket of a request and the input of its call; raise what makes the input invalid."""
+        """Return the socket of a request and the input of its call; raise if that is invalid."""
         kind = request.headers.get("content-type", "")
         encoding = request.headers.get("content-encoding", "")
         body = http_bodies.decompress(body, encoding, self._limits.body)
@@ -179,8 +182,8 @@ class CallHandlers:
                 raise
 
     def _wait_limit(self, preference: str) -> float:
-        found = _WAIT.search(preference)
-        return min(float(found[1]), self._limits.wait) if found else self._limits.wait
+        match = _WAIT.search(preference)
+        return min(float(match[1]), self._limits.wait) if match else self._limits.wait
 
     async def _answer(self, pending: PendingCall, seconds: float) -> Response:
         """Return the result; an error of the wait has the address at which it can be read later."""
@@ -195,7 +198,7 @@ class CallHandlers:
         return await self._result(answer)
 
     async def result(self, request: Request) -> Response:
-        """Return the result of a call, 202 if it has none yet, or 404 once it is clear that none will come."""
+        """Return the result of a call; 202 if it has none yet, 404 if none will come."""
         call_id = call_id_of(request)
 
         def look() -> Answer | None:
@@ -236,7 +239,10 @@ class CallHandlers:
         return StreamingResponse(chain([first], chunks), headers=headers, media_type=kind)
 
     async def values(self, request: Request) -> Response:
-        """Return the values of a stream as server-sent events; `Last-Event-ID` continues after one."""
+        """Return the values of a stream as server-sent events.
+
+        `Last-Event-ID` continues after a value.
+        """
         call_id = call_id_of(request)
 
         def authorize() -> Control:
@@ -274,34 +280,35 @@ class CallHandlers:
                 _check_call(control, token, Right.SEND, call)
             return cancellations.cancel(control.limit_to(token).for_user("api"), call_id)
 
-        gone = await asyncio.to_thread(act)
-        return _accepted_response(call_id) if gone.unconfirmed else Response(status_code=204)
+        cancelled = await asyncio.to_thread(act)
+        return _accepted_response(call_id) if cancelled.unconfirmed else Response(status_code=204)
 
     async def cancel_runs(self, request: Request) -> Response:
-        """Cancel the runs with the tags of the query that have not ended, and return what each contained."""
+        """Cancel the unfinished runs with the tags of the query; return what each contained."""
 
         def act() -> list[Cancelled]:
             token = token_of(self._session, request)
-            given = request.query_params
+            query = request.query_params
             check(token, Right.SEND, next(iter(token.networks), ""))
             # To ignore a filter would cancel too much.
-            if given.keys() - {"tag", "network", "only_tagged", "force"}:
+            if query.keys() - {"tag", "network", "only_tagged", "force"}:
                 raise InvalidInput(
                     "runs are cancelled only by `tag` and `network`",
                     remedy="remove the other parameters",
                 )
-            control = scope_control(self._session.control, token, given.get("network", ""))
+            control = scope_control(self._session.control, token, query.get("network", ""))
             return tagged_cancellations.cancel(
                 control.for_user("api"),
-                selector(given.getlist("tag")),
+                selector(query.getlist("tag")),
                 only_tagged=_is_set(request, "only_tagged"),
                 force=_is_set(request, "force"),
             )
 
-        gone = await asyncio.to_thread(act)
-        status = 202 if any(run.unconfirmed for run in gone) else 200
+        cancelled_runs = await asyncio.to_thread(act)
+        status = 202 if any(run.unconfirmed for run in cancelled_runs) else 200
         return json_response(
-            {"version": VERSION, "kind": "cancelled runs", "items": builtin(gone)}, status=status
+            {"version": VERSION, "kind": "cancelled runs", "items": builtin(cancelled_runs)},
+            status=status,
         )
 
 
@@ -312,7 +319,10 @@ async def _in_send_thread(step: Callable[[], T]) -> T:
 
 
 def _check_call(control: Control, token: Token, right: Right, call: Call) -> None:
-    """Refuse as `check_socket` does; tokens have the present names, and calls those of their time."""
+    """Refuse as `check_socket` does, by the present name of the socket of a call.
+
+    Tokens contain the present names; a call has those from when it was made.
+    """
     place = call.network, call.socket
     if token.networks:
         place = renamed_queues.present_sockets(control, [call])[call.id]
@@ -320,20 +330,28 @@ def _check_call(control: Control, token: Token, right: Right, call: Call) -> Non
 
 
 def _check_record(control: Control, token: Token, call: Call) -> None:
-    """Refuse a recorded call that a token may not read, also one of a deleted network with the same name."""
+    """Refuse a recorded call that a token may not read.
+
+    That includes a call of a deleted network with the same name.
+    """
     _check_call(control, token, Right.READ, call)
     if token.networks:
         calls.find(control.limit_to(token), call.id)
 
 
 def _options(request: Request, token: Token) -> SendOptions:
-    """Return the options of a request; a key includes the token, as programs do not know the keys of others."""
+    """Return the options of a request.
+
+    A key includes the name of the token, since programs do not know each other's keys.
+    """
     headers = request.headers
-    key = f"{token.name} {given}" if (given := headers.get(_KEY)) else ""
+    given_key = headers.get(_KEY)
+    key = f"{token.name} {given_key}" if given_key else ""
     options = SendOptions(key=key, traceparent=headers.get("traceparent", "")[:_TRACEPARENT])
     tags = request.query_params.getlist("tag")
     # A search cannot derive the call from the key without the name of the token.
-    tags += [f"{_KEY}={canonical(given)}"] if given else []
+    if given_key:
+        tags.append(f"{_KEY}={canonical(given_key)}")
     options = options.with_tags(tags or None)
     return options.with_urgency(headers.get("flowctl-priority", ""), headers.get("flowctl-expires"))
 
@@ -344,9 +362,9 @@ def _accepts_events(request: Request) -> bool:
 
 
 def _accepted_response(call_id: CallId) -> Response:
-    place = result_address(call_id)
-    headers = {"Location": place, "Flowctl-Call": call_id, "Retry-After": "1"}
-    return json_response({"call": call_id, "result": place}, status=202, headers=headers)
+    address = result_address(call_id)
+    headers = {"Location": address, "Flowctl-Call": call_id, "Retry-After": "1"}
+    return json_response({"call": call_id, "result": address}, status=202, headers=headers)
 
 
 def _is_set(request: Request, name: str) -> bool:

@@ -70,7 +70,7 @@ def _of_calls() -> dict[str, Schema]:
         "200": _json("The runs that were cancelled"),
         "202": _json("The same, but a worker did not confirm the cancellation"),
     }
-    rows = _query("rows", _count(1000), "Number of runs")
+    rows = _query("rows", _integer_up_to(1000), "Number of runs")
     return {
         "/v1/runs": {
             "get": _read_operation(
@@ -177,7 +177,7 @@ def _of_streams() -> dict[str, Schema]:
                 "Show the logs of all hosts",
                 {"200": _LISTING},
                 _NETWORK,
-                _query("name", _several(_TEXT), "Only of these processors or agents"),
+                _query("name", _array_of(_TEXT), "Only of these processors or agents"),
                 _query("since", _TIME, f"Start time{_TIME_FORMATS}"),
                 _query("until", _TIME, f"End time{_TIME_FORMATS}"),
                 _query(
@@ -185,7 +185,7 @@ def _of_streams() -> dict[str, Schema]:
                     _TEXT | {"format": "regex"},
                     "Only lines that match this regular expression",
                 ),
-                _query("limit", _count(10_000), "Number of lines"),
+                _query("limit", _integer_up_to(10_000), "Number of lines"),
                 _TAG,
             )
         },
@@ -195,12 +195,13 @@ def _of_streams() -> dict[str, Schema]:
                 "Follow events (server-sent events)",
                 {
                     "200": {
-                        "description": "A stream without end; `data` of each event is a JSON object",
+                        "description": "A stream without end; "
+                        "`data` of each event is a JSON object",
                         "content": stream,
                     }
                 },
                 _NETWORK,
-                _query("channel", _several(_TEXT), "Only these channels, such as price.log"),
+                _query("channel", _array_of(_TEXT), "Only these channels, such as price.log"),
                 _query("processor", _TEXT, "Only events of this processor"),
                 header("Last-Event-ID", "Continue after this event"),
             )
@@ -213,7 +214,7 @@ def _of_objects() -> dict[str, Schema]:
     kind = _path(
         "kind",
         "Kind of objects",
-        {"type": "string", "enum": [words[0] for words in KINDS.values()]},
+        {"type": "string", "enum": [names[0] for names in KINDS.values()]},
     )
     statuses = {"type": "string", "enum": [str(status) for status in CallStatus]}
     return {
@@ -224,7 +225,7 @@ def _of_objects() -> dict[str, Schema]:
                 "Show the oldest messages of a queue",
                 {"200": _LISTING},
                 _NETWORK,
-                _query("limit", _count(1000), "Number of messages"),
+                _query("limit", _integer_up_to(1000), "Number of messages"),
             ),
         },
         "/v1/{kind}": {
@@ -234,9 +235,9 @@ def _of_objects() -> dict[str, Schema]:
                 "List objects",
                 {"200": _LISTING},
                 _NETWORK,
-                _query("page", _count(1_000_000), "calls: page"),
-                _query("rows", _count(1000), "calls, runs: rows of a page"),
-                _query("status", _several(statuses), "calls: only with one of these statuses"),
+                _query("page", _integer_up_to(1_000_000), "calls: page"),
+                _query("rows", _integer_up_to(1000), "calls, runs: rows of a page"),
+                _query("status", _array_of(statuses), "calls: only with one of these statuses"),
                 _query("since", _TIME, f"calls: only since this time{_TIME_FORMATS}"),
                 _query("socket", _TEXT, "calls: only of this socket"),
                 _query("processor", _TEXT, "Only objects of this processor"),
@@ -288,9 +289,12 @@ def accepted_response(description: str) -> Schema:
 
 def _path(name: str, description: str, schema: Schema | None = None) -> Schema:
     return {
-        "name": name, "in": "path", "required": True, "description": description,
+        "name": name,
+        "in": "path",
+        "required": True,
+        "description": description,
         "schema": schema or {"type": "string"},
-    }  # fmt: skip
+    }
 
 
 def _query(name: str, schema: Schema, description: str) -> Schema:
@@ -303,11 +307,11 @@ def header(name: str, description: str, **constraints: object) -> Schema:
     return {"name": name, "in": "header", "description": description, "schema": schema}
 
 
-def _several(schema: Schema) -> Schema:
+def _array_of(schema: Schema) -> Schema:
     return {"type": "array", "items": schema}
 
 
-def _count(most: int) -> Schema:
+def _integer_up_to(most: int) -> Schema:
     return {"type": "integer", "minimum": 1, "maximum": most}
 
 
@@ -327,7 +331,7 @@ _TIME_FORMATS = (
 _NETWORK = _query("network", _TEXT, "Only objects of this network")
 _TAG = _query(
     "tag",
-    _several(_TEXT | {"minLength": 1, "maxLength": MAX_TERM}) | {"maxItems": MAX_TAGS},
+    _array_of(_TEXT | {"minLength": 1, "maxLength": MAX_TERM}) | {"maxItems": MAX_TAGS},
     "Only of runs with all these tags, such as order=4711; a value alone matches any tag or key",
 )
 _RAN_BY = _query(
@@ -342,13 +346,15 @@ _LISTING: Schema = {
 
 
 VALUES: Schema = {
-    "description": "One event per value: `id` is its position, `data` its JSON (event `bytes`: a Base64 string)."
-    " The last event is `end` with the result, `failed` with the failure, or `problem` if the server cannot continue",
+    "description": "One event per value: `id` is its position, `data` its JSON"
+    " (event `bytes`: a Base64 string)."
+    " The last event is `end` with the result, `failed` with the failure, "
+    "or `problem` if the server cannot continue",
     "content": {"text/event-stream": {}},
 }
 SENT_TAGS = _query(
     "tag",
-    _several(_TEXT | {"pattern": f"^{NAME}=[ -~]{{1,200}}$"}) | {"maxItems": MAX_TAGS - 1},
+    _array_of(_TEXT | {"pattern": f"^{NAME}=[ -~]{{1,200}}$"}) | {"maxItems": MAX_TAGS - 1},
     "Tag of the run, such as order=4711",
 )
 LAST_VALUE = header(

@@ -37,11 +37,11 @@ def refuse_violations(socket: Socket, payloads: Sequence[Payload]) -> None:
     if not socket.spec.schemas:
         return
     try:
-        found = input_checks.violations(socket.spec, _values(socket, payloads))
+        violations = input_checks.violations(socket.spec, _values(socket, payloads))
     except msgspec.DecodeError as error:
-        found = [Violation(path="", message=f"invalid JSON: {error}")]
-    if found:
-        message = input_checks.schema_failure(found).message
+        violations = [Violation(path="", message=f"invalid JSON: {error}")]
+    if violations:
+        message = input_checks.schema_failure(violations).message
         raise RejectedInput(
             f"{socket.name} refuses the input: schema: {message}", "schema", "see /openapi.json"
         )
@@ -71,11 +71,14 @@ def refuse_impossible(socket: Socket, content_type: str, *, has_input: bool) -> 
 
 
 def payloads_of(body: bytes, content_type: str, *, is_named: bool = False) -> Sequence[Payload]:
-    """Return the input of a call; with `is_named`, each member of a JSON object or form is an argument.
+    """Return the input of a call.
 
-    >>> [item.body for item in payloads_of(b"", "")]
+    With `is_named`, each member of a JSON object or form is an argument.
+
+    >>> [payload.body for payload in payloads_of(b"", "")]
     [b'null']
-    >>> [(item.argument, item.body) for item in payloads_of(b'{"a": 1, "b": [2]}', "", is_named=True)]
+    >>> payloads = payloads_of(b'{"a": 1, "b": [2]}', "", is_named=True)
+    >>> [(payload.argument, payload.body) for payload in payloads]
     [('a', b'1'), ('b', b'[2]')]
 
     Raises:
@@ -93,10 +96,10 @@ def _arguments(payload: Payload) -> list[Payload]:
         raise InvalidInput("with ?named the body must be a JSON object of arguments") from error
     if not members:
         raise InvalidInput("with ?named the body must name at least one argument")
-    if bad := [
+    if invalid_names := [
         name for name in members if not name or "," in name or "\0" in name or len(name) > _MAX_NAME
     ]:
         raise RejectedInput(
-            f"invalid argument name {bad[0][:40]!r}", "malformed", "see /openapi.json"
+            f"invalid argument name {invalid_names[0][:40]!r}", "malformed", "see /openapi.json"
         )
     return [Payload(body=bytes(value), argument=name) for name, value in members.items()]

@@ -52,8 +52,8 @@ def document(sockets: Iterable[Socket], server: str = "/") -> Schema:
     names = _operation_ids(sockets, paths)
     schemas = {"Problem": _PROBLEM_SCHEMA, "Accepted": _ACCEPTED_SCHEMA, "Listing": _LISTING_SCHEMA}
     for socket in sockets:
-        place = f"/v1/networks/{socket.network}/sockets/{socket.name}"
-        paths[place] = {"post": _call_of(socket, names[socket.id], schemas)}
+        path = f"/v1/networks/{socket.network}/sockets/{socket.name}"
+        paths[path] = {"post": _call_of(socket, names[socket.id], schemas)}
     return {
         "openapi": "3.1.0",
         "info": {"title": "flowctl", "version": __version__},
@@ -110,20 +110,20 @@ _LISTING_SCHEMA: Schema = {
 def _operation_ids(sockets: Iterable[Socket], fixed: Mapping[str, Schema]) -> dict[str, str]:
     """Return a name for the operation of each socket, by the ID of the socket.
 
-    Code generators turn them into names of functions, such as `priceTotal` into `price_total`. If those of
-    two sockets would be the same, the older one keeps its name when the other is added.
+    Code generators turn them into names of functions, such as `priceTotal` into `price_total`. If
+    those of two sockets would be the same, the older one keeps its name when the other is added.
     """
-    operations = [item for path in fixed.values() for item in path.values()]
-    taken = {_snake(item["operationId"]) for item in operations if "operationId" in item}
-    found = {}
+    members = [member for path in fixed.values() for member in path.values()]
+    taken = {_snake(member["operationId"]) for member in members if "operationId" in member}
+    names_by_socket = {}
     for socket in sorted(sockets, key=lambda socket: (socket.created_at, socket.id)):
         address = queue_of(socket.network, socket.name)
         name = re.sub(r"\W", "_", address)
         if _snake(name) in taken:
             name += f"_{sha256(address.encode()).hexdigest()[:8]}"
         taken.add(_snake(name))
-        found[socket.id] = name
-    return found
+        names_by_socket[socket.id] = name
+    return names_by_socket
 
 
 def _snake(name: str) -> str:
@@ -136,7 +136,10 @@ def _snake(name: str) -> str:
 
 
 def _call_of(socket: Socket, name: str, components: dict[str, Schema]) -> Schema:
-    """Return the operation that calls a socket; schemas that it refers to are added to the components."""
+    """Return the operation that calls a socket.
+
+    Schemas that it refers to are added to the components.
+    """
     return {
         "operationId": name,
         "summary": f"Call {socket.name}",
@@ -159,7 +162,7 @@ def _call_of(socket: Socket, name: str, components: dict[str, Schema]) -> Schema
             ),
             SENT_TAGS,
             *_named_parameters(socket),
-            *[LAST_VALUE] * is_stream(socket),
+            *([LAST_VALUE] if is_stream(socket) else []),
         ],
         "requestBody": _request_body(socket, name, components),
         "responses": {
@@ -187,7 +190,8 @@ def _call_of(socket: Socket, name: str, components: dict[str, Schema]) -> Schema
 def _content(schema: Schema) -> Schema:
     """Return the media types of a value with this schema.
 
-    Generated clients handle several types badly, so those of a value of any type are only in a description.
+    Generated clients handle several types badly, so those of a value of any type are only in a
+    description.
     """
     if schema == _TYPES["bytes"]:
         return {"application/octet-stream": {"schema": schema}}
@@ -285,7 +289,7 @@ def _schemas(socket: Socket) -> tuple[Schema, Schema]:
 
 
 def _input(socket: Socket, arguments: list[Argument], annotations: Mapping[str, Schema]) -> Schema:
-    """Return the schema of the body: that of the recipe, else from the annotation of the first argument."""
+    """Return the schema of the body: from the recipe, else the first argument's annotation."""
     first = arguments[0].name if arguments else ""
     declared = socket.spec.schemas.get("") or socket.spec.schemas.get(first)
     return _parse_schema(declared) if declared else dict(annotations.get(first, {}))
@@ -302,7 +306,8 @@ def _annotations(source: str) -> tuple[dict[str, Schema], Schema]:
     """Return the schemas of the annotated arguments of a function, and of its result.
 
     >>> _annotations("def total(rows: list[float], scale: int | None = 1) -> float: ...")
-    ({'rows': {'type': 'array', 'items': {'type': 'number'}}, 'scale': {'type': ['integer', 'null']}}, {'type': 'number'})
+    ({'rows': {'type': 'array', 'items': {'type': 'number'}}, \
+'scale': {'type': ['integer', 'null']}}, {'type': 'number'})
     """
     try:
         function = ast.parse(source).body[0]
@@ -310,10 +315,11 @@ def _annotations(source: str) -> tuple[dict[str, Schema], Schema]:
         return {}, {}
     if not isinstance(function, ast.FunctionDef | ast.AsyncFunctionDef):
         return {}, {}
-    given = [*function.args.posonlyargs, *function.args.args, *function.args.kwonlyargs]
-    return {item.arg: _schema(item.annotation) for item in given if item.annotation}, _schema(
-        function.returns
-    )
+    arguments = [*function.args.posonlyargs, *function.args.args, *function.args.kwonlyargs]
+    schemas = {
+        argument.arg: _schema(argument.annotation) for argument in arguments if argument.annotation
+    }
+    return schemas, _schema(function.returns)
 
 
 def _schema(annotation: ast.expr | None) -> Schema:
@@ -325,25 +331,27 @@ def _schema(annotation: ast.expr | None) -> Schema:
         case ast.Subscript(value=ast.Name(id=name) | ast.Attribute(attr=name), slice=inner):
             if name == "Optional":
                 return _either([_schema(inner), {"type": "null"}])
-            found = dict(_TYPES.get(name, {}))
-            if found.get("type") == "array" and name != "tuple":
-                found["items"] = _schema(inner)
-            return found
+            container = dict(_TYPES.get(name, {}))
+            if container.get("type") == "array" and name != "tuple":
+                container["items"] = _schema(inner)
+            return container
         case ast.BinOp(left=left, op=ast.BitOr(), right=right):
             return _either([_schema(left), _schema(right)])
         case _:
             return {}
 
 
-def _either(several: list[Schema]) -> Schema:
+def _either(alternatives: list[Schema]) -> Schema:
     """Return a schema for several types, at most one of them an array; else one for any value.
 
     >>> _either([{"type": "array", "items": {"type": "number"}}, {"type": "null"}])
     {'type': ['array', 'null'], 'items': {'type': 'number'}}
     """
-    items = [schema["items"] for schema in several if "items" in schema]
-    if len(items) > 1 or not all(several):
+    items = [schema["items"] for schema in alternatives if "items" in schema]
+    if len(items) > 1 or not all(alternatives):
         return {}
-    types = [schema["type"] for schema in several]
-    words = [word for item in types for word in (item if isinstance(item, list) else [item])]
-    return {"type": words, **({"items": items[0]} if items else {})}
+    type_names: list[str] = []
+    for schema in alternatives:
+        declared = schema["type"]
+        type_names.extend(declared if isinstance(declared, list) else [declared])
+    return {"type": type_names, **({"items": items[0]} if items else {})}

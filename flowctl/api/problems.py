@@ -1,4 +1,4 @@
-"""Errors as `application/problem+json` (RFC 9457), with the texts and exit codes of the command line."""
+"""Errors as `application/problem+json` (RFC 9457), with the texts and exit codes of the CLI."""
 
 from __future__ import annotations
 
@@ -35,7 +35,10 @@ _STATUSES = {
 
 
 class RejectedInput(Malformed):
-    """The input does not fit the socket; `kind` is that of the failure with which a worker refuses it."""
+    """The input does not fit the socket.
+
+    `kind` is that of the failure with which a worker refuses it.
+    """
 
     def __init__(self, message: str, kind: str, remedy: str) -> None:
         super().__init__(message, remedy=remedy)
@@ -62,14 +65,18 @@ def problem(
         "status": status,
         "detail": detail,
     }
-    document |= {"remedy": remedy} if remedy else {}
+    if remedy:
+        document["remedy"] = remedy
     return Response(
         json.encode(document | more), status, headers, media_type="application/problem+json"
     )
 
 
 def response_of(error: FlowError, pending_call: str = "") -> Response:
-    """Return the response for an error of flowctl; `pending_call` was accepted before it, and continues."""
+    """Return the response for an error of flowctl.
+
+    `pending_call` was accepted before the error, and continues.
+    """
     more: Document = {"code": exit_codes.code_of(error)}
     status = status_of(error)
     headers = {}
@@ -78,7 +85,7 @@ def response_of(error: FlowError, pending_call: str = "") -> Response:
     if isinstance(error, InvalidArguments):
         more["kind"] = "schema"
     if isinstance(error, RecipeError):
-        more["problems"] = [str(found) for found in error.problems]
+        more["problems"] = [str(recipe_problem) for recipe_problem in error.problems]
     if error.outcomes or pending_call:
         more["may_be_accepted"] = error.may_be_accepted or bool(pending_call)
     pending_call = pending_call or next(reversed(error.accepted + error.unconfirmed), "")

@@ -1,4 +1,7 @@
-"""Read objects, messages and logs: the same documents as `flowctl ls`, `show`, `queue peek` and `logs`."""
+"""Read objects, messages and logs.
+
+The documents are the same as those of `flowctl ls`, `show`, `queue peek` and `logs`.
+"""
 
 from __future__ import annotations
 
@@ -82,29 +85,34 @@ class ReadHandlers:
 
     def _listing(self, request: Request, control: Control) -> Document:
         kind = _kind(request)
-        given = request.query_params
+        query = request.query_params
         rows = _number(request, "rows", ROWS, MAX_ROWS)
         page = _number(request, "page", 1, 1_000_000)
         call_filter = CallFilter(
-            socket=given.get("socket", ""),
-            processor=given.get("processor", ""),
-            run_id=given.get("run", ""),
-            status=tuple(_status(word) for word in given.getlist("status")),
-            since=moment(given.get("since", ""), control.clock.now()),
-            ascending="ascending" in given,
+            socket=query.get("socket", ""),
+            processor=query.get("processor", ""),
+            run_id=query.get("run", ""),
+            status=tuple(_status(status) for status in query.getlist("status")),
+            since=moment(query.get("since", ""), control.clock.now()),
+            ascending="ascending" in query,
         )
-        tags = given.getlist("tag")
-        ran_by = given.get("ran_by", "")
+        tags = query.getlist("tag")
+        ran_by = query.get("ran_by", "")
         if kind in ("call", "run"):
             call_filter = selecting(control, call_filter, tags, ran_by)
         table = kinds.page(
             control,
             kind,
             Selection(
-                network=control.settings.network, processor=given.get("processor", ""),
-                agent=given.get("agent", ""), calls=call_filter, page=page, rows=rows, results=True,
+                network=control.settings.network,
+                processor=query.get("processor", ""),
+                agent=query.get("agent", ""),
+                calls=call_filter,
+                page=page,
+                rows=rows,
+                results=True,
             ),
-        )  # fmt: skip
+        )
         return listing(table) | ({"total": table.total} if kind == "call" else {})
 
     def _one(self, request: Request, control: Control) -> Document:
@@ -120,32 +128,34 @@ class ReadHandlers:
             raise NotFound(kind, name, message=error.message, remedy=error.remedy) from error
 
     def _messages(self, request: Request, control: Control) -> Document:
-        full = queues.find(control, request.path_params["name"])
-        found = queues.peek(control, full, limit=_number(request, "limit", 50, MAX_ROWS))
-        return listing(messages(found, control.clock.now()))
+        queue = queues.find(control, request.path_params["name"])
+        oldest = queues.peek(control, queue, limit=_number(request, "limit", 50, MAX_ROWS))
+        return listing(messages(oldest, control.clock.now()))
 
     def _explanations(self, request: Request, control: Control) -> Document:
-        given = request.query_params
+        query = request.query_params
         now = control.clock.now()
-        since, until = (moment(given.get(name, ""), now) for name in ("since", "before"))
+        since, until = (moment(query.get(name, ""), now) for name in ("since", "before"))
         span = CallFilter(since=since, until=until)
-        which = replays.Choice(
-            processor=given.get("processor", ""), socket=given.get("socket", ""), type=given.get("type", ""),
-            filter=selecting(control, span, given.getlist("tag"), given.get("ran_by", "")),
-        )  # fmt: skip
-        found, left_out = failures.explain(control, which)
-        return listing(explanations(found, now)) | {"left_out": left_out}
+        choice = replays.Choice(
+            processor=query.get("processor", ""),
+            socket=query.get("socket", ""),
+            type=query.get("type", ""),
+            filter=selecting(control, span, query.getlist("tag"), query.get("ran_by", "")),
+        )
+        explained, left_out = failures.explain(control, choice)
+        return listing(explanations(explained, now)) | {"left_out": left_out}
 
     def _logs(self, request: Request, control: Control) -> Document:
-        given = request.query_params
+        query = request.query_params
         now = control.clock.now()
         log_filter = logs.Filter(
-            names=tuple(given.getlist("name")),
-            since=moment(given.get("since", ""), now),
-            until=moment(given.get("until", ""), now, is_end=True),
-            grep=given.get("grep", ""),
+            names=tuple(query.getlist("name")),
+            since=moment(query.get("since", ""), now),
+            until=moment(query.get("until", ""), now, is_end=True),
+            grep=query.get("grep", ""),
             network=control.settings.network,
-            tags=selector(given.getlist("tag")),
+            tags=selector(query.getlist("tag")),
         )
         log_filter = logs.restrict_filter(control, log_filter)
         hosts = remote_logs.request_logs(control, log_filter)
@@ -154,8 +164,8 @@ class ReadHandlers:
         finally:
             hosts.end()
         limit = _number(request, "limit", 200, 10_000)
-        found = logs.visible(control, logs.read(control, log_filter, others=others))[-limit:]
-        return {"version": VERSION, "kind": "logs", "items": builtin(found), "silent": list(silent)}
+        lines = logs.visible(control, logs.read(control, log_filter, others=others))[-limit:]
+        return {"version": VERSION, "kind": "logs", "items": builtin(lines), "silent": list(silent)}
 
 
 def scope_control(control: Control, token: Token, network: str) -> Control:
@@ -172,26 +182,26 @@ def scope_control(control: Control, token: Token, network: str) -> Control:
 
 
 def _found_runs(request: Request, control: Control) -> Document:
-    if not (chosen := selector(request.query_params.getlist("tag"))):
+    if not (tags := selector(request.query_params.getlist("tag"))):
         raise InvalidInput("no tag given", remedy="GET /v1/find?tag=order=4711")
     rows = _number(request, "rows", search.ROWS, MAX_ROWS)
-    return listing(found_runs(search.find(control, chosen, rows), rows, control.clock.now()))
+    return listing(found_runs(search.find(control, tags, rows), rows, control.clock.now()))
 
 
 def _versions_of(control: Control, network: str) -> Document:
     """Return the versions of a network: without a number, its name is not that of one version."""
-    found = kinds.page(control, "version", Selection(network=network, rows=ROWS))
-    if not found.names:
+    versions = kinds.page(control, "version", Selection(network=network, rows=ROWS))
+    if not versions.names:
         raise NotFound("version", network, remedy="GET /v1/versions lists those of all networks")
-    return listing(found)
+    return listing(versions)
 
 
 def _kind(request: Request) -> str:
-    word = request.path_params.get("kind", "call")
+    name = request.path_params.get("kind", "call")
     try:
-        return kind_of(word)
+        return kind_of(name)
     except InvalidInput as error:
-        raise NotFound("kind", word, message=error.message, remedy=error.remedy) from error
+        raise NotFound("kind", name, message=error.message, remedy=error.remedy) from error
 
 
 def _number(request: Request, name: str, default: int, most: int) -> int:
@@ -201,9 +211,9 @@ def _number(request: Request, name: str, default: int, most: int) -> int:
     return int(text)
 
 
-def _status(word: str) -> CallStatus:
+def _status(text: str) -> CallStatus:
     try:
-        return CallStatus(word)
+        return CallStatus(text)
     except ValueError as error:
         remedy = "one of " + ", ".join(CallStatus)
-        raise InvalidInput(f'invalid call status "{word}"', remedy=remedy) from error
+        raise InvalidInput(f'invalid call status "{text}"', remedy=remedy) from error

@@ -13,27 +13,29 @@ _DEFINITIONS = ("$defs", "definitions")
 
 
 def as_components(schema: Schema, name: str, components: dict[str, Schema]) -> Schema:
-    """Return a schema for the description of the API; if it refers to itself, as a component `name`.
+    """Return a schema for the description of the API.
 
-    A reference such as `#/$defs/row` begins at the schema in a recipe, but at the whole document in a
-    description. Code generators find only components, so each definition becomes one.
+    If it refers to itself, it becomes the component `name`.
+
+    A reference such as `#/$defs/row` begins at the schema in a recipe, but at the whole document in
+    a description. Code generators find only components, so each definition becomes one.
     """
     if '"$ref"' not in json.dumps(schema):
         return schema
     parts = {name: {key: value for key, value in schema.items() if key not in _DEFINITIONS}}
     places = {"#": name}
     for key in _DEFINITIONS:
-        for word, part in schema.get(key, {}).items():
-            own = f"{name}.{re.sub('[^A-Za-z0-9_-]', '_', word)}"
-            places[f"#/{key}/{word.replace('~', '~0').replace('/', '~1')}"] = own
-            parts[own] = part
-    components.update((own, _relocate(part, places)) for own, part in parts.items())
+        for definition, part in schema.get(key, {}).items():
+            component = f"{name}.{re.sub('[^A-Za-z0-9_-]', '_', definition)}"
+            places[f"#/{key}/{definition.replace('~', '~0').replace('/', '~1')}"] = component
+            parts[component] = part
+    components.update((component, _relocate(part, places)) for component, part in parts.items())
     return {"$ref": _COMPONENTS + name}
 
 
 def _relocate(node: Any, places: dict[str, str]) -> Any:
     if isinstance(node, list):
-        return [_relocate(item, places) for item in node]
+        return [_relocate(child, places) for child in node]
     if not isinstance(node, dict):
         return node
     return {
@@ -50,8 +52,8 @@ def _place(reference: str, places: dict[str, str]) -> str:
     >>> _place("#/$defs/row/items", {"#": "total", "#/$defs/row": "total.row"})
     '#/components/schemas/total.row/items'
     """
-    begins = [place for place in places if f"{reference}/".startswith(f"{place}/")]
-    if not begins:
+    prefixes = [place for place in places if f"{reference}/".startswith(f"{place}/")]
+    if not prefixes:
         return reference
-    begin = max(begins, key=len)
-    return _COMPONENTS + places[begin] + reference[len(begin) :]
+    prefix = max(prefixes, key=len)
+    return _COMPONENTS + places[prefix] + reference[len(prefix) :]

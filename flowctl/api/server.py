@@ -90,10 +90,15 @@ def serve(settings: Settings, options: ServerOptions, on_ready: Callable[[str], 
     with closing(listener), closing(session), _prepared_for_outages(session) as known:
         app, streams = application(session, options.limits, known)
         config = uvicorn.Config(
-            _with_cors(app, options.origins), log_config=None, access_log=False, lifespan="off", server_header=False,
-            ssl_certfile=options.certificate or None, ssl_keyfile=options.key or None,
+            _with_cors(app, options.origins),
+            log_config=None,
+            access_log=False,
+            lifespan="off",
+            server_header=False,
+            ssl_certfile=options.certificate or None,
+            ssl_keyfile=options.key or None,
             timeout_graceful_shutdown=_SHUTDOWN,
-        )  # fmt: skip
+        )
         try:
             config.load()
         except (OSError, ValueError) as error:
@@ -129,7 +134,10 @@ def _prepared_for_outages(session: ClientSession) -> Iterator[KnownAccess]:
 
 
 def _with_cors(app: ASGIApp, origins: tuple[str, ...]) -> ASGIApp:
-    """Wrap the whole application, so that pages can also read internal errors and the 503 of overload."""
+    """Add CORS around the whole application.
+
+    Thus pages can also read internal errors and the 503 of overload.
+    """
     if not origins:
         return app
     exposed = ("Flowctl-Call", "Flowctl-Warning", "Location", "Retry-After")
@@ -139,11 +147,14 @@ def _with_cors(app: ASGIApp, origins: tuple[str, ...]) -> ASGIApp:
 
 def _listen(host: str, port: int) -> socket.socket:
     try:
-        found = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)[0]
+        candidates = socket.getaddrinfo(
+            host, port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE
+        )
+        family, kind, protocol, _, address = candidates[0]
         # With the protocol: without it, asyncio does not set TCP_NODELAY, and responses take 40 ms.
-        listener = socket.socket(*found[:3])
+        listener = socket.socket(family, kind, protocol)
         listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        listener.bind(found[4])
+        listener.bind(address)
     except OSError as error:
         raise Misconfigured(
             f"cannot listen on {host}:{port}: {error.strerror}",

@@ -53,7 +53,9 @@ def _event(value: Value, id_: object, name: str = "") -> bytes:
     else:
         data = b'"%s"' % b64encode(value.body)
         name = name or "bytes"
-    head = f"event: {name}\n" * bool(name) + f"id: {id_}\n" * (id_ is not None)
+    head = f"event: {name}\n" if name else ""
+    if id_ is not None:
+        head += f"id: {id_}\n"
     return b"%sdata: %s\n\n" % (head.encode(), data)
 
 
@@ -96,7 +98,8 @@ class Streams:
         self, reader: StreamReader, authorize: Callable[[], object]
     ) -> AsyncIterator[bytes]:
         """Yield the values, then the outcome. After any other end, the reader may connect again."""
-        now, checked_at = self._session.control.clock.monotonic, -inf
+        now = self._session.control.clock.monotonic
+        checked_at = -inf
         ending, page = asyncio.ensure_future(self._is_ending.wait()), None
         try:
             yield b": connected\n\n"
@@ -110,13 +113,14 @@ class Streams:
                 if not has_news:
                     yield b": no values\n\n"
                 elif values := page.result():
-                    page, start = None, reader.position - len(values)
+                    page = None
+                    start = reader.position - len(values)
                     async for events in self._value_events(values, start):
                         yield events
                 else:
                     answer = await asyncio.to_thread(reader.outcome)
                     calls.refuse_failed(answer)
-                    yield _event(await self._whole(answer.result or NULL), END, END)
+                    yield _event(await self._self_contained(answer.result or NULL), END, END)
                     return
         except FlowError as error:
             name = "failed" if isinstance(error, CallFailed) else "problem"
@@ -128,12 +132,12 @@ class Streams:
     async def _value_events(self, values: Sequence[Value], start: int) -> AsyncIterator[bytes]:
         """Yield the events of a page at once, or one by one if there are large values."""
         if not any(MARK in value.body for value in values):
-            yield b"".join(_event(value, at) for at, value in enumerate(values, start))
+            yield b"".join(_event(value, position) for position, value in enumerate(values, start))
             return
-        for at, value in enumerate(values, start):
-            yield _event(await self._whole(value), at)
+        for position, value in enumerate(values, start):
+            yield _event(await self._self_contained(value), position)
 
-    async def _whole(self, value: Value) -> Value:
+    async def _self_contained(self, value: Value) -> Value:
         return await asyncio.to_thread(self_contained, self._session.control, value)
 
     async def events(self, request: Request) -> Response:
@@ -141,15 +145,17 @@ class Streams:
         if self._open >= self._limits.streams:
             raise Unavailable(f"{self._open} event streams are open", remedy="try again later")
         last = request.headers.get("last-event-id", "")
-        given = request.query_params
+        query = request.query_params
         event_filter = stream.EventFilter(
-            channels=tuple(given.getlist("channel")), processor=given.get("processor", ""),
-            run=given.get("run", ""), kind=given.get("kind", ""),
-        )  # fmt: skip
+            channels=tuple(query.getlist("channel")),
+            processor=query.get("processor", ""),
+            run=query.get("run", ""),
+            kind=query.get("kind", ""),
+        )
 
         def begin() -> tuple[Control, Mark]:
             token = token_of(self._session, request)
-            control = scope_control(self._session.control, token, given.get("network", ""))
+            control = scope_control(self._session.control, token, query.get("network", ""))
             return control, parse_mark(last) if last else stream.begin(control, None)
 
         control, after = await asyncio.to_thread(begin)
@@ -167,11 +173,11 @@ class Streams:
         self._open += 1
         try:
             yield b": connected\n\n"
-            async for found in self._pages(request, control, after, event_filter):
-                for mark, document in found:
+            async for page in self._pages(request, control, after, event_filter):
+                for mark, document in page:
                     body = msgspec.json.encode(document)
                     yield b"id: %s\ndata: %s\n\n" % (str(mark).encode(), body)
-                if found:
+                if page:
                     last_sent_at = clock.monotonic()
                 elif clock.monotonic() - last_sent_at > _SIGN:
                     last_sent_at = clock.monotonic()
@@ -190,12 +196,12 @@ class Streams:
 
         while not self._is_ending.is_set():
             try:
-                found, after = await asyncio.to_thread(read)
+                page, after = await asyncio.to_thread(read)
             except Unavailable:
-                found = []
+                page = []
             except FlowError:
                 return
-            yield found
-            if not found:
+            yield page
+            if not page:
                 with suppress(TimeoutError):
                     await asyncio.wait_for(self._is_ending.wait(), _PAUSE)

@@ -1,4 +1,7 @@
-"""`POST /hooks/ID`: deliveries to webhooks. They have no token, so answers reveal nothing of the cluster."""
+"""`POST /hooks/ID`: deliveries to webhooks.
+
+They have no token, so answers reveal nothing of the cluster.
+"""
 
 from __future__ import annotations
 
@@ -29,7 +32,7 @@ _TIMEOUT = 8.0
 """Seconds to wait for the database and the broker; GitHub waits for ten."""
 _RECORD_TIMEOUT = 1.0
 _QUIET = 60.0
-"""Seconds in which further refusals for the same reason are not recorded: anybody can cause them."""
+"""Seconds in which more refusals for the same reason are not recorded: anybody can cause them."""
 _REASONS = {
     HTTPStatus.BAD_REQUEST: "the body is not a valid input, or not what its Content-Type says",
     HTTPStatus.REQUEST_TIMEOUT: "the body did not arrive in time",
@@ -41,7 +44,7 @@ _REASONS = {
 
 
 class WebhookHandler:
-    """Answers 200 once a delivery is durable, 4xx if a repeat would fail again, and otherwise 503."""
+    """Answers 200 once a delivery is durable, 4xx if a repeat would fail again, else 503."""
 
     def __init__(self, session: ClientSession, limits: Limits, known: KnownAccess) -> None:
         self._session = session
@@ -74,16 +77,16 @@ class WebhookHandler:
         control = self._session.control
         encoding = headers.get("content-encoding", "")
         verification = webhooks.authenticate(control, self._signing_secrets, socket, headers, body)
-        found = verification or webhooks.read(
+        delivery = verification or webhooks.read(
             socket, headers, http_bodies.decompress(body, encoding, self._limits.body)
         )
-        if isinstance(found, webhooks.Verification):
-            return PlainTextResponse(found.text, headers=found.headers)
-        inputs.refuse_violations(socket, [found.payload])
-        found.check(control, socket)
-        ids = keys.latest_ids(control, socket.network, found.options.key, found.ids)
+        if isinstance(delivery, webhooks.Verification):
+            return PlainTextResponse(delivery.text, headers=delivery.headers)
+        inputs.refuse_violations(socket, [delivery.payload])
+        delivery.check(control, socket)
+        ids = keys.latest_ids(control, socket.network, delivery.options.key, delivery.ids)
         with suppress(calls.CancelledKey):  # a repeat of a delivery that was accepted
-            calls.send(control, socket, [found.payload], found.options, ids=ids)
+            calls.send(control, socket, [delivery.payload], delivery.options, ids=ids)
         # Slack requires this status, and would show a body to its user.
         return Response(headers={"Flowctl-Call": ids[0]})
 
@@ -110,8 +113,8 @@ def _status(error: FlowError) -> HTTPStatus:
     if isinstance(error, InvalidSignature):
         return HTTPStatus.UNAUTHORIZED
     status = HTTPStatus.REQUEST_TIMEOUT if isinstance(error, SlowRequest) else status_of(error)
-    is_own = isinstance(error, Misconfigured) or status not in _REASONS
-    return HTTPStatus.SERVICE_UNAVAILABLE if is_own else status
+    is_server_fault = isinstance(error, Misconfigured) or status not in _REASONS
+    return HTTPStatus.SERVICE_UNAVAILABLE if is_server_fault else status
 
 
 def _reason(error: FlowError) -> str:
@@ -127,7 +130,8 @@ def _refusal(error: FlowError) -> Response:
     if status is HTTPStatus.SERVICE_UNAVAILABLE:
         detail = "the delivery cannot be accepted now"
         headers = {"Retry-After": "5"}
-        detail += "; it may have been accepted" if error.may_be_accepted else ""
+        if error.may_be_accepted:
+            detail += "; it may have been accepted"
         return problem(
             status,
             detail,
