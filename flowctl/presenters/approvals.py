@@ -16,13 +16,13 @@ _ROWS = 200
 
 def _approvals(control: Control, which: Selection) -> Table:
     rows = max(which.rows, _ROWS)
-    found = pending(control, which.network, which.processor, rows, (which.page - 1) * rows)
-    return approvals(found, control.clock.now(), is_cut=len(found) == rows)
+    waiting = pending(control, which.network, which.processor, rows, (which.page - 1) * rows)
+    return approvals(waiting, control.clock.now(), is_cut=len(waiting) == rows)
 
 
 def _all(control: Control, which: Selection) -> Iterator[Table]:
     pages = (pending(control, which.network, which.processor, _ROWS, at) for at in count(0, _ROWS))
-    return tables(takewhile(bool, pages), lambda some: approvals(some, control.clock.now()))
+    return tables(takewhile(bool, pages), lambda page: approvals(page, control.clock.now()))
 
 
 def _approval(control: Control, name: str) -> Sheet:

@@ -23,8 +23,8 @@ from flowctl.services.networks import plugs, sockets
 def _networks(control: Control, _which: Selection) -> Table:
     from flowctl.services.networks import networks
 
-    found = locks.with_locks(control, networks.list_networks(control))
-    return flow_views.networks(found, control.clock.now())
+    listed = locks.with_locks(control, networks.list_networks(control))
+    return flow_views.networks(listed, control.clock.now())
 
 
 def _network(control: Control, name: str) -> Sheet:
@@ -34,10 +34,10 @@ def _network(control: Control, name: str) -> Sheet:
 
 
 def _processors(control: Control, which: Selection) -> Table:
-    found = with_totals(
+    listed = with_totals(
         locks.with_locks(control, processors.list_processors(control, which.network))
     )
-    return flow_views.processors(found, control.clock.now())
+    return flow_views.processors(listed, control.clock.now())
 
 
 def _processor(control: Control, name: str) -> Sheet:
@@ -50,29 +50,33 @@ def _processor(control: Control, name: str) -> Sheet:
     from flowctl.services.records import events
 
     now = control.clock.now()
-    found = locks.with_locks(control, [processors.find(control, name)])[0]
-    (found,) = with_totals([found], processors.with_copies(control, found))
-    own = sockets.list_sockets(control, found.network, found.name)
-    claims = fleet.deployments(control, found.network, found.name)
-    servers = fleet.with_releases(control, fleet.workers(control, found.network, found.name))
-    which = events.EventQuery(kind="processor", object=found.name, network=found.network)
+    processor = locks.with_locks(control, [processors.find(control, name)])[0]
+    (processor,) = with_totals([processor], processors.with_copies(control, processor))
+    processor_sockets = sockets.list_sockets(control, processor.network, processor.name)
+    claims = fleet.deployments(control, processor.network, processor.name)
+    servers = fleet.with_releases(
+        control, fleet.workers(control, processor.network, processor.name)
+    )
+    which = events.EventQuery(kind="processor", object=processor.name, network=processor.network)
     recorded = events.newest(control, which, limit=10)
     tables = (
-        *_waits(control, own),
+        *_waits(control, processor_sockets),
         ("Deployments", fleet_views.deployments(claims, now)),
         ("Workers", fleet_views.workers(servers, now)),
         ("Events", traffic_views.events(recorded, now)),
     )
-    newer = next((item.newest for item in library.find_outdated(control, [found])), 0)
-    sheet = flow_views.processor_sheet(found, own, tables, now, newer)
-    obstacles = socket_state.find_obstacles(health.live(control, found), among=socket_state.BLOCKS)
-    obstacles += socket_state.held_sockets(found).values()
+    newer = next((outdated.newest for outdated in library.find_outdated(control, [processor])), 0)
+    sheet = flow_views.processor_sheet(processor, processor_sockets, tables, now, newer)
+    obstacles = socket_state.find_obstacles(
+        health.live(control, processor), among=socket_state.BLOCKS
+    )
+    obstacles += socket_state.held_sockets(processor).values()
     return with_findings(sheet, [obstacle.finding for obstacle in obstacles])
 
 
 def _sockets(control: Control, which: Selection) -> Table:
-    found = sockets.list_sockets(control, which.network, which.processor)
-    return flow_views.sockets(found, control.clock.now())
+    listed = sockets.list_sockets(control, which.network, which.processor)
+    return flow_views.sockets(listed, control.clock.now())
 
 
 def _socket(control: Control, name: str) -> Sheet:
@@ -80,41 +84,45 @@ def _socket(control: Control, name: str) -> Sheet:
     from flowctl.render.calls import joins as join_views
     from flowctl.services.waits import joins
 
-    found = sockets.find(control, name)
-    all_plugs = plugs.list_plugs(control, found.network)
+    socket = sockets.find(control, name)
+    all_plugs = plugs.list_plugs(control, socket.network)
     now = control.clock.now()
-    waiting = join_views.joins(joins.of_socket(control, found), now)
-    moving = _levels(control, found.network, found.queue, dead_queue(found.queue))
+    waiting = join_views.joins(joins.of_socket(control, socket), now)
+    moving = _levels(control, socket.network, socket.queue, dead_queue(socket.queue))
     sheet = flow_views.socket_sheet(
-        sockets.as_shown(control, found), all_plugs, now, waiting, moving
+        sockets.as_shown(control, socket), all_plugs, now, waiting, moving
     )
-    sheet = replace(sheet, tables=(*sheet.tables, *_waits(control, [found])))
-    if found.spec.webhook:
+    sheet = replace(sheet, tables=(*sheet.tables, *_waits(control, [socket])))
+    if socket.spec.webhook:
         from flowctl.services.networks import webhook_addresses
 
-        path = webhook_addresses.visible_paths(control, found.network).get(found.name, "")
-        sheet = flow_views.with_webhook(sheet, found, found.spec.webhook, path)
-    processor = processors.find(control, address_of(found.network, found.processor))
-    obstacle = socket_state.held_sockets(processor).get(found.name)
-    if found.spec.webhook is None and obstacle is None:
+        path = webhook_addresses.visible_paths(control, socket.network).get(socket.name, "")
+        sheet = flow_views.with_webhook(sheet, socket, socket.spec.webhook, path)
+    processor = processors.find(control, address_of(socket.network, socket.processor))
+    obstacle = socket_state.held_sockets(processor).get(socket.name)
+    if socket.spec.webhook is None and obstacle is None:
         return sheet
     from flowctl.features.monitoring.services.checks import refused_deliveries
     from flowctl.render.cluster.health import with_findings
 
-    refused = refused_deliveries(control, found.network)
-    own = [finding for finding in refused if finding.name == found.name]
+    refused = refused_deliveries(control, socket.network)
+    socket_findings = [finding for finding in refused if finding.name == socket.name]
     if obstacle:
-        own.insert(0, obstacle.finding)
-    return with_findings(sheet, own)
+        socket_findings.insert(0, obstacle.finding)
+    return with_findings(sheet, socket_findings)
 
 
-def _waits(control: Control, own: Sequence[Socket]) -> list[tuple[str, Table]]:
+def _waits(control: Control, waiting_sockets: Sequence[Socket]) -> list[tuple[str, Table]]:
     """Return the table of what waits at these sockets of one network, if anything does."""
     from flowctl.render.calls.waits import waits
     from flowctl.services.waits.waits import of_sockets
 
-    found = of_sockets(control, own, plugs.list_plugs(control, own[0].network)) if own else []
-    return [("Waits", waits(found, control.clock.now()))] if found else []
+    socket_waits = (
+        of_sockets(control, waiting_sockets, plugs.list_plugs(control, waiting_sockets[0].network))
+        if waiting_sockets
+        else []
+    )
+    return [("Waits", waits(socket_waits, control.clock.now()))] if socket_waits else []
 
 
 def _levels(control: Control, network: str, *names: str) -> Table:
@@ -122,17 +130,17 @@ def _levels(control: Control, network: str, *names: str) -> Table:
     from flowctl.features.monitoring.services import queue_rates
     from flowctl.features.monitoring.text import queue_rates as level_views
 
-    found = queue_rates.list_rates(control, network)
-    mine = [level for level in found if level.name in names]
-    return level_views.levels(mine, control.clock.now())
+    rates = queue_rates.list_rates(control, network)
+    selected = [level for level in rates if level.name in names]
+    return level_views.levels(selected, control.clock.now())
 
 
 def _joins(control: Control, which: Selection) -> Table:
     from flowctl.render.calls import joins as join_views
     from flowctl.services.waits import joins
 
-    found = joins.list_joins(control, which.network, which.processor)
-    return join_views.joins(found, control.clock.now())
+    listed = joins.list_joins(control, which.network, which.processor)
+    return join_views.joins(listed, control.clock.now())
 
 
 def _join(control: Control, name: str) -> Sheet:
@@ -148,8 +156,8 @@ def _tasks(control: Control, which: Selection) -> Table:
 
 
 def _task(control: Control, name: str) -> Sheet:
-    found, users = sockets.task(control, name)
-    return flow_views.task_sheet(found, users, control.clock.now())
+    task, users = sockets.task(control, name)
+    return flow_views.task_sheet(task, users, control.clock.now())
 
 
 def _schedules(control: Control, which: Selection) -> Table:
@@ -166,10 +174,10 @@ def _plugs(control: Control, which: Selection) -> Table:
 
 
 def _plug(control: Control, name: str) -> Sheet:
-    found = plugs.find(control, name)
-    source, target = plugs.ends(control, found)
-    moving = _levels(control, found.network, found.queue)
-    return flow_views.plug_sheet(found, source, target, control.clock.now(), moving)
+    plug = plugs.find(control, name)
+    source, target = plugs.ends(control, plug)
+    moving = _levels(control, plug.network, plug.queue)
+    return flow_views.plug_sheet(plug, source, target, control.clock.now(), moving)
 
 
 PAGES = {

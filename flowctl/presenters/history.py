@@ -15,8 +15,8 @@ from flowctl.services.networks import versions
 
 
 def _changes(control: Control, which: Selection) -> Table:
-    found = change_log.history(control, which.network, limit=max(which.rows, 50))
-    return history_views.history(found, control.clock.now())
+    entries = change_log.history(control, which.network, limit=max(which.rows, 50))
+    return history_views.history(entries, control.clock.now())
 
 
 def _change(control: Control, name: str) -> Sheet:
@@ -26,26 +26,28 @@ def _change(control: Control, name: str) -> Sheet:
 
 
 def _versions(control: Control, which: Selection) -> Table:
-    found = versions.list_versions(control, which.network, which.processor, max(which.rows, 50))
-    return version_views.versions(found, control.clock.now(), which.processor)
+    listed = versions.list_versions(control, which.network, which.processor, max(which.rows, 50))
+    return version_views.versions(listed, control.clock.now(), which.processor)
 
 
 def _version(control: Control, name: str) -> Sheet:
-    found = versions.find(control, name)
+    version = versions.find(control, name)
     now = control.clock.now()
-    return version_views.version_sheet(found.name, found.entry, found.changes, found.later, now)
+    return version_views.version_sheet(
+        version.name, version.entry, version.changes, version.later, now
+    )
 
 
 def _all_changes(control: Control, which: Selection) -> Iterator[Table]:
-    found = change_log.pages(control, which.network)
-    return tables(found, lambda some: history_views.history(some, control.clock.now()))
+    pages = change_log.pages(control, which.network)
+    return tables(pages, lambda page: history_views.history(page, control.clock.now()))
 
 
 def _all_versions(control: Control, which: Selection) -> Iterator[Table]:
-    found = versions.pages(control, which.network, which.processor)
+    pages = versions.pages(control, which.network, which.processor)
     return tables(
-        found,
-        lambda some: version_views.versions(some, control.clock.now(), which.processor),
+        pages,
+        lambda page: version_views.versions(page, control.clock.now(), which.processor),
     )
 
 

@@ -15,9 +15,9 @@ def _nodes(control: Control, _which: Selection) -> Table:
 
 
 def _node(control: Control, name: str) -> Sheet:
-    found = fleet.node(control, name)
-    own = [agent for agent in fleet.agents(control) if agent.node == found.name]
-    return fleet_views.node_sheet(found, own, control.clock.now())
+    node = fleet.node(control, name)
+    agents = [agent for agent in fleet.agents(control) if agent.node == node.name]
+    return fleet_views.node_sheet(node, agents, control.clock.now())
 
 
 def _agents(control: Control, _which: Selection) -> Table:
@@ -31,14 +31,14 @@ def _agent(control: Control, name: str) -> Sheet:
     from flowctl.planning import findings
     from flowctl.render.cluster.health import with_findings
 
-    found = fleet.agent(control, name)
+    agent = fleet.agent(control, name)
     now = control.clock.now()
-    claims, own = fleet.agent_assignments(control, name)
-    own = fleet.with_releases(control, own)
-    unreserved = reserved.unreserved_offers(control, [found])
-    sheet = fleet_views.agent_sheet(found, claims, own, now, unreserved)
+    claims, workers = fleet.agent_assignments(control, name)
+    workers = fleet.with_releases(control, workers)
+    unreserved = reserved.unreserved_offers(control, [agent])
+    sheet = fleet_views.agent_sheet(agent, claims, workers, now, unreserved)
     has_scheduler = fleet.leader(control) is not None
-    return with_findings(sheet, findings.of_agent(found, own, now, has_scheduler=has_scheduler))
+    return with_findings(sheet, findings.of_agent(agent, workers, now, has_scheduler=has_scheduler))
 
 
 def _schedulers(control: Control, _which: Selection) -> Table:
@@ -46,31 +46,35 @@ def _schedulers(control: Control, _which: Selection) -> Table:
 
 
 def _scheduler(control: Control, name: str) -> Sheet:
-    found = fleet.scheduler(control, name)
+    scheduler = fleet.scheduler(control, name)
     now = control.clock.now()
-    return flow_views.row_sheet("scheduler", found.holder, fleet_views.SCHEDULERS, found, now)
+    return flow_views.row_sheet(
+        "scheduler", scheduler.holder, fleet_views.SCHEDULERS, scheduler, now
+    )
 
 
 def _deployments(control: Control, which: Selection) -> Table:
-    found = fleet.deployments(control, which.network, which.processor, which.agent)
-    return fleet_views.deployments(found, control.clock.now())
+    deployments = fleet.deployments(control, which.network, which.processor, which.agent)
+    return fleet_views.deployments(deployments, control.clock.now())
 
 
 def _deployment(control: Control, name: str) -> Sheet:
-    found = fleet.deployment(control, name)
-    own = fleet.with_releases(control, fleet.workers(control, found.network, found.processor))
-    mine = [worker for worker in own if worker.deployment == found.name]
-    return fleet_views.deployment_sheet(found, mine, control.clock.now())
+    deployment = fleet.deployment(control, name)
+    processor_workers = fleet.with_releases(
+        control, fleet.workers(control, deployment.network, deployment.processor)
+    )
+    workers = [worker for worker in processor_workers if worker.deployment == deployment.name]
+    return fleet_views.deployment_sheet(deployment, workers, control.clock.now())
 
 
 def _workers(control: Control, which: Selection) -> Table:
-    found = fleet.workers(control, which.network, which.processor, which.agent)
-    return fleet_views.workers(fleet.with_releases(control, found), control.clock.now())
+    workers = fleet.workers(control, which.network, which.processor, which.agent)
+    return fleet_views.workers(fleet.with_releases(control, workers), control.clock.now())
 
 
 def _worker(control: Control, name: str) -> Sheet:
-    (found,) = fleet.with_releases(control, [fleet.worker(control, name)])
-    return fleet_views.worker_sheet(found, control.clock.now())
+    (worker,) = fleet.with_releases(control, [fleet.worker(control, name)])
+    return fleet_views.worker_sheet(worker, control.clock.now())
 
 
 PAGES = {

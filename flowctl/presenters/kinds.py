@@ -39,7 +39,7 @@ def page(control: Control, kind: str, which: Selection | None = None) -> Table:
     Raises:
         InvalidInput: a kind of this name cannot be listed.
     """
-    return _of(kind).table(control, which or Selection())
+    return _page_of(kind).table(control, which or Selection())
 
 
 def whole(control: Control, kind: str, which: Selection) -> Iterator[Table]:
@@ -50,7 +50,7 @@ def whole(control: Control, kind: str, which: Selection) -> Iterator[Table]:
     Raises:
         InvalidInput: a kind of this name cannot be listed, or calls cannot be sorted like this.
     """
-    of_kind = _of(kind)
+    of_kind = _page_of(kind)
     everything = of_kind.everything
     return everything(control, which) if everything else iter([of_kind.table(control, which)])
 
@@ -61,7 +61,7 @@ def sheet(control: Control, kind: str, name: str) -> Sheet:
     Raises:
         NotFound: there is none of this name.
     """
-    return _of(kind).sheet(control, name)
+    return _page_of(kind).sheet(control, name)
 
 
 def names(control: Control, kind: str) -> list[str]:
@@ -69,8 +69,8 @@ def names(control: Control, kind: str) -> list[str]:
     return list(page(control, kind, Selection(rows=200)).names)
 
 
-def _of(kind: str) -> Page:
+def _page_of(kind: str) -> Page:
     if kind not in _MODULE:
         raise InvalidInput(f'"{kind}" cannot be listed')
-    found: Page = import_module(_MODULE[kind]).PAGES[kind]
-    return found
+    kind_page: Page = import_module(_MODULE[kind]).PAGES[kind]
+    return kind_page

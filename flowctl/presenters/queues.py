@@ -17,17 +17,17 @@ from flowctl.services.waits import blocked_messages
 
 
 def _queues(control: Control, which: Selection) -> Table:
-    found = blocked_messages.explain_queues(
+    rows = blocked_messages.explain_queues(
         control, queues.list_queues(control, which.network), which.network
     )
-    thrown = trash.list_trash(control, which.network) if which.trash else []
-    return flow_views.queues([*found, *thrown], control.clock.now())
+    trashed = trash.list_trash(control, which.network) if which.trash else []
+    return flow_views.queues([*rows, *trashed], control.clock.now())
 
 
 def _queue(control: Control, name: str) -> Sheet:
     now = control.clock.now()
     full = queues.find(control, name)
-    rows = [item for item in queues.list_queues(control) if item.name == full]
+    rows = [listed for listed in queues.list_queues(control) if listed.name == full]
     (row,) = blocked_messages.explain_queues(
         control, rows or [QueueRow(full, "", orphaned_queues.LEFT, full)]
     )

@@ -31,10 +31,10 @@ _FAR = 20_000
 def _calls(control: Control, which: Selection) -> Table:
     first = max(0, which.page - 1) * which.rows
     call_filter = _limit_filter(which.calls, scope(control, which.network), which.rows, first)
-    found, total = calls.page(control, call_filter)
-    results = call_pages.small_results(control, found) if which.results else None
+    page, total = calls.page(control, call_filter)
+    results = call_pages.small_results(control, page) if which.results else None
     return traffic_views.calls(
-        found,
+        page,
         control.clock.now(),
         results=results,
         footer=page_footer(which.page, which.rows, total),
@@ -53,19 +53,17 @@ def _limit_filter(call_filter: CallFilter, network: str, limit: int, offset: int
 
 
 def _call(control: Control, name: str) -> Sheet:
-    found = queued.find(control, name)
-    records = queued.records(control, found.call)
-    if found.given:  # from the message of a queued call
-        given = Value(hide_links_in_body(found.given.body), found.given.content_type)
+    located = queued.find(control, name)
+    records = queued.records(control, located.call)
+    if located.given:  # from the message of a queued call
+        given = Value(hide_links_in_body(located.given.body), located.given.content_type)
         records = replace(records, given=given)
-    return traffic_views.call_sheet(records, control.clock.now(), waits=found.waits)
+    return traffic_views.call_sheet(records, control.clock.now(), waits=located.waits)
 
 
 def _runs(control: Control, which: Selection) -> Table:
-    found = call_pages.runs(
-        control, scope(control, which.network), far=_FAR, having=_of_runs(which)
-    )
-    return traffic_views.runs(islice(found, which.rows), control.clock.now())
+    runs = call_pages.runs(control, scope(control, which.network), far=_FAR, having=_of_runs(which))
+    return traffic_views.runs(islice(runs, which.rows), control.clock.now())
 
 
 def _of_runs(which: Selection) -> CallFilter:
@@ -75,18 +73,18 @@ def _of_runs(which: Selection) -> CallFilter:
 
 def _run(control: Control, name: str) -> Sheet:
     now = control.clock.now()
-    found = queued.run(control, name)
-    row = traffic_views.summarize_run(found)
+    run_calls = queued.run(control, name)
+    row = traffic_views.summarize_run(run_calls)
     tagged = tags.of_run(control, row.id)
-    reasons = first_of(traffic_views.omissions(found))
+    reasons = first_of(traffic_views.omissions(run_calls))
     properties = flow_views.properties(traffic_views.RUNS, row, now)
     return Sheet(
         kind="run",
         name=row.id,
         properties=tuple((key, reasons if key == "partial" else text) for key, text in properties)
         + traffic_views.tags_property(tagged),
-        document=trace_document(found, waits=waits.explain(control, found), tags=tagged),
-        tables=(("Calls", traffic_views.calls(found, now)),),
+        document=trace_document(run_calls, waits=waits.explain(control, run_calls), tags=tagged),
+        tables=(("Calls", traffic_views.calls(run_calls, now)),),
     )
 
 
@@ -97,11 +95,13 @@ def _events(control: Control, which: Selection) -> Table:
 
 def _event(control: Control, name: str) -> Sheet:
     number = int(name) if name.isdigit() else 0
-    found = [item for item in events.after(control, events.EventQuery(), number - 1, 1) if number]
-    if not found or found[0].id != number:
+    matches = [
+        event for event in events.after(control, events.EventQuery(), number - 1, 1) if number
+    ]
+    if not matches or matches[0].id != number:
         raise NotFound("event", name, remedy="flowctl events")
     now = control.clock.now()
-    return flow_views.row_sheet("event", name, traffic_views.EVENTS, found[0], now)
+    return flow_views.row_sheet("event", name, traffic_views.EVENTS, matches[0], now)
 
 
 def _all_calls(control: Control, which: Selection) -> Iterator[Table]:
@@ -110,21 +110,21 @@ def _all_calls(control: Control, which: Selection) -> Iterator[Table]:
     calls.refuse_slow(call_filter)
     return tables(
         call_pages.pages(control, call_filter),
-        lambda found: traffic_views.calls(
-            found, control.clock.now(), results=call_pages.small_results(control, found)
+        lambda page: traffic_views.calls(
+            page, control.clock.now(), results=call_pages.small_results(control, page)
         ),
     )
 
 
 def _all_runs(control: Control, which: Selection) -> Iterator[Table]:
-    found = call_pages.runs(control, scope(control, which.network), having=_of_runs(which))
-    some = iter(lambda: list(islice(found, ROWS)), [])
-    return tables(some, lambda rows: traffic_views.runs(rows, control.clock.now()))
+    runs = call_pages.runs(control, scope(control, which.network), having=_of_runs(which))
+    pages = iter(lambda: list(islice(runs, ROWS)), [])
+    return tables(pages, lambda rows: traffic_views.runs(rows, control.clock.now()))
 
 
 def _all_events(control: Control, which: Selection) -> Iterator[Table]:
-    found = events.pages(control, events.EventQuery(network=which.network))
-    return tables(found, lambda some: traffic_views.events(some, control.clock.now()))
+    pages = events.pages(control, events.EventQuery(network=which.network))
+    return tables(pages, lambda page: traffic_views.events(page, control.clock.now()))
 
 
 PAGES = {

@@ -13,8 +13,8 @@ _GROUPS = 100
 
 
 def _waits(control: Control, which: Selection) -> Table:
-    found = waits.list_waits(control, which.network, which.processor)
-    return wait_views.waits(found, control.clock.now())
+    listed = waits.list_waits(control, which.network, which.processor)
+    return wait_views.waits(listed, control.clock.now())
 
 
 def _wait(control: Control, name: str) -> Sheet:
