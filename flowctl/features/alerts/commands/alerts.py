@@ -69,11 +69,11 @@ def set_(
     session = session_of(ctx)
     rules_text = read_text(file)
     with session.control() as control:
-        found = service.write(control, rules_text, "stdin" if file == "-" else file)
-    watched = [rule for rule in found if rule.enabled]
-    summary = f"{plural(len(watched), 'rule')} enabled"
-    show_done(session.flags, "rules", "alerts", summary, {"rules": [rule.name for rule in watched]})
-    if not watched:
+        effective_rules = service.write(control, rules_text, "stdin" if file == "-" else file)
+    enabled = [rule for rule in effective_rules if rule.enabled]
+    summary = f"{plural(len(enabled), 'rule')} enabled"
+    show_done(session.flags, "rules", "alerts", summary, {"rules": [rule.name for rule in enabled]})
+    if not enabled:
         print_message(session.flags, "all alert rules are disabled")
 
 
@@ -89,9 +89,9 @@ def try_channels(
 ) -> None:
     """Send a test message to the channels for alerts, and show why any of them fails.
 
-    The leading scheduler sends it, as it sends alerts. Channels are URLs in its setting `adaptors` (FLOWCTL_ADAPTORS):
-    `smtp://USER:PASSWORD@HOST:587?to=ADDRESS`, `slack+https://HOST/PATH` or `socket:NETWORK/PROCESSOR.SOCKET`.
-    The exit code is 1 if all channels fail, and 3 if some do.
+    The leading scheduler sends it, as it sends alerts. Channels are URLs in its setting `adaptors`
+    (FLOWCTL_ADAPTORS): `smtp://USER:PASSWORD@HOST:587?to=ADDRESS`, `slack+https://HOST/PATH` or
+    `socket:NETWORK/PROCESSOR.SOCKET`. The exit code is 1 if all channels fail, and 3 if some do.
     """
     session = session_of(ctx)
     with session.control() as control:

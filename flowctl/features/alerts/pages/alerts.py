@@ -15,9 +15,9 @@ def _alerts(control: Control, which: Selection) -> Table:
 
 
 def _alert(control: Control, name: str) -> Sheet:
-    found = alerts.find(control, name)
+    alert = alerts.find(control, name)
     now = control.clock.now()
-    return flow_views.row_sheet("alert", name, alert_views.ALERTS, found, now)
+    return flow_views.row_sheet("alert", name, alert_views.ALERTS, alert, now)
 
 
 PAGES = {"alert": Page(_alerts, _alert)}

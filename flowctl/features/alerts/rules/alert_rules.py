@@ -36,11 +36,13 @@ DEFAULTS = (
     Rule(name="queue-deep", kind="queue", metric="ready", above=10_000, hold=60),
     Rule(name="queue-growing", kind="queue", metric="growing", above=600),
     Rule(name="queue-full", kind="queue", metric="full_in", below=300, severity="critical"),
-    Rule(name="no-worker", kind="processor", metric="running", below=1, hold=30,
-         severity="critical"),
+    Rule(
+        name="no-worker", kind="processor", metric="running", below=1, hold=30, severity="critical"
+    ),
     Rule(name="failing", kind="processor", metric="failures", above=10),
-    Rule(name=NO_PROGRESS, kind="processor", metric="stalled", above=0, quiet=0,
-         severity="critical"),
+    Rule(
+        name=NO_PROGRESS, kind="processor", metric="stalled", above=0, quiet=0, severity="critical"
+    ),
     Rule(name="host-cpu", kind="agent", metric="cpu", above=95, hold=300),
     Rule(name="host-memory", kind="agent", metric="memory", above=95, hold=60),
     Rule(name="host-disk", kind="agent", metric="disk", above=95, hold=60, severity="critical"),
@@ -53,7 +55,7 @@ DEFAULTS = (
     Rule(name="certificate-expiring", kind="certificate", metric="expires", below=14 * 86_400),
     Rule(name="canary-undecided", kind="rollout", metric="undecided", above=0),
     Rule(name="canary-withdrawn", kind="rollout", metric="withdrawn", above=0),
-)  # fmt: skip
+)
 """The default rules."""
 
 _NUMBERS = ("above", "below", "clear", "hold", "quiet")
@@ -100,25 +102,36 @@ def _field(source: Written, name: str, key: str, value: Any) -> Any:
         number = number_of(value) if isinstance(value, str) else value
         if isinstance(number, int | float):
             return float(number)
-    words = ("enabled", *_TEXTS, *_NUMBERS)
-    near = "" if key in words else nearest(key, words)
-    hint = f' (did you mean "{near}"?)' if near else ""
+    known_keys = ("enabled", *_TEXTS, *_NUMBERS)
+    suggestion = "" if key in known_keys else nearest(key, known_keys)
+    hint = f' (did you mean "{suggestion}"?)' if suggestion else ""
     raise source.wrong(
-        [name, key], f"{name}: invalid setting {key} = {value!r}{hint}", remedy=", ".join(words)
+        [name, key],
+        f"{name}: invalid setting {key} = {value!r}{hint}",
+        remedy=", ".join(known_keys),
     )
 
 
 def _check(source: Written, rule: Rule) -> None:
     metrics = METRICS.get(rule.kind)
     if metrics is None:
-        raise source.wrong([rule.name, "kind"], f'{rule.name}: unknown kind "{rule.kind}"',
-                           remedy="one of " + ", ".join(METRICS))  # fmt: skip
+        raise source.wrong(
+            [rule.name, "kind"],
+            f'{rule.name}: unknown kind "{rule.kind}"',
+            remedy="one of " + ", ".join(METRICS),
+        )
     if rule.metric not in metrics:
-        raise source.wrong([rule.name, "metric"], f"{rule.name}: {rule.kind}s have no metric {rule.metric}",
-                           remedy="one of " + ", ".join(metrics))  # fmt: skip
+        raise source.wrong(
+            [rule.name, "metric"],
+            f"{rule.name}: {rule.kind}s have no metric {rule.metric}",
+            remedy="one of " + ", ".join(metrics),
+        )
     if rule.severity not in SEVERITIES:
-        raise source.wrong([rule.name, "severity"], f'{rule.name}: invalid severity "{rule.severity}"',
-                           remedy="warning or critical")  # fmt: skip
+        raise source.wrong(
+            [rule.name, "severity"],
+            f'{rule.name}: invalid severity "{rule.severity}"',
+            remedy="warning or critical",
+        )
     if (rule.above is None) == (rule.below is None):
         raise source.wrong(
             [rule.name], f"{rule.name} needs either above or below", remedy='above = "10k"'
@@ -168,15 +181,15 @@ CHECKED_RULES = frozenset(
     {"dead-letters", "no-worker", "failing", "host-silent", "broker-blocked", "canary-undecided"}
     | {"host-unhealthy", "extension-faulty"}
 )
-"""The default rules whose conditions the checks of `flowctl status` find themselves, without a delay."""
+"""The default rules whose conditions `flowctl status` checks itself, without a delay."""
 
 
 def value_text(rule: Rule, value: float) -> str:
     """Return a value of a rule with its unit."""
-    words = METRICS[rule.kind][rule.metric]
-    if words.startswith("seconds"):
+    unit = METRICS[rule.kind][rule.metric]
+    if unit.startswith("seconds"):
         return duration(float(int(value))) if value else "0s"
-    return f"{value:.0f}%" if words == "percent" else count(value)
+    return f"{value:.0f}%" if unit == "percent" else count(value)
 
 
 def limit_text(rule: Rule) -> str:

@@ -42,12 +42,12 @@ def judge(
     now: float,
 ) -> AlertChanges:
     """Return which alerts are raised and cleared now, and the state for the next call."""
-    new: list[tuple[Key, float]] = []
-    over: list[Key] = []
+    newly_raised: list[tuple[Key, float]] = []
+    cleared: list[Key] = []
     waiting: dict[Key, float] = {}
-    seen: set[Key] = set()
+    watched: set[Key] = set()
     for rule, key, value in _watched_values(rules, readings):
-        seen.add(key)
+        watched.add(key)
         turned = value is not None and (
             is_cleared(rule, value) if key in raised else exceeds_limit(rule, value)
         )
@@ -57,11 +57,11 @@ def judge(
         if now - begun < (rule.quiet if key in raised else rule.hold):
             waiting[key] = begun
         elif key in raised:
-            over.append(key)
+            cleared.append(key)
         else:
-            new.append((key, value))
-    gone = sorted(raised - seen)
-    return AlertChanges(raised=tuple(new), cleared=(*over, *gone), since=waiting)
+            newly_raised.append((key, value))
+    deleted = sorted(raised - watched)
+    return AlertChanges(raised=tuple(newly_raised), cleared=(*cleared, *deleted), since=waiting)
 
 
 def _watched_values(

@@ -1,4 +1,7 @@
-"""Decides when channels are told again of an active alert: when dead letters were added, and once a day. Pure."""
+"""Decides when channels are reminded of an active alert. Pure.
+
+They are reminded when dead letters were added, and once a day.
+"""
 
 from __future__ import annotations
 
@@ -12,7 +15,10 @@ from flowctl.model.cluster.alerts import Alert, Rule
 
 DAILY = timedelta(days=1)
 LONGEST_PAUSE = timedelta(hours=1)
-"""Between two reminders of added dead letters; until then, each pause is as long as the alert was old."""
+"""The longest pause between two reminders of added dead letters.
+
+Below this limit, each pause equals the age of the alert at the last reminder.
+"""
 
 
 class Reminders:
@@ -29,7 +35,7 @@ class Reminders:
         readings: Mapping[Subject, float | None],
         now: datetime,
     ) -> tuple[list[Alert], list[Alert]]:
-        """Return the active alerts with the values to store, and those of them that need a reminder."""
+        """Return the active alerts with the values to store, and those that need a reminder."""
         present = []
         due = []
         times = {}
@@ -55,6 +61,6 @@ class Reminders:
 
 
 def _dead_letters(rule: Rule, alert: Alert, readings: Mapping[Subject, float | None]) -> float:
-    """Return the present number for an alert about dead letters, if it is known; else the value of the alert."""
+    """Return the present number of an alert about dead letters if known, else the alert's value."""
     number = readings.get((alert.kind, alert.network, alert.object, "dead"))
     return number if rule.metric == "dead" and number is not None else alert.value

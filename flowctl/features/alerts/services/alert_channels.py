@@ -30,11 +30,14 @@ from flowctl.services.control import Control
 from flowctl.services.networks import sockets
 from flowctl.system.polling import poll
 
-_HTTP_TIMEOUT, _CALL_TIMEOUT = 15.0, 30.0
+_HTTP_TIMEOUT = 15.0
+_CALL_TIMEOUT = 30.0
 _MAIL_SCHEMES = {"smtp": ("", 25), "smtp+starttls": ("starttls", 587), "smtps": ("implicit", 465)}
 """The kind of TLS and the default port of each."""
-_MOST_DEFERRED, _DEFERRED_PAUSE = 100, 60.0
-"""E-mails that are kept for a recipient whom the server refuses temporarily, and seconds between attempts."""
+_MOST_DEFERRED = 100
+"""E-mails that are kept for a recipient whom the server refuses temporarily."""
+_DEFERRED_PAUSE = 60.0
+"""Seconds between attempts to send the kept e-mails."""
 
 
 @dataclass(frozen=True)
@@ -63,14 +66,17 @@ class Channel(ABC):
         """The name of its position, which a new password or timing does not change."""
 
     def accepts(self, alert: Alert) -> bool:
-        """Return whether an alert is for this channel; those of hosts and servers belong to every network."""
+        """Return whether an alert is for this channel.
+
+        Alerts of hosts and servers belong to every network.
+        """
         networks = self.options.network
         is_chosen = not networks or alert.network in ("", *networks)
         return is_chosen and self.options.severity in ("warning", alert.severity)
 
     @abstractmethod
     def send(self, message: AlertMessage, key: str) -> str:
-        """Send a message, whose repetitions have the same key; return who did not get it, and why."""
+        """Send a message; return who did not get it, and why. Repetitions have the same key."""
 
     def confirm(self, message: AlertMessage, key: str) -> str:
         """Send a message, and check as far as possible that it has arrived."""
@@ -153,10 +159,15 @@ class ChatChannel(Channel):
     def send(self, message: AlertMessage, key: str) -> str:
         """Post a message."""
         response = http_client.request(
-            "POST", self._url, {"Content-Type": "application/json"},
+            "POST",
+            self._url,
+            {"Content-Type": "application/json"},
             msgspec.json.encode({"text": chat_text(message)}),
-            timeout=_HTTP_TIMEOUT, repeatable=True, follow=False, name="to the webhook",
-        )  # fmt: skip
+            timeout=_HTTP_TIMEOUT,
+            repeatable=True,
+            follow=False,
+            name="to the webhook",
+        )
         if response.body.lstrip().lower().startswith((b"<!doctype", b"<html")):
             raise Misconfigured("the address is that of a web page, not of a webhook")
         return ""
@@ -181,13 +192,13 @@ class SocketChannel(Channel):
             return False
         if alert.network == network_in(Address(self._address)):
             with suppress(NotFound):  # `send` reports it
-                return not self._is_own(alert, sockets.find(self._control, self._address))
+                return not self._concerns_target(alert, sockets.find(self._control, self._address))
         return True
 
-    def _is_own(self, alert: Alert, own: Socket) -> bool:
-        if (alert.kind, alert.object) == ("processor", own.processor):
-            return len(self._control.store.flows.sockets(own.network, own.processor)) == 1
-        return alert.kind == "queue" and alert.object.removesuffix(".dead") == own.queue
+    def _concerns_target(self, alert: Alert, target: Socket) -> bool:
+        if (alert.kind, alert.object) == ("processor", target.processor):
+            return len(self._control.store.flows.sockets(target.network, target.processor)) == 1
+        return alert.kind == "queue" and alert.object.removesuffix(".dead") == target.queue
 
     def send(self, message: AlertMessage, key: str) -> str:
         """Queue a call."""
@@ -237,14 +248,14 @@ def open_channel(control: Control, name: str, url: str) -> Channel:
 
 def _read_pairs(text: str, known: Collection[str]) -> dict[str, list[str]]:
     """Return the values by name; unlike in forms, `+` is no space, since addresses contain it."""
-    found: dict[str, list[str]] = {}
+    values_by_name: dict[str, list[str]] = {}
     for pair in filter(None, text.split("&")):
         name, _, value = pair.partition("=")
         if name not in known or not value:
             problem = "missing value of" if name in known else "unknown"
             raise Misconfigured(f'{problem} option "{name}"; the options are {", ".join(known)}')
-        found.setdefault(name, []).append(unquote(value))
-    return found
+        values_by_name.setdefault(name, []).append(unquote(value))
+    return values_by_name
 
 
 def _read_options(fragment: str) -> ChannelOptions:

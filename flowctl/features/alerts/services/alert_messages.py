@@ -13,7 +13,8 @@ from flowctl.model.cluster.alerts import Alert, AlertChange
 from flowctl.services.access.redaction import Redactor
 from flowctl.text.formatting import age, first_of, one_line, plural, printable
 
-_LONGEST_LINE, _LONGEST_SUBJECT = 300, 150
+_LONGEST_LINE = 300
+_LONGEST_SUBJECT = 150
 CHAT_LIMIT = 3000
 """Characters of the listed alerts in a chat message: Slack splits texts above 4,000."""
 _CHAT_ESCAPES = str.maketrans({"&": "&amp;", "<": "&lt;", ">": "&gt;", "`": "'"})
@@ -46,7 +47,9 @@ class AlertMessage(Struct, frozen=True):
 
 def compose(changes: Iterable[AlertChange], cluster: str) -> AlertMessage:
     """Return the message about these changes: each alert once, active and critical ones first."""
-    alerts = sorted(_fold(changes), key=lambda a: (a.status, a.severity, a.rule, _place(a)))
+    alerts = sorted(
+        _fold(changes), key=lambda alert: (alert.status, alert.severity, alert.rule, _place(alert))
+    )
     subject = one_line(printable(f"[{cluster}] {_summary(alerts)}"), _LONGEST_SUBJECT)
     return AlertMessage(subject, "".join(f"{_line(alert)}\n" for alert in alerts), alerts)
 
@@ -54,9 +57,15 @@ def compose(changes: Iterable[AlertChange], cluster: str) -> AlertMessage:
 def compose_test(requester: str, cluster: str, now: datetime) -> AlertMessage:
     """Return a message like any other, about an alert that has begun and ended."""
     alert = Alert(
-        rule="test", kind="adaptor", network="", object="flowctl alerts test", severity="warning",
-        at=now, value=0.0, sentence=f"{requester or 'a user'} tests this channel; nothing is wrong",
-    )  # fmt: skip
+        rule="test",
+        kind="adaptor",
+        network="",
+        object="flowctl alerts test",
+        severity="warning",
+        at=now,
+        value=0.0,
+        sentence=f"{requester or 'a user'} tests this channel; nothing is wrong",
+    )
     changes = [AlertChange(id=0, at=now, has_ended=ended, alert=alert) for ended in (False, True)]
     return compose(changes, cluster)
 
@@ -64,7 +73,8 @@ def compose_test(requester: str, cluster: str, now: datetime) -> AlertMessage:
 def chat_text(message: AlertMessage) -> str:
     """Return a message for Slack and Mattermost, in which no text of users is markup or a mention.
 
-    Mattermost has other markup than Slack and cannot turn it off; both leave a block of code as it is.
+    Mattermost has other markup than Slack and cannot turn it off; both leave a block of code as it
+    is.
     """
     lines = []
     size = 0
@@ -83,21 +93,29 @@ def chat_text(message: AlertMessage) -> str:
 
 
 def _fold(changes: Iterable[AlertChange]) -> Iterable[ReportedAlert]:
-    found: dict[tuple[str, ...], ReportedAlert] = {}
+    """Return each alert once, as it is after its last change."""
+    latest: dict[tuple[str, ...], ReportedAlert] = {}
     redactor = Redactor()
     for change in changes:
         alert = change.alert
         key = (alert.rule, alert.kind, alert.network, alert.object)
-        # Further lines are tracebacks. Passwords are removed before the cut, which could hide what marks them.
+        # Further lines are tracebacks. Passwords are removed before the cut, which could hide what
+        # marks them.
         text = one_line(redactor.text(printable(one_line(alert.sentence, 5000))), _LONGEST_LINE)
         has_begun = not (change.has_ended or change.is_reminder)
-        found[key] = ReportedAlert(
-            status="ended" if change.has_ended else "began", rule=alert.rule,
-            severity=alert.severity, kind=alert.kind, network=alert.network, object=alert.object,
-            text=text, began_at=alert.at, ended_at=change.at if change.has_ended else None,
-            begins=(found[key].begins if key in found else 0) + has_begun,
-        )  # fmt: skip
-    return found.values()
+        latest[key] = ReportedAlert(
+            status="ended" if change.has_ended else "began",
+            rule=alert.rule,
+            severity=alert.severity,
+            kind=alert.kind,
+            network=alert.network,
+            object=alert.object,
+            text=text,
+            began_at=alert.at,
+            ended_at=change.at if change.has_ended else None,
+            begins=(latest[key].begins if key in latest else 0) + has_begun,
+        )
+    return latest.values()
 
 
 def _place(alert: ReportedAlert) -> str:

@@ -30,9 +30,12 @@ def list_alerts(control: Control, network: str = "") -> list[Alert]:
 
 
 def list_stalls(control: Control, network: str = "") -> list[Alert]:
-    """Return the alerts about stalled processors of a network, or of all; none if no scheduler keeps them up to date."""
-    found = [alert for alert in list_alerts(control, network) if alert.rule == NO_PROGRESS]
-    return found if found and fleet.leader(control) else []
+    """Return the alerts about stalled processors of a network, or of all.
+
+    The list is empty if no scheduler keeps them up to date.
+    """
+    stalls = [alert for alert in list_alerts(control, network) if alert.rule == NO_PROGRESS]
+    return stalls if stalls and fleet.leader(control) else []
 
 
 def find(control: Control, name: str) -> Alert:
@@ -65,17 +68,19 @@ def write(control: Control, rules_text: str, file: str = FILE) -> tuple[Rule, ..
     """
     control.may_write()
     try:
-        found = rules_of(rules_text, file)
+        effective_rules = rules_of(rules_text, file)
     except Misconfigured as error:
         raise Malformed(error.message, remedy=error.remedy) from error
     control.store.alerts.write(rules_text)
-    changed = "the default rules" if not rules_text.strip() else f"{len(found)} rules"
+    changed = "the default rules" if not rules_text.strip() else f"{len(effective_rules)} rules"
     change_log.note(control, "alerts", "flowctl alerts set", ("alerts",), changed)
-    return found
+    return effective_rules
 
 
 def try_channels(control: Control, pattern: str = "") -> tuple[ChannelResult, ...]:
-    """Let the leading scheduler send a test message to its channels whose address contains `pattern`.
+    """Let the leading scheduler send a test message to its channels.
+
+    Only those whose address contains `pattern` get it.
 
     Raises:
         Misconfigured: it has no channel.
@@ -90,7 +95,8 @@ def try_channels(control: Control, pattern: str = "") -> tuple[ChannelResult, ..
     if not report.known:
         raise Misconfigured(
             f"scheduler {leader.holder} has no channel for alerts",
-            remedy="add one to its setting `adaptors` and restart it; see flowctl alerts test --help",
+            remedy="add one to its setting `adaptors` and restart it; "
+            "see flowctl alerts test --help",
         )
     if not report.results:
         raise NotFound("channel", pattern, remedy=f"the channels are {', '.join(report.known)}")
@@ -101,9 +107,14 @@ def _request_test(control: Control, query: ChannelQuery, leader: str) -> Channel
     store = control.store
     remaining = TEST_TIMEOUT + _ACCEPT_TIMEOUT
     with OpenRequest(
-        store, control.clock, RequestKind.CHANNEL_TEST, query, ChannelReport,
-        lifetime=_ACCEPT_TIMEOUT + remaining, requester=control.who,
-    ) as request:  # fmt: skip
+        store,
+        control.clock,
+        RequestKind.CHANNEL_TEST,
+        query,
+        ChannelReport,
+        lifetime=_ACCEPT_TIMEOUT + remaining,
+        requester=control.who,
+    ) as request:
         reports = request.wait(bool, _ACCEPT_TIMEOUT)
         if not store.requests.is_accepted(request.id):
             raise Unavailable(

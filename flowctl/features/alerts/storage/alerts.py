@@ -45,7 +45,7 @@ class Alerts(Repository):
         """
         check_term(self.database, term)
         for alert in cleared:
-            if delete(self.database, AlertRow, *_is(alert)):
+            if delete(self.database, AlertRow, *_conditions_for(alert)):
                 self._record(alert, "cleared", alert.rule)
         for alert in raised:
             row = AlertRow.insert(**structs.asdict(alert)).on_conflict_ignore()
@@ -64,7 +64,7 @@ class Alerts(Repository):
         check_term(self.database, term)
         for alert in alerts:
             # Accounts of schedulers may insert and delete alerts, but not update them.
-            if delete(self.database, AlertRow, *_is(alert)):
+            if delete(self.database, AlertRow, *_conditions_for(alert)):
                 self.database.change(AlertRow.insert(**structs.asdict(alert)))
         for alert in reminders:
             self._record_change(alert, _REMINDER)
@@ -83,19 +83,24 @@ class Alerts(Repository):
         where = (*_CHANGES, EventRow.id > after, EventRow.object.in_(["", channel]))
         return [
             AlertChange(
-                id=event.id, at=event.at, has_ended=event.action == "cleared",
-                alert=decoding.decode(event.note, Alert), is_reminder=event.action == _REMINDER,
+                id=event.id,
+                at=event.at,
+                has_ended=event.action == "cleared",
+                alert=decoding.decode(event.note, Alert),
+                is_reminder=event.action == _REMINDER,
             )
-            for event in load(self.database, Event, EventRow, *where, order=(EventRow.id,), limit=limit)
-        ]  # fmt: skip
+            for event in load(
+                self.database, Event, EventRow, *where, order=(EventRow.id,), limit=limit
+            )
+        ]
 
     @reading
     def position(self, channel: str) -> tuple[int, int] | None:
-        """Return the IDs of the last change that a channel has received, and of the last that it may have."""
+        """Return the IDs of the last change that a channel has, and the last that it may have."""
         names = _counters(channel)
         fields = [CounterRow.name, CounterRow.value]
-        found = dict(select(self.database, fields, CounterRow.name.in_(names)))
-        return (found[names[0]], found[names[1]]) if found else None
+        counters = dict(select(self.database, fields, CounterRow.name.in_(names)))
+        return (counters[names[0]], counters[names[1]]) if counters else None
 
     @writing
     def advance(self, channel: str, sent: int, sending: int, *, term: int) -> None:
@@ -142,7 +147,7 @@ def _counters(channel: str) -> tuple[str, str]:
     return f"{channel}.sent", f"{channel}.sending"
 
 
-def _is(alert: Alert) -> tuple[object, ...]:
+def _conditions_for(alert: Alert) -> tuple[object, ...]:
     return (
         AlertRow.rule == alert.rule,
         AlertRow.kind == alert.kind,

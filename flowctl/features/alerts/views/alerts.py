@@ -19,6 +19,6 @@ class Alerts(ListView):
 
     def row_target(self, row: Row) -> Target:
         """Return the object of an alert."""
-        found = row.document
-        kind, name = subject(str(found["kind"]), str(found["object"]), row.name)
-        return Target(kind, name, str(found["network"]))
+        alert = row.document
+        kind, name = subject(str(alert["kind"]), str(alert["object"]), row.name)
+        return Target(kind, name, str(alert["network"]))
