@@ -44,8 +44,8 @@ def backup(
 ) -> None:
     """Back up the database and the messages in queues, while everything runs.
 
-    `flowctl recover FILE` restores them, also on other kinds of servers. The file is compressed and readable by
-    its owner only. It contains encrypted secrets, but not the keys that decrypt them.
+    `flowctl recover FILE` restores them, also on other kinds of servers. The file is compressed and
+    readable by its owner only. It contains encrypted secrets, but not the keys that decrypt them.
     """
     session = session_of(ctx)
     if file == "-" and sys.stdout.isatty():
@@ -109,7 +109,8 @@ def recover(
 ) -> None:
     """Restore a cluster from a backup of `flowctl backup`.
 
-    The cluster must be empty, and its daemons stopped. It may use other kinds of servers than the original.
+    The cluster must be empty, and its daemons stopped. It may use other kinds of servers than the
+    original.
     """
     session = session_of(ctx)
     if file == "-" and sys.stdin.isatty():
@@ -117,12 +118,17 @@ def recover(
     name = texts.STDIN if file == "-" else file
     with _input(file) as stream:
         if dry_run:
-            found = backups.contents(stream, name)
-            header = found.header
+            contents = backups.contents(stream, name)
+            header = contents.header
             sheet = view.sheet(
-                name, found.rows, found.networks, found.messages,
-                at=header.at, version=header.flowctl, schema=header.schema,
-            )  # fmt: skip
+                name,
+                contents.rows,
+                contents.networks,
+                contents.messages,
+                at=header.at,
+                version=header.flowctl,
+                schema=header.schema,
+            )
             show_sheet(sheet, session.flags)
             return
         _restore(session, stream, name, replace=replace, yes=yes)
@@ -142,9 +148,10 @@ def _restore(session: Session, stream: BinaryIO, name: str, *, replace: bool, ye
             backups.describe_repeated_work(control, loaded),
         ]
     counts = {
-        "networks": loaded.rows["network"], "calls": loaded.rows["call"] - loaded.incomplete,
+        "networks": loaded.rows["network"],
+        "calls": loaded.rows["call"] - loaded.incomplete,
         "messages": backups.message_count(loaded.rows),
-    }  # fmt: skip
+    }
     summary = ", ".join(plural(count, noun[:-1]) for noun, count in counts.items())
     show_done(session.flags, "backup", name, f"{name} restored: {summary}", counts)
     if loaded.incomplete:
@@ -178,12 +185,12 @@ def _progress(session: Session) -> Iterator[backups.Progress]:
     """Show the present step on one line of a terminal; it is cleared at the end."""
     is_shown = sys.stderr.isatty() and not session.flags.quiet
     clock = SystemClock()
-    shown = 0.0
+    shown_at = 0.0
 
     def report(sentence: str) -> None:
-        nonlocal shown
-        if is_shown and clock.monotonic() - shown >= 0.1:
-            shown = clock.monotonic()
+        nonlocal shown_at
+        if is_shown and clock.monotonic() - shown_at >= 0.1:
+            shown_at = clock.monotonic()
             sys.stderr.write(f"\r{sentence}\x1b[K")
             sys.stderr.flush()
 

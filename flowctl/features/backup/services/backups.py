@@ -1,13 +1,15 @@
 """Backups of the database together with the messages in queues, while the cluster runs.
 
-A message moves from the outbox of the database to a queue, then to a worker, then into the record of its call.
-The queues are read first and the database last, so whatever was in a queue is in the backup, in one state
-or the other. What is sent from the outbox in between is kept in the database (`state/requests/sent_messages.py`).
-A message that is in both was processed meanwhile, and is left out.
+A message moves from the outbox of the database to a queue, then to a worker, then into the record
+of its call. The queues are read first and the database last, so whatever was in a queue is in the
+backup, in one state or the other. What is sent from the outbox in between is kept in the database
+(`state/requests/sent_messages.py`). A message that is in both was processed meanwhile, and is left
+out.
 
 RabbitMQ does not show messages that a worker has received, so the workers are asked for them
-(`received_messages.py`). At the end, the backup waits until it has the message of each call that is recorded as
-running: the call ends, or after some minutes its worker stores the message in the database.
+(`received_messages.py`). At the end, the backup waits until it has the message of each call that is
+recorded as running: the call ends, or after some minutes its worker stores the message in the
+database.
 """
 
 from __future__ import annotations
@@ -47,7 +49,7 @@ from flowctl.text import texts
 from flowctl.text.formatting import first_of, plural, size
 
 QUIET_PERIOD = 3.0
-"""Seconds after which a call that a worker has received is recorded as running, or back in its queue."""
+"""Seconds after which a received call is recorded as running, or is back in its queue."""
 CALLS_TIMEOUT = 900.0
 """Seconds to wait for running calls; a worker stores the message of a call after five minutes."""
 _SKEW = timedelta(seconds=5)
@@ -109,7 +111,10 @@ def write(control: Control, put: Callable[[bytes], object], report: Progress) ->
 
 
 def describe_left_files(control: Control) -> str:
-    """Return a warning if tasks keep files in FLOWCTL_FILES, which no backup contains; else an empty text."""
+    """Return a warning if tasks keep files in FLOWCTL_FILES, which no backup contains.
+
+    The text is empty if there are none.
+    """
     present = {network.name for network in control.store.flows.networks()}
     places = [
         f"{network} on {agent.name}"
@@ -124,7 +129,10 @@ def describe_left_files(control: Control) -> str:
 
 @contextmanager
 def _sent_messages_kept(control: Control) -> Iterator[Callable[[], None]]:
-    """Keep the messages that are sent meanwhile; the yielded function checks that none is missing."""
+    """Keep the messages that are sent meanwhile.
+
+    The yielded function checks that none is missing.
+    """
     sent = control.store.sent_messages
     ended = threading.Event()
     holder = f"{current_user()}, process {os.getpid()}"
@@ -161,9 +169,12 @@ def _read_queues(control: Control, messages: MessageSpool, report: Progress) -> 
     workers = WorkerSurvey(control, report)
     workers.request_reports()
     report("reading queues again")
-    # Queues without a consumer too: workers cancel theirs while all of their executors are in long calls.
+    # Queues without a consumer too: workers cancel theirs while all of their executors are in long
+    # calls.
     _copy(control, names, messages, report)
-    workers.complete(names, lambda some: _copy(control, some, messages, report), messages.contains)
+    workers.complete(
+        names, lambda queue_names: _copy(control, queue_names, messages, report), messages.contains
+    )
     workers.end()
     _wait_for_calls(control, messages, report)
 
@@ -173,23 +184,23 @@ def _copy(
 ) -> None:
     count = 0
 
-    def take(some: list[Outgoing]) -> None:
+    def take(batch: list[Outgoing]) -> None:
         nonlocal count
         # The scheduler moves messages aside while it replaces a queue, and then returns them.
         messages.take(
             [
                 structs.replace(copy, queue=copy.queue.removesuffix(orphaned_queues.ASIDE))
-                for copy in some
+                for copy in batch
             ]
         )
-        count += len(some)
+        count += len(batch)
         report(f"reading queues: {plural(count, 'message')}")
 
     control.broker.export(names, take)
 
 
 def _wait_for_calls(control: Control, messages: MessageSpool, report: Progress) -> None:
-    """Wait until the message of each call that a worker runs is in the database, or in `messages`."""
+    """Wait until the message of each running call is in the database or in `messages`."""
     received = control.clock.now() + _SKEW
     quiet_at = control.clock.monotonic() + QUIET_PERIOD
 
@@ -209,8 +220,8 @@ def restore(
 ) -> Loaded:
     """Restore a backup, or a dump of the database, into an empty cluster without running daemons.
 
-    With `replace`, what the cluster contains is deleted. The restored messages are in the outbox: the scheduler
-    sends them when it starts.
+    With `replace`, what the cluster contains is deleted. The restored messages are in the outbox:
+    the scheduler sends them when it starts.
 
     Raises:
         InvalidInput: the file is damaged; nothing was changed.
@@ -242,7 +253,10 @@ def restore(
 
 
 def describe_repeated_work(control: Control, loaded: Loaded) -> str:
-    """Return a warning if daemons would start work that the original cluster has, too; else an empty text."""
+    """Return a warning if daemons would start work that the original cluster has, too.
+
+    The text is empty if there is no such work.
+    """
     schedules = [socket.spec.schedule for socket in control.store.flows.sockets()]
     counts = {
         "message": message_count(loaded.rows),
@@ -283,18 +297,19 @@ def content(control: Control) -> str:
 
 def _count_waiting(control: Control) -> Counter[str]:
     """Return the number of messages in each queue of the broker."""
-    found: Counter[str] = Counter()
+    counts: Counter[str] = Counter()
     control.broker.export(
-        queues.every_queue(control), lambda some: found.update(copy.queue for copy in some)
+        queues.every_queue(control), lambda batch: counts.update(copy.queue for copy in batch)
     )
-    return found
+    return counts
 
 
 def _refuse_daemons(control: Control) -> None:
     if running := control.store.fleet.running_daemons():
         raise Refused(
             f"daemons are running: {', '.join(running)}",
-            remedy="stop them on all hosts (`flowctl down`, or systemctl stop); after a crash, wait 15 seconds",
+            remedy="stop them on all hosts (`flowctl down`, or systemctl stop); after a crash, "
+            "wait 15 seconds",
         )
 
 
@@ -323,11 +338,11 @@ def contents(stream: BinaryIO, name: str) -> Contents:
         line = reader.next()
         while not line.startswith('{"rows"'):
             part = reader.read(line, TableHeader)
-            shown = {
+            collectors = {
                 "network": ("name", networks.append),
                 **dict.fromkeys(_message_tables(), ("queue", _adder(messages))),
             }
-            column, add = shown.get(part.table, ("", None))
+            column, add = collectors.get(part.table, ("", None))
             while (line := reader.next()).startswith("["):
                 counts[part.table] += 1
                 if add:

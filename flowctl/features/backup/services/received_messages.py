@@ -1,7 +1,7 @@
 """Completes a backup with the messages that workers had received while RabbitMQ's queues were read.
 
-A message that a reading missed was held by a worker. When the workers are asked afterwards, it is in one of
-these states:
+A message that a reading missed was held by a worker. When the workers are asked afterwards, it is
+in one of these states:
 
 - acknowledged: its call is in the database;
 - still held: the worker stores a copy;
@@ -45,7 +45,8 @@ class WorkerSurvey:
     def request_reports(self) -> tuple[dict[str, str], set[str]]:
         """Have all workers store their messages, and return what happened since the last request.
 
-        That is the queue by ID of returned messages, and the queues to which unknown ones may have returned.
+        That is the queue by ID of returned messages, and the queues to which unknown ones may have
+        returned.
 
         Raises:
             TimedOut: a worker does not answer.
@@ -74,12 +75,16 @@ class WorkerSurvey:
         read: Callable[[Collection[str]], None],
         is_copied: Callable[[str], bool],
     ) -> None:
-        """Read queues again until no message can be missing; they were read once since the last `request_reports`.
+        """Read queues again until no message can be missing.
+
+        They were read once since the last `request_reports`.
 
         Raises:
-            TimedOut: a worker does not answer, or workers keep ending or returning the same messages.
+            TimedOut: a worker does not answer, or workers keep ending or returning the same
+                messages.
         """
-        unsure, missing = set(queues), dict[str, str]()
+        unsure = set(queues)
+        missing: dict[str, str] = {}
 
         def look() -> ConditionState:
             nonlocal unsure, missing
@@ -95,7 +100,8 @@ class WorkerSurvey:
                 read(again)
             return ConditionState(
                 not again,
-                f"the backup is incomplete: workers keep ending or returning messages of {', '.join(again)}",
+                "the backup is incomplete: workers keep ending or returning messages of "
+                f"{', '.join(again)}",
                 "see `flowctl status`; stop their processors, and repeat the backup",
             )
 

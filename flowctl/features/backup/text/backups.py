@@ -29,7 +29,13 @@ def sheet(
         ("messages", f"{counts['messages']:,} in {plural(len(messages), 'queue')}"),
     )
     document = {
-        "name": name, "at": at, "flowctl": version, "schema": schema, "networks": networks,
-        **counts, "queues": messages, "rows": rows,
-    }  # fmt: skip
+        "name": name,
+        "at": at,
+        "flowctl": version,
+        "schema": schema,
+        "networks": networks,
+        **counts,
+        "queues": messages,
+        "rows": rows,
+    }
     return Sheet("backup", name, properties, document)
