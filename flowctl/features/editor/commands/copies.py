@@ -49,12 +49,14 @@ def processor(
     session = session_of(ctx)
     limit = seconds(timeout)
     with session.control(timeout=limit) as control:
-        made = copies.copy_processor(control, name, target)
-        _show(session, made, f"processor {name} copied to {address_of(made.network, made.name)}")
+        copied = copies.copy_processor(control, name, target)
+        _show(
+            session, copied, f"processor {name} copied to {address_of(copied.network, copied.name)}"
+        )
         if wait:
             outcome = health.await_processors(
                 control,
-                [(made.network, made.name)],
+                [(copied.network, copied.name)],
                 timeout=limit,
                 on_change=lambda sentence: print_message(session.flags, f"waiting: {sentence}"),
             )
@@ -79,29 +81,30 @@ def network(
     session = session_of(ctx)
     limit = seconds(timeout)
     with session.control(timeout=limit) as control:
-        made = copies.copy_network(control, name, target)
-        _show(session, made, f"network {name} copied to {target}")
+        copied = copies.copy_network(control, name, target)
+        _show(session, copied, f"network {name} copied to {target}")
         if wait:
             await_network(session, control, target, health.NOTHING_BEFORE, limit)
 
 
-def _show(session: Session, made: Copied, message: str) -> None:
-    kind, name = ("processor", made.name) if made.name else ("network", made.network)
-    show_done(session.flags, kind, name, message, builtin(made))
-    for old, new in made.plugs.items():
+def _show(session: Session, copied: Copied, message: str) -> None:
+    kind, name = ("processor", copied.name) if copied.name else ("network", copied.network)
+    show_done(session.flags, kind, name, message, builtin(copied))
+    for old, new in copied.plugs.items():
         print_message(
             session.flags,
             f'plug {old} is called {new} in the copy: change plugs["{old}"] in its code',
         )
-    if made.links:
+    if copied.links:
         print_message(
-            session.flags, f"not copied, since they lead to other networks: {first_of(made.links)}"
+            session.flags,
+            f"not copied, since they lead to other networks: {first_of(copied.links)}",
         )
-    for secret in made.missing_secrets:
+    for secret in copied.missing_secrets:
         print_message(session.flags, f"secret {secret} has no value: flowctl secret set {secret}")
-    if made.schedules:
-        first = address_of(made.network, made.schedules[0])
-        what = first_of(made.schedules)
+    if copied.schedules:
+        first = address_of(copied.network, copied.schedules[0])
+        what = first_of(copied.schedules)
         print_message(
             session.flags,
             f"scheduled from now on: {what}; to pause: flowctl schedule pause {first}",

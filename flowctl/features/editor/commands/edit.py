@@ -47,13 +47,13 @@ def edit(
         raise InvalidInput("expected one object", remedy=f"flowctl edit {kind} NAME")
     with session.control() as control:
         planned = _edit_until_valid(session, control, editing.draft(control, kind, name))
-        found = recipes.with_affected(control, planned)
-        warn(session, [found])
-        write_stderr(plan_text(found.changes, found.waiting, found.affected))
+        plan = recipes.with_affected(control, planned)
+        warn(session, [plan])
+        write_stderr(plan_text(plan.changes, plan.waiting, plan.affected))
         session.confirm("Apply?", yes=yes)
-        message = editing.apply(control, found)
-    document = plan_document(found.changes, found.waiting, found.revision, found.affected)
-    show_done(session.flags, "network", found.changes.network, message, document)
+        message = editing.apply(control, plan)
+    document = plan_document(plan.changes, plan.waiting, plan.revision, plan.affected)
+    show_done(session.flags, "network", plan.changes.network, message, document)
 
 
 def _edit_until_valid(session: Session, control: Control, draft: editing.TextDraft) -> Plan:

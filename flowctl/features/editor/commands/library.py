@@ -47,9 +47,9 @@ def search(
 
 def _list(session: Session, text: str) -> None:
     with session.control() as control:
-        found = library.list_entries(control, text)
-        older = library.find_outdated(control)
-        show_table(view.entries(found, older, control.clock.now()), session.flags)
+        entries = library.list_entries(control, text)
+        outdated = library.find_outdated(control)
+        show_table(view.entries(entries, outdated, control.clock.now()), session.flags)
 
 
 @app.command(name="show", epilog="flowctl library show http-request")
@@ -82,14 +82,15 @@ def add(
 ) -> None:
     """Save processors, and the plugs between them, as a new version of an entry.
 
-    Everyone who uses this cluster can read the code and the values in `env`; secrets are saved by name only.
+    Everyone who uses this cluster can read the code and the values in `env`; secrets are saved by
+    name only.
     """
     session = session_of(ctx)
     with session.control() as control:
-        made = library.add(control, name, processors, description)
-        sentence = f"library entry {made.address} saved"
-        show_done(session.flags, "library", made.name, sentence, {"number": made.version})
-        if exposed := library.describe_exposed(made):
+        entry = library.add(control, name, processors, description)
+        sentence = f"library entry {entry.address} saved"
+        show_done(session.flags, "library", entry.name, sentence, {"number": entry.version})
+        if exposed := library.describe_exposed(entry):
             print_message(session.flags, f"warning: {exposed}")
 
 
@@ -182,7 +183,7 @@ def update(
     with session.control() as control:
         plans = [library.plan_update(control, processor, overwrite=overwrite)]
         if dry_run:
-            show_plans(session, [recipes.with_affected(control, item) for item in plans])
+            show_plans(session, [recipes.with_affected(control, plan) for plan in plans])
             return
         confirm(session, control, plans, "Update?", yes=yes)
         acting = control.with_comment(f"updated {processor} from the library")

@@ -40,14 +40,14 @@ def possible_plugs(
     """Return the plugs that can be added from a socket, the most usual first.
 
     Results come before errors. If a function requires several arguments, those without a plug come
-    first, and the plug that fills no particular argument comes last. Behind a generator, each plug is
-    followed by one that gathers the results in a list, and waits for the retry of failed ones. Plugs that
-    close a cycle come after all others, with permission to do so. `read` returns the text of files of
-    `path` sources, for the arguments of functions.
-    `ends` are those of this network, if it uses others as processors.
+    first, and the plug that fills no particular argument comes last. Behind a generator, each plug
+    is followed by one that gathers the results in a list, and waits for the retry of failed ones.
+    Plugs that close a cycle come after all others, with permission to do so. `read` returns the
+    text of files of `path` sources, for the arguments of functions. `ends` are those of this
+    network, if it uses others as processors.
     """
     ends = ends or PlugEnds(spec)
-    present = {_nature(plug) for plug in spec.plugs}
+    present = {_identity(plug) for plug in spec.plugs}
     targets = [target for target in _targets(ends, read) if target.name != source]
     required = {target.name: target.required for target in targets}
     filled = {(plug.target, plug.argument) for plug in spec.plugs}
@@ -58,10 +58,10 @@ def possible_plugs(
     }
     starts = {source, *(wire.source for wires in carriers.values() for wire in wires)}
     upstream = {socket for start in starts for socket in _upstream(start, ends.plugs)}
-    found = [
+    plugs = [
         structs.replace(plug, allow_cycle=any(wire.target in upstream for wire in wires))
         for plug, wires in carriers.items()
-        if _nature(plug) not in present
+        if _identity(plug) not in present
     ]
     generators = [
         name
@@ -69,9 +69,9 @@ def possible_plugs(
         if name in ends.sockets and _is_generator(ends.sockets[SocketName(name)], read)
         if any(_is_scattered(start, name, ends.plugs) for start in starts)
     ]
-    found += [
+    plugs += [
         structs.replace(plug, gather=generator, on_failure=OnFailure.WAIT)
-        for plug in found
+        for plug in plugs
         for generator in generators
         if _can_gather(plug, ends) and not required[plug.target]
     ]
@@ -80,11 +80,16 @@ def possible_plugs(
         needs = required[plug.target]
         is_missing = plug.argument in needs and (plug.target, plug.argument) not in filled
         is_usual = is_missing if needs else not plug.argument
-        order = 0 if is_usual else 1 if plug.argument else 2
+        if is_usual:
+            order = 0
+        elif plug.argument:
+            order = 1
+        else:
+            order = 2
         return plug.allow_cycle, plug.kind is not PlugKind.RESULT, order, places[plug.target]
 
     places = {target.name: place for place, target in enumerate(targets)}
-    return sorted(found, key=rank)
+    return sorted(plugs, key=rank)
 
 
 def _is_generator(end: PlugEnd, read: Read | None) -> bool:
@@ -93,7 +98,7 @@ def _is_generator(end: PlugEnd, read: Read | None) -> bool:
 
 
 def _is_scattered(socket: str, generator: str, plugs: Sequence[PlugSpec]) -> bool:
-    """Return whether values of a generator reach a socket one by one, without a plug that gathers them."""
+    """Return whether a generator's values reach a socket one by one, without being gathered."""
     return generator in _upstream(socket, [plug for plug in plugs if plug.gather != generator])
 
 
@@ -111,21 +116,21 @@ def _upstream(socket: str, plugs: Sequence[PlugSpec]) -> set[str]:
     for plug in plugs:
         if not plug.allow_cycle:
             feeding.setdefault(plug.target, []).append(plug.source)
-    found = set[str]()
+    reached = set[str]()
     waiting = [socket]
     while waiting:
-        fresh = set(feeding.get(waiting.pop(), ())) - found
-        found |= fresh
+        fresh = set(feeding.get(waiting.pop(), ())) - reached
+        reached |= fresh
         waiting.extend(fresh)
-    return found
+    return reached
 
 
 def add_plug(spec: NetworkSpec, plug: PlugSpec) -> NetworkSpec:
     """Return the network with a plug.
 
-    If it is the first that fills an argument of its target, the target combines only values of the same
-    run: what came from one message is joined again, whatever happened to other messages. Values of
-    different schedules never belong to the same run; they are combined in their order.
+    If it is the first that fills an argument of its target, the target combines only values of the
+    same run: what came from one message is joined again, whatever happened to other messages.
+    Values of different schedules never belong to the same run; they are combined in their order.
     """
     feeding = [
         other.source for other in spec.plugs if other.target == plug.target and other.argument
@@ -164,11 +169,14 @@ def _has_other_schedule(spec: NetworkSpec, source: str, others: Sequence[str]) -
         for socket in processor.sockets
         if socket.schedule
     }
-    mine, *rest = [scheduled & ({name} | _upstream(name, spec.plugs)) for name in (source, *others)]
-    return bool(mine) and not any(mine & other for other in rest)
+    of_source, *of_others = [
+        scheduled & ({name} | _upstream(name, spec.plugs)) for name in (source, *others)
+    ]
+    return bool(of_source) and not any(of_source & other for other in of_others)
 
 
-def _nature(plug: PlugSpec) -> tuple[str, ...]:
+def _identity(plug: PlugSpec) -> tuple[str, ...]:
+    """Return what identifies a plug, regardless of its settings."""
     return plug.source, plug.target, plug.argument, plug.kind, plug.route
 
 

@@ -1,7 +1,8 @@
 """The settings of a network as forms, generated from the grammar of recipes. Pure.
 
-A form shows one mapping of a recipe, which its path names: `()` is the network, `("processors", "price")` a
-processor, and `("processors", "price", "retry")` its retries. Plugs have their names instead of numbers.
+A form shows one mapping of a recipe, which its path names: `()` is the network,
+`("processors", "price")` a processor, and `("processors", "price", "retry")` its retries. Plugs
+have their names instead of numbers.
 """
 
 from __future__ import annotations
@@ -44,7 +45,7 @@ _ONLY_FOR = {
     **dict.fromkeys(INLINE, frozenset({"data"})),
     "routes": frozenset({"router"}),
 }
-"""The types of processors that accept a key of a processor or socket; all types accept the others."""
+"""The types of processors that accept each of these keys; all types accept the other keys."""
 
 _LONG = frozenset({"code", "csv"})
 """Keys whose values are files rather than words."""
@@ -86,22 +87,26 @@ class Field(Struct, frozen=True, kw_only=True):
 
 
 _FIRST = frozenset({"type", "source", "sockets"})
-"""Keys of a processor that forms begin with: `sockets`, which contain the schedules, come last in recipes."""
+"""Keys of a processor that forms begin with.
+
+In recipes, `sockets`, which contain the schedules, come last.
+"""
 
 
 def fields(spec: NetworkSpec, path: Path, settings: Sequence[Setting] = ()) -> tuple[Field, ...]:
-    """Return the form of a part of a network after some settings; empty if there is no such part."""
+    """Return the form of a part of a network after some settings; empty if it does not exist."""
     document = _document(spec, settings)
     users = "" if path else ", ".join(sorted(set(users_of_code(document).values()) - {""}))
-    found = part(document if path else with_shared_user(document), path)
-    if found is None:
+    section = part(document if path else with_shared_user(document), path)
+    if section is None:
         return ()
-    keys, values = found
+    keys, values = section
     if isinstance(keys, MapOf):
         return (*(_entry(keys, name, value) for name, value in values.items()), _new_entry(keys))
     left_out = _excluded_keys(document, path) - values.keys()
-    defaults = {key.name: key.default or "required" * key.required for key in keys.keys}
-    defaults |= {"run_as": users} if users else {}
+    defaults = {key.name: key.default or ("required" if key.required else "") for key in keys.keys}
+    if users:
+        defaults["run_as"] = users
     return tuple(
         structs.replace(
             _field(key.kind, key.name, values.get(key.name, UNSET)),
@@ -124,10 +129,10 @@ def set_text(
         InvalidInput: a new entry has no value, or its name is in use.
         Refused: another user deleted the object.
     """
-    found = part(_document(spec, settings), path)
-    if found is None:
+    section = part(_document(spec, settings), path)
+    if section is None:
         raise Refused(f"{'.'.join(path)} does not exist any more")
-    keys, values = found
+    keys, values = section
     if field.is_new:
         assert isinstance(keys, MapOf), "only mappings have new entries"
         name, value = _named_value(keys, text.strip())
@@ -150,15 +155,18 @@ def with_settings(
     """
     values = from_form_document(_document(spec, settings))
     source = f"network {spec.name}"
-    found = from_values(values, source=source, folder=folder, auto_concurrency=auto_concurrency)
+    changed = from_values(values, source=source, folder=folder, auto_concurrency=auto_concurrency)
     paths = {setting.path for setting in settings}
     present = {
-        own.name: own.concurrency
-        for own in spec.processors
-        if ("processors", own.name, "concurrency") not in paths
+        processor.name: processor.concurrency
+        for processor in spec.processors
+        if ("processors", processor.name, "concurrency") not in paths
     }
-    processors = tuple(_with_concurrency(own, present.get(own.name, 0)) for own in found.processors)
-    return structs.replace(found, processors=processors, comments=spec.comments)
+    processors = tuple(
+        _with_concurrency(processor, present.get(processor.name, 0))
+        for processor in changed.processors
+    )
+    return structs.replace(changed, processors=processors, comments=spec.comments)
 
 
 def _with_concurrency(spec: ProcessorSpec, present: int) -> ProcessorSpec:
@@ -180,14 +188,19 @@ def _document(spec: NetworkSpec, settings: Sequence[Setting]) -> Values:
 
 
 def is_about(error: RecipeError, setting: Setting) -> bool:
-    """Return whether an error is about a setting itself, and not about others that it needs or contradicts."""
+    """Return whether an error is about a setting itself.
+
+    The other errors are about settings that it needs or contradicts.
+    """
     path = setting.path
     is_object = isinstance(setting.value, dict) and not object_at(path)[2]
     if is_object or setting.value == {}:  # which get their settings one by one
         return False
-    own = ".".join(("plugs", *path[2:]) if path[0] == "plugs" else path)
+    own_path = ".".join(("plugs", *path[2:]) if path[0] == "plugs" else path)
     places = [re.sub(r"^plugs\[\d+\]", "plugs", problem.path) for problem in error.problems]
-    return any(not place or f"{place}.".startswith((f"{own}.", f"{own}[")) for place in places)
+    return any(
+        not place or f"{place}.".startswith((f"{own_path}.", f"{own_path}[")) for place in places
+    )
 
 
 def path_of(kind: str, name: str) -> Path:
@@ -196,9 +209,9 @@ def path_of(kind: str, name: str) -> Path:
     >>> path_of("socket", "price.total"), path_of("network", "shop")
     (('processors', 'price', 'sockets', 'total'), ())
     """
-    owner, own = split_socket(SocketName(name))
+    owner, short_name = split_socket(SocketName(name))
     if kind == "socket":
-        return ("processors", owner, "sockets", own)
+        return ("processors", owner, "sockets", short_name)
     return () if kind == "network" else (f"{kind}s", name)
 
 
@@ -245,7 +258,9 @@ def _choices(spec: NetworkSpec, key: Key) -> tuple[str, ...]:
         return ()
     if key.kind in (scalars.END, scalars.ADDRESS):
         return tuple(
-            socket_name(own.name, socket.name) for own in spec.processors for socket in own.sockets
+            socket_name(owner.name, socket.name)
+            for owner in spec.processors
+            for socket in owner.sockets
         )
     if key.name == "processor":
         return tuple(processor.name for processor in spec.processors)
@@ -262,24 +277,27 @@ def _summary(kind: Kind, value: Any) -> str:
 
 def _entry(keys: MapOf, name: str, value: Any) -> Field:
     kind = keys.value.long if isinstance(keys.value, Forms) else keys.value
-    words = kind.title.capitalize() + "." if isinstance(kind, RecordKind) else ""
-    return structs.replace(_field(keys.value, name, value), help=words, is_entry=True)
+    help_text = kind.title.capitalize() + "." if isinstance(kind, RecordKind) else ""
+    return structs.replace(_field(keys.value, name, value), help=help_text, is_entry=True)
 
 
 def _new_entry(keys: MapOf) -> Field:
-    words = f"NAME: VALUE. The value is {describe_kind(keys.value)}"
+    expects = f"NAME: VALUE. The value is {describe_kind(keys.value)}"
     if keys.value is PLUG:
-        words = PLUG.short.expects
+        expects = PLUG.short.expects
     elif _may_be_empty(keys.value):
-        words = keys.key.expects
-    found = _field(keys.value, "+", UNSET)
+        expects = keys.key.expects
+    field = _field(keys.value, "+", UNSET)
     return structs.replace(
-        found, default="add", help="Add an entry.", expects=words, is_typed=True, is_new=True
+        field, default="add", help="Add an entry.", expects=expects, is_typed=True, is_new=True
     )
 
 
 def _may_be_empty(kind: Kind) -> bool:
-    """Return whether an entry may be added by its name, because its settings have a form or a default."""
+    """Return whether an entry may be added by its name alone.
+
+    That is so if its settings have a form or a default.
+    """
     if isinstance(kind, Forms):
         return isinstance(kind.long, RecordKind) and not any(key.required for key in kind.long.keys)
     return isinstance(kind, RecordKind)
@@ -299,7 +317,7 @@ def _named_value(keys: MapOf, text: str) -> tuple[str, Any]:
 
 
 def _excluded_keys(document: Values, path: Path) -> set[str]:
-    """Return the keys that the type of a processor does not accept, or that only recipe files have."""
+    """Return the keys that a processor's type does not accept, or that only recipe files have."""
     if path[:1] != ("processors",) or not path[1:]:
         return set() if path else {"source", "env", "env_file", "variables"}
     owner = document["processors"][path[1]]

@@ -48,7 +48,9 @@ def to_form_document(spec: NetworkSpec) -> Values:
     values = recipe_values(spec)
     plugs = zip(spec.plugs, values.get("plugs", ()), strict=True)
     for owner in spec.processors:
-        for socket in owner.sockets if owner.type in CANVASES else ():  # recipes may omit them
+        if owner.type not in CANVASES:
+            continue
+        for socket in owner.sockets:  # recipes may omit them
             present = values["processors"][owner.name].setdefault("sockets", {})
             present.setdefault(socket.name, {})
     return {**values, "plugs": {plug_name(plug): value for plug, value in plugs}}
@@ -80,9 +82,12 @@ def replace_at(document: Values, path: Path, value: Any) -> Values:
 
 
 def _with_on_failure(document: Values, plug: Path, *, gathers: bool) -> Values:
-    """Return a recipe in which a plug that begins to gather waits for retries, and one that stops has no choice."""
-    found = part(document, plug)
-    present = found[1] if found else {}
+    """Return a recipe with `on_failure` adapted to a change of `gather`.
+
+    A plug that begins to gather waits for retries; one that stops gathering loses the setting.
+    """
+    section = part(document, plug)
+    present = section[1] if section else {}
     if gathers and present.keys() & {"gather", "on_failure"}:
         return document
     return replace_at(document, (*plug, "on_failure"), OnFailure.WAIT.value if gathers else UNSET)
@@ -101,7 +106,10 @@ def with_shared_user(document: Values) -> Values:
 
 
 def users_of_code(document: Values) -> dict[str, str]:
-    """Return the user of each processor to which `run_as` of a network applies; empty for the default."""
+    """Return the user of each processor to which `run_as` of a network applies.
+
+    The default user is an empty text.
+    """
     return {
         name: values.get("run_as", "")
         for name, values in document.get("processors", {}).items()
@@ -133,11 +141,11 @@ def _long(kind: Forms, value: Any) -> Values:
     """Return a value that is written in its short form as a mapping."""
     if value is UNSET:
         return {}
-    found = kind.short.convert(Scalar(NOWHERE, str(value), value))
-    if not isinstance(found, Mapping) or not isinstance(kind.long, RecordKind):
+    converted = kind.short.convert(Scalar(NOWHERE, str(value), value))
+    if not isinstance(converted, Mapping) or not isinstance(kind.long, RecordKind):
         return {}
     kinds = {key.name: key.kind for key in kind.long.keys}
-    return {name: _text(kinds[name], item) for name, item in found.items()}
+    return {name: _text(kinds[name], member) for name, member in converted.items()}
 
 
 def _text(kind: Kind, value: Any) -> Any:

@@ -1,4 +1,7 @@
-"""The text of a value in a form: what a recipe contains after the key; lists and mappings need no brackets."""
+"""The text of a value in a form: what a recipe contains after the key.
+
+Lists and mappings need no brackets.
+"""
 
 from __future__ import annotations
 
@@ -69,8 +72,10 @@ def format_value(kind: Kind, value: Any) -> str:
     >>> from flowctl.recipe.syntax import scalars
     >>> format_value(MapOf(scalars.NAMED, scalars.TEXT), {"min": 1, "max": "1"})
     'min: 1, max: "1"'
-    >>> format_value(ListOf(scalars.TEXT), ["httpx>=0.27", "a, b"]), format_value(scalars.BOOLEAN, True)
-    ('httpx>=0.27, "a, b"', 'true')
+    >>> format_value(ListOf(scalars.TEXT), ["httpx>=0.27", "a, b"])
+    'httpx>=0.27, "a, b"'
+    >>> format_value(scalars.BOOLEAN, True)
+    'true'
     """
     if isinstance(value, str) and isinstance(kind, Plain | Forms):
         seems_long = isinstance(kind, Forms) and _is_long(kind.long, value)
@@ -84,7 +89,10 @@ def format_value(kind: Kind, value: Any) -> str:
 def _format_nested(value: Any) -> str:
     """Return a value as it is written within a list or mapping in one line."""
     if isinstance(value, Mapping):
-        return f"{{{', '.join(f'{_format_nested(str(key))}: {_format_nested(item)}' for key, item in value.items())}}}"
+        pairs = (
+            f"{_format_nested(str(key))}: {_format_nested(member)}" for key, member in value.items()
+        )
+        return "{" + ", ".join(pairs) + "}"
     if isinstance(value, list):
         return f"[{', '.join(map(_format_nested, value))}]"
     if isinstance(value, str) and _WORD.fullmatch(value) and isinstance(resolve(value), str):
@@ -95,11 +103,13 @@ def _format_nested(value: Any) -> str:
 def _json(value: Any) -> str:
     """Return a value as JSON, with the control characters escaped that recipes cannot contain."""
     text = json.dumps(value, ensure_ascii=False)
-    return _CONTROL.sub(lambda found: f"\\u{ord(found[0]):04x}", text)
+    return _CONTROL.sub(lambda match: f"\\u{ord(match[0]):04x}", text)
 
 
 def quote(text: str) -> str:
-    """Return a text as a field shows it: an empty one, or one of several lines, as a string of JSON.
+    """Return a text as a field shows it.
+
+    An empty text, or one of several lines, is shown as a string of JSON.
 
     >>> quote("a: b"), quote(""), quote("a\\nb")
     ('a: b', '""', '"a\\\\nb"')
@@ -132,7 +142,10 @@ def parse_value(kind: Kind, text: str) -> Any:
 def _refuse(notes: Notes) -> None:
     """Raise `RecipeError` if there are problems; their lines mean nothing in a form."""
     if notes.problems:
-        problems = (Problem(p.message, path=p.path, remedy=p.remedy) for p in notes.problems)
+        problems = (
+            Problem(problem.message, path=problem.path, remedy=problem.remedy)
+            for problem in notes.problems
+        )
         raise RecipeError(tuple(problems), source="the field")
 
 
@@ -152,10 +165,10 @@ def _tree(kind: Kind, text: str) -> Node:
     if isinstance(kind, MapOf | RecordKind | Variants) and text[:1] != "{":
         text = f"{{{text}}}"
     notes = Notes()
-    found = read_tree(f"value: {text}", notes)
+    tree = read_tree(f"value: {text}", notes)
     _refuse(notes)
-    assert isinstance(found, MappingNode), "a problem would have been noted"
-    return found.entries[0].value
+    assert isinstance(tree, MappingNode), "a problem would have been noted"
+    return tree.entries[0].value
 
 
 def _is_long(long: RecordKind | ListOf, text: str) -> bool:
@@ -173,7 +186,7 @@ def _value(kind: Kind, node: Node) -> Any:
     if isinstance(kind, ListOf) and isinstance(node, Listing):
         return [_value(kind.item, item) for item in node.items]
     if isinstance(kind, MapOf | RecordKind) and isinstance(node, MappingNode):
-        return {e.key: _value(_kind_of(kind, e.key), e.value) for e in node.entries}
+        return {entry.key: _value(_kind_of(kind, entry.key), entry.value) for entry in node.entries}
     if isinstance(kind, Plain) and isinstance(node, Scalar) and node.text:
         return node.text if _is_text(kind, node.text) else resolve(node.text)
     if isinstance(kind, Anything):  # plain values do not show any more that `01234` may be a text

@@ -1,4 +1,7 @@
-"""The sockets that new plugs of a network can connect, with those of the networks that it uses as processors. Pure."""
+"""The sockets that new plugs of a network can connect. Pure.
+
+They include those of the networks that it uses as processors.
+"""
 
 from __future__ import annotations
 
@@ -28,18 +31,20 @@ class PlugEnds:
         parts = self._parts.values()
         names = {name: socket for part in parts for name, socket in part.name_sockets().items()}
         copies = [copy for part in parts for copy in part.processors({})]
-        self._processors = {item.name: item for item in (*spec.processors, *copies)}
-        own = {
+        self._processors = {processor.name: processor for processor in (*spec.processors, *copies)}
+        all_ends = {
             socket_name(processor.name, socket.name): PlugEnd(processor, socket)
             for processor in self._processors.values()
             for socket in processor.sockets
         }
         inside = {copy.name for copy in copies}
-        self.sockets = {name: end for name, end in own.items() if processor_of(name) not in inside}
+        self.sockets = {
+            name: end for name, end in all_ends.items() if processor_of(name) not in inside
+        }
         self.sockets |= {
-            SocketName(name): own[SocketName(socket)]
+            SocketName(name): all_ends[SocketName(socket)]
             for name, socket in names.items()
-            if socket in own
+            if socket in all_ends
         }
         self.plugs = [wire for plug in spec.plugs for wire in self._carriers(plug, Notes())]
         """The plugs that carry the messages, also those within the networks that it uses."""
@@ -50,7 +55,10 @@ class PlugEnds:
         return [socket for socket in self.sockets if name in (processor_of(socket), socket)]
 
     def entries(self, user: str) -> dict[str, str]:
-        """Return the copied sockets by which values enter the network of a processor, by their names for plugs."""
+        """Return the copied sockets by which values enter the network of a processor.
+
+        The keys are their names for plugs.
+        """
         part = self._parts.get(user)
         return part.entries() if part else {}
 
@@ -58,27 +66,28 @@ class PlugEnds:
         return carriers("plug", plug, self._parts, notes)
 
     def carriers(self, plug: PlugSpec) -> list[PlugSpec]:
-        """Return the plugs that would carry the messages of a new one; none if it is not allowed."""
+        """Return the plugs that would carry the messages of a new one; none if it is invalid."""
         notes = Notes()
-        found = self._carriers(plug, notes)
-        for wire in found:
+        wires = self._carriers(plug, notes)
+        for wire in wires:
             check_ends("plug", wire, self._processors, notes)
-        return [] if notes.problems else found
+        return [] if notes.problems else wires
 
     def with_names(self, spec: NetworkSpec, plug: PlugSpec) -> NetworkSpec:
         """Return the network with the names of open sockets that a new plug needs."""
         processors = []
         for processor in spec.processors:
             part = self._parts.get(processor.name)
-            words = [
+            short_names = [
                 short_name_of(end)
                 for end in (plug.source, plug.target)
                 if part and processor_of(end) == processor.name
             ]
             chosen = {
-                word: part.user.open_sockets[word]
-                for word in words
-                if part and short_name_of(SocketName(part.user.open_sockets[word])) != word
+                short_name: part.user.open_sockets[short_name]
+                for short_name in short_names
+                if part
+                and short_name_of(SocketName(part.user.open_sockets[short_name])) != short_name
             }
             names = processor.open_sockets | chosen
             processors.append(

@@ -14,12 +14,18 @@ from flowctl.services.networks.recipe_files import FileChange
 
 def read(source: Source) -> FileChange | None:
     """Return the file of a module without changes; None if it is not on this machine."""
-    found = text_of(source, recipes.source_text)
-    return FileChange(Path(found[1]), found[0], found[0]) if found else None
+    text_and_path = text_of(source, recipes.source_text)
+    if not text_and_path:
+        return None
+    text = text_and_path[0]
+    return FileChange(Path(text_and_path[1]), text, text)
 
 
 def write(control: Control, network: str, change: FileChange) -> str:
-    """Only write a file, as `flowctl dev` applies it itself; return a summary, and raise as `save` does."""
+    """Only write a file, as `flowctl dev` applies it itself.
+
+    Returns a summary, and raises the same errors as `save`.
+    """
     control.may_write(Right.DEVELOP, network)
     change.write()
     return f"saved {change.file.name}"
@@ -33,11 +39,11 @@ def save(control: Control, network: str, change: FileChange) -> str:
         Denied: the user may not change code.
     """
     saved = write(control, network, change)
-    if not any(item.name == network for item in control.store.flows.networks()):
+    if not any(stored.name == network for stored in control.store.flows.networks()):
         return saved
     spec = recipes.present(control, network)[0]
     (planned,) = applying.plan(control, [recipes.Recipe(spec=spec, source="")])
-    edited = tuple(item for item in planned.changes.changes if item.edited)
+    edited = tuple(step for step in planned.changes.changes if step.edited)
     if not edited or edited != planned.changes.changes:
         return f"{saved}; workers load it when they start, if their host has this file"
     return "; ".join((saved, applying.apply(control, planned, "edit").summary, *planned.warnings))

@@ -1,4 +1,4 @@
-"""The list of what can be added to a draft: a processor, an entry of the library, or another network."""
+"""The list of what can be added to a draft: a processor, a library entry, or another network."""
 
 from __future__ import annotations
 
@@ -56,9 +56,12 @@ class AddMenu:
     """Adds to the draft in the graph what its user chooses from a list."""
 
     def __init__(
-        self, screen: PartScreen, network_editor: NetworkEditor,
-        processor_editor: ProcessorEditor, settings_editor: SettingsEditor,
-    ) -> None:  # fmt: skip
+        self,
+        screen: PartScreen,
+        network_editor: NetworkEditor,
+        processor_editor: ProcessorEditor,
+        settings_editor: SettingsEditor,
+    ) -> None:
         self._screen = screen
         self._network_editor = network_editor
         self._processor_editor = processor_editor
@@ -96,7 +99,11 @@ class AddMenu:
         self._screen.threads.submit(read, on_error)
 
     def _options(self, text: str) -> list[Option]:
-        """Return what has exactly this name, a new processor, what matches the text, and the types without code."""
+        """Return the options for a typed text.
+
+        Their order: what has exactly this name, a new processor, what matches the text, and the
+        types without code.
+        """
         text = text.strip()
         known = self._library_options(text.lower().split())
         if not text:
@@ -112,24 +119,26 @@ class AddMenu:
         except InvalidInput as error:
             return [*exact, (line((sentence(error), Tone.WARN)), partial(self._open, text)), *known]
 
-        def new(kind: str, words: str, act: Callable[..., None], type_: ProcessorType) -> Option:
+        def new(
+            kind: str, description: str, act: Callable[..., None], type_: ProcessorType
+        ) -> Option:
             add = partial(self._in_network, network, name, partial(act, name=name, type_=type_))
-            return self._option(text, kind, words, add)
+            return self._option(text, kind, description, add)
 
         prompt_code = self._processor_editor.prompt_code
         code = new("", "new processor; enter its code next", prompt_code, ProcessorType.TASK)
         router = new("router", _ROUTER, prompt_code, ProcessorType.ROUTER)
         others = [
-            new(str(type_), does, self._begin, type_) for type_, does in _WITHOUT_CODE.items()
+            new(str(type_), purpose, self._begin, type_) for type_, purpose in _WITHOUT_CODE.items()
         ]
         return [*exact, code, *known, router, *others]
 
     def _library_options(self, words: Sequence[str]) -> list[Option]:
-        """Return the entries of the library and the other networks that contain all of these words."""
+        """Return the library entries and the other networks that contain all of these words."""
         entries = [
             self._option(entry.name, "library", entry.description, partial(self._add_entry, entry))
             for entry in self._entries
-        ]  # fmt: skip
+        ]
         others = [
             self._option(other, "network", "use it as a processor", partial(self._embed, other))
             for other in (self._networks if self._network_editor.network else ())
@@ -140,10 +149,12 @@ class AddMenu:
             if all(word in option[0].text.lower() for word in words)
         ]
 
-    def _option(self, name: str, kind: str, words: str, act: Callable[[], None]) -> Option:
+    def _option(self, name: str, kind: str, description: str, act: Callable[[], None]) -> Option:
         shown = line(
-            (f"{name:<16}  ", Tone.NAME), (f"{kind}: " if kind else "", Tone.DIM), one_line(words, 200)
-        )  # fmt: skip
+            (f"{name:<16}  ", Tone.NAME),
+            (f"{kind}: " if kind else "", Tone.DIM),
+            one_line(description, 200),
+        )
         return shown, partial(self._network_editor.attempt, act)
 
     def _begin(self, network: str, name: str, type_: ProcessorType) -> None:
@@ -155,7 +166,9 @@ class AddMenu:
     def _embed(self, other: str) -> None:
         """Put a processor into the draft that stands for another network, and open its settings."""
         network = self._network_editor.network
-        used = {item.name for item in self._network_editor.draft_of(network).spec.processors}
+        used = {
+            processor.name for processor in self._network_editor.draft_of(network).spec.processors
+        }
         numbered = (f"{other}-{number}" for number in count(2))
         name = next(name for name in chain([other], numbered) if name not in used)
         path = path_of("processor", name)
@@ -164,7 +177,7 @@ class AddMenu:
     def _in_network(
         self, network: str, what: str, add: Callable[[str], object], typed: str = ""
     ) -> None:
-        """Add something to a network; if there is none yet, ask for its name until that is valid."""
+        """Add something to a network; if there is none yet, prompt until its name is valid."""
 
         def on_answer(text: str) -> None:
             try:
@@ -215,12 +228,15 @@ class AddMenu:
         self._in_network(self._network_editor.network, entry.name, partial(self._insert, entry))
 
     def _insert(self, entry: LibraryEntry, network: str) -> str:
-        """Put the processors of an entry into the draft, and return the first; names that are in use get a number."""
+        """Put the processors of an entry into the draft, and return the first.
+
+        Names that are in use get a number.
+        """
         spec = self._network_editor.draft_of(network).spec
         grown = library.insertion_edit(entry)(spec)
         added = [processor for processor in grown.processors if processor not in spec.processors]
-        words = f"add {entry.address} from the library"
-        self._network_editor.edit(network, words, lambda _spec: grown, Item(added[0].name))
+        description = f"add {entry.address} from the library"
+        self._network_editor.edit(network, description, lambda _spec: grown, Item(added[0].name))
         if names := library.to_adapt(added):
             message = (
                 f"the code of {', '.join(names)} selects plugs by name: adapt it to the new names"

@@ -51,12 +51,18 @@ KINDS = frozenset({*editing.KINDS, "failure"})
 
 
 class CodeEditor:
-    """Opens the editor for the selected object. Without a draft, a saved change is offered for applying."""
+    """Opens the editor for the selected object.
+
+    Without a draft, a saved change is offered for applying.
+    """
 
     def __init__(
-        self, screen: PartScreen, network_editor: NetworkEditor, processor_editor: ProcessorEditor,
+        self,
+        screen: PartScreen,
+        network_editor: NetworkEditor,
+        processor_editor: ProcessorEditor,
         action_runner: ActionRunner,
-    ) -> None:  # fmt: skip
+    ) -> None:
         self._screen = screen
         self._network_editor = network_editor
         self._processor_editor = processor_editor
@@ -109,33 +115,41 @@ class CodeEditor:
             self._list_choices(target, processor, spec, recipe)
 
     def _open_in_project(
-        self, target: Target, processor: Target, spec: ProcessorSpec, recipe: Callable[[], None] | None
-    ) -> None:  # fmt: skip
+        self,
+        target: Target,
+        processor: Target,
+        spec: ProcessorSpec,
+        recipe: Callable[[], None] | None,
+    ) -> None:
         """Open the file of the project at the line that failed, or else at the selected task."""
         screen = self._screen
         tried = self._tried_failure(processor)
 
-        def show(found: ProjectLine, remark: Remark) -> None:
-            panel = self._open_file(processor, found.file, _syntax_problem)
+        def show(location: ProjectLine, remark: Remark) -> None:
+            panel = self._open_file(processor, location.file, _syntax_problem)
             panel.suggest(remark)
 
         def read(control: Control) -> None:
             call = tried or _failure_of(control, target, processor)
             trace = call.failure.traceback if call and call.failure else ""
-            if call and (found := project_lines.of_failure(spec.source, trace)):
-                screen.call_later(show, found, Remark(failure_text(call), found.number))
-            elif found := project_lines.of_task(
+            if call and (location := project_lines.of_failure(spec.source, trace)):
+                screen.call_later(show, location, Remark(failure_text(call), location.number))
+            elif location := project_lines.of_task(
                 spec.source, _socket_of(control, target, processor)
             ):
-                screen.call_later(show, found, Remark(_SAVING, found.number, Tone.DIM))
+                screen.call_later(show, location, Remark(_SAVING, location.number, Tone.DIM))
             else:
                 screen.call_later(self._list_choices, target, processor, spec, recipe)
 
         screen.threads.submit(read, lambda error: screen.report(error.message, Tone.BAD))
 
     def _list_choices(
-        self, target: Target, processor: Target, spec: ProcessorSpec, recipe: Callable[[], None] | None
-    ) -> None:  # fmt: skip
+        self,
+        target: Target,
+        processor: Target,
+        spec: ProcessorSpec,
+        recipe: Callable[[], None] | None,
+    ) -> None:
         """List what can be changed of code that is in a repository or a folder."""
         screen = self._screen
         source = spec.source
@@ -157,11 +171,15 @@ class CodeEditor:
                 ("edit the file", partial(self._edit_file, target, processor, spec, file))
             )
         else:
-            place = f"the module {source.module} on the hosts of its workers. Edit it there, then restart it."
+            place = (
+                f"the module {source.module} on the hosts of its workers. Edit it there, "
+                "then restart it."
+            )
         if is_local and (is_git or file):
             choose = partial(self._processor_editor.choose_functions, network, spec)
             choices.append(("choose which functions are sockets", choose))
-        choices += [("edit the recipe: source and settings", recipe)] if recipe else []
+        if recipe:
+            choices.append(("edit the recipe: source and settings", recipe))
         options: list[Option] = [
             (line(text), partial(self._network_editor.attempt, act)) for text, act in choices
         ]
@@ -225,8 +243,11 @@ class CodeEditor:
             if call and (number := failing_lines.failing_line(trace, panel.text, file)):
                 panel.suggest(Remark(failure_text(call), number))
             elif "<override of " in trace:
-                words = f"The call failed in code that overrides this: flowctl update task {call and call.socket} --reset"
-                panel.suggest(Remark(words, tone=Tone.WARN))
+                message = (
+                    "The call failed in code that overrides this: "
+                    f"flowctl update task {call and call.socket} --reset"
+                )
+                panel.suggest(Remark(message, tone=Tone.WARN))
 
         def read(control: Control) -> None:
             screen.call_later(point, _failure_of(control, target, processor))
@@ -255,8 +276,8 @@ class CodeEditor:
                 if chosen == spec.source and not self._screen.drafts.of(network):
                     raise Refused(f"{name} has this commit already")
                 new = structs.replace(spec, source=chosen)
-                words = f"run commit {source.commit[:12]} in {name}"
-                editor.edit(network, words, lambda present: with_processor(present, new))
+                description = f"run commit {source.commit[:12]} in {name}"
+                editor.edit(network, description, lambda present: with_processor(present, new))
                 editor.offer(network, changes)
 
             editor.read_network(lambda _control: (processor.network, processor.name), change)
@@ -304,8 +325,10 @@ def _syntax_problem(code: str) -> Remark | None:
 
 def _socket_of(control: Control, target: Target, processor: Target) -> Socket | None:
     """Return the selected socket, or that of the selected failure."""
-    own = sockets.list_sockets(control, processor.network, processor.name)
-    return next((socket for socket in own if socket.name == target.name.partition(" ")[0]), None)
+    candidates = sockets.list_sockets(control, processor.network, processor.name)
+    return next(
+        (socket for socket in candidates if socket.name == target.name.partition(" ")[0]), None
+    )
 
 
 def _no_code(name: str, spec: ProcessorSpec | None) -> Refused:
@@ -325,9 +348,8 @@ def _processor_of(target: Target, control: Control) -> tuple[str, str]:
 
 def _failure_of(control: Control, target: Target, processor: Target) -> Call | None:
     """Return the latest failed call of the selection."""
-    socket, _, exception = (target.name if target.kind in ("socket", "failure") else "").partition(
-        " "
-    )
+    selected = target.name if target.kind in ("socket", "failure") else ""
+    socket, _, exception = selected.partition(" ")
     return failing_lines.latest_failure(
         control, processor.network, processor.name, socket, exception
     )

@@ -27,8 +27,8 @@ def show(screen: PartScreen, draft: Draft) -> None:
     sheet = TextSheet(f"Draft of {draft.network} against recorded calls", rows)
     screen.open_panel(sheet)
 
-    def draw(found: Sequence[Line]) -> None:
-        rows[:] = found
+    def draw(lines: Sequence[Line]) -> None:
+        rows[:] = lines
         if sheet.open:
             sheet.draw()
         else:
@@ -42,8 +42,8 @@ def show(screen: PartScreen, draft: Draft) -> None:
             on_progress=lambda text: screen.call_later(draw, [line((text, Tone.DIM))]),
         )
         planned = drafts.plan(control, draft)
-        (found,) = comparisons.compare(control, [planned.recipe], [planned], request)
-        screen.call_later(draw, comparison_lines(found))
+        (comparison,) = comparisons.compare(control, [planned.recipe], [planned], request)
+        screen.call_later(draw, comparison_lines(comparison))
 
     def on_error(error: FlowError) -> None:
         screen.call_later(draw, [line((printable(sentence(error)), Tone.BAD))])

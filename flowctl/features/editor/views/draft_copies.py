@@ -68,7 +68,7 @@ class DraftCopies:
         self._screen.open_prompt(Question(sign=sign, done=on_answer, start=start, hint=hint))
 
     def _choose(self, source: NetworkSpec, chosen: Sequence[str], text: str) -> None:
-        """Copy to a place such as `price-2` or `billing/price`; for several processors it is a network."""
+        """Copy to a place such as `price-2` or `billing/price`; several go to a network."""
         if not text:
             raise Refused("nothing was copied")
         network, name = split_name(text) if len(chosen) == 1 else (text, "")

@@ -23,7 +23,10 @@ Attempt = Callable[[Callable[[], None]], None]
 
 
 def prompt_for_file(screen: PartScreen, draft: Draft, manager: str, attempt: Attempt) -> None:
-    """Ask for the file to save a draft in; `manager` is the recipe that the network was applied from."""
+    """Ask for the file to save a draft in.
+
+    `manager` is the recipe that the network was applied from.
+    """
 
     def on_answer(place: str) -> None:
         if place.strip():

@@ -1,4 +1,7 @@
-"""A panel with settings: one line for each, with its help and errors in place, and a form for its parts."""
+"""A panel with settings.
+
+Each has one line, with its help and errors in place, and a form for its parts.
+"""
 
 from __future__ import annotations
 
@@ -74,7 +77,8 @@ class Form(Panel):
             empty = "" if field and (field.is_entry or field.is_new) else "   empty: default"
             return f"Enter accept   {choice}Esc cancel{empty}"
         keys = _keys(field)
-        keys += ["S network"] if self._path else []
+        if self._path:
+            keys.append("S network")
         return "   ".join([*keys, "Esc back" if self._is_inner else "Esc close"])
 
     @property
@@ -114,21 +118,21 @@ class Form(Panel):
             shown = line(name, text[:at], (text[at : at + 1] or " ", Tone.MATCH), text[at + 1 :])
             return cut_off(shown, width)
         value = (field.text, Tone.STRONG) if field.text else (field.default or "-", Tone.DIM)
-        found = cut_off(line(name, value), width)
-        return Line(found.spans, "cursor") if is_selected else found
+        row = cut_off(line(name, value), width)
+        return Line(row.spans, "cursor") if is_selected else row
 
     def _help(self, field: Field, width: int) -> list[Line]:
         """Return the help of a field, or why something is invalid, in a fixed number of lines."""
         expected = (f" Expected: {field.expects}" if field.is_typed else "", Tone.DIM)
         if self._error:
             more = () if self._was_warned or field.expects in self._error else (expected,)
-            found = wrap_words(line((self._error, Tone.BAD), *more), width)
+            lines = wrap_words(line((self._error, Tone.BAD), *more), width)
         else:
-            found = wrap_words(line(field.help, expected), width)
+            lines = wrap_words(line(field.help, expected), width)
             if problem := self._settings.problem:
                 text = f"not in the draft yet: {problem}"
-                found = [cut_off(line((text, Tone.WARN)), width), *found]
-        return [*found, *([line("")] * _HELP)][:_HELP]
+                lines = [cut_off(line((text, Tone.WARN)), width), *lines]
+        return [*lines, *([line("")] * _HELP)][:_HELP]
 
     def click_row(self, row: int) -> None:
         """Select a field; edit the one that is selected."""
@@ -186,7 +190,8 @@ class Form(Panel):
         outer = self._path[:-1]
         name = self._path[-1]
         names = [field.name for field in self._settings.fields(outer)]
-        self._path, self._at = outer, names.index(name) if name in names else 0
+        self._path = outer
+        self._at = names.index(name) if name in names else 0
 
     def _begin(self, field: Field) -> None:
         """Begin to edit a field: a text of several lines in an editor."""
@@ -196,7 +201,7 @@ class Form(Panel):
             self._typed = InputText(field.text, len(field.text))
 
     def _write(self, field: Field) -> None:
-        """Edit a field in the editor. It takes the place of this form, which is opened again then."""
+        """Edit a field in the editor, which replaces this form until it is closed."""
 
         # In lists and JSON, quotes belong to the items.
         before = unquote(field.text) if field.is_text else field.text
@@ -272,8 +277,10 @@ def _keys(field: Field | None) -> list[str]:
     if field is None or field.is_new:
         return ["Enter add"] if field else []
     keys = ["Enter change"] if field.is_typed else ["Enter open"]
-    keys += ["→ settings"] if field.is_typed and field.has_form else []
-    keys += ["e editor"] if field.is_typed and not field.choices else []
+    if field.is_typed and field.has_form:
+        keys.append("→ settings")
+    if field.is_typed and not field.choices:
+        keys.append("e editor")
     if field.is_entry:
         return [*keys, "D delete"]
     return [*keys, "D default"] if field.text else keys

@@ -39,11 +39,13 @@ class LibrarySaving:
 
         self._screen.open_prompt(
             Question(
-                sign=f"save {first_of(chosen)} to the library as: ", done=on_answer,
-                start=chosen[0] if len(chosen) == 1 else "", is_proposal=True,
+                sign=f"save {first_of(chosen)} to the library as: ",
+                done=on_answer,
+                start=chosen[0] if len(chosen) == 1 else "",
+                is_proposal=True,
                 hint="the name of an entry; a present one gets a new version",
             )
-        )  # fmt: skip
+        )
 
     def _describe(self, source: NetworkSpec, chosen: Sequence[str], name: str) -> None:
         if not name:

@@ -48,13 +48,13 @@ class MessageSender:
             raise Refused("a draft has no queues", remedy="t tries it, Enter applies it")
         if not editor.view.link().fresh:
             raise Refused("disconnected: nothing can be sent until the connection is back")
-        seen = editor.view.snapshot
-        assert seen is not None, "the data is fresh"
+        snapshot = editor.view.snapshot
+        assert snapshot is not None, "the data is fresh"
         # With the copies of other networks, whose functions may need several arguments.
-        processors = tuple(processor.spec for processor in seen.live.processors)
-        running = replace(seen.spec, processors=processors)
+        processors = tuple(processor.spec for processor in snapshot.live.processors)
+        running = replace(snapshot.spec, processors=processors)
         choose_socket(
-            self._screen, seen.spec, "Send to which socket?", partial(self._prompt, running)
+            self._screen, snapshot.spec, "Send to which socket?", partial(self._prompt, running)
         )
 
     def _prompt(self, spec: NetworkSpec, socket: str, typed: str = "") -> None:
@@ -62,10 +62,12 @@ class MessageSender:
         what = f"JSON object with {', '.join(names)}" if names else 'JSON, such as {"id": 7}'
         self._screen.open_prompt(
             Question(
-                sign=f"send to {socket}: ", hint=f"{what}; may end with --tag order=7", start=typed,
+                sign=f"send to {socket}: ",
+                hint=f"{what}; may end with --tag order=7",
+                start=typed,
                 done=partial(self._read, spec, socket),
             )
-        )  # fmt: skip
+        )
 
     def _read(self, spec: NetworkSpec, socket: str, text: str) -> None:
         """Send a typed message; an invalid one can be corrected."""
@@ -86,8 +88,8 @@ class MessageSender:
             (call_id,) = calls.send(control, sockets.find(control, address), [payload], options)
             return f"sent to {socket}: call {call_id[:12]}"
 
-        words = [*_words(payload), *(f"--tag={tag}" for tag in options.tags)]
-        self._action_runner.carry_out(act, line("flowctl", "send", address, *words))
+        arguments = [*_command_arguments(payload), *(f"--tag={tag}" for tag in options.tags)]
+        self._action_runner.carry_out(act, line("flowctl", "send", address, *arguments))
 
 
 def split_tags(text: str) -> tuple[str, list[str]]:
@@ -105,7 +107,7 @@ def split_tags(text: str) -> tuple[str, list[str]]:
     return text, []
 
 
-def _words(payload: Payload) -> list[str]:
+def _command_arguments(payload: Payload) -> list[str]:
     """Return a message as arguments of `flowctl send`."""
     if payload.content_type != ARGUMENTS:
         return [payload.body.decode()]

@@ -67,16 +67,16 @@ class NetworkEditor:
     @property
     def network(self) -> str:
         """The name of the network in the graph; empty if there is none yet."""
-        seen = self.view.snapshot
-        return seen.spec.name if seen else self.view.network
+        snapshot = self.view.snapshot
+        return snapshot.spec.name if snapshot else self.view.network
 
     def draft_of(self, network: str) -> Draft:
         """Return the draft of a network, or a new one."""
-        seen = self.view.snapshot if self.is_in_graph else None
+        snapshot = self.view.snapshot if self.is_in_graph else None
         if (draft := self._screen.drafts.of(network)) is not None:
             return draft
-        if seen is not None and seen.spec.name == network:
-            return drafted.begin(seen.spec, seen.revision)
+        if snapshot is not None and snapshot.spec.name == network:
+            return drafted.begin(snapshot.spec, snapshot.revision)
         if self._read is not None and self._read.network == network:
             return self._read
         return drafted.begin(NetworkSpec(name=network))
@@ -84,7 +84,10 @@ class NetworkEditor:
     def read_network(
         self, find: Callable[[Control], tuple[str, str]], then: Callable[[str, str], None]
     ) -> None:
-        """Read a network for an edit outside of its graph; `find` returns its name and a name for `then`."""
+        """Read a network for an edit outside of its graph.
+
+        `find` returns its name and a name for `then`.
+        """
         screen = self._screen
         view = self._screen.view
 
@@ -144,9 +147,12 @@ class NetworkEditor:
             self._screen.navigation.go(place)
 
     def _file_warning(self) -> str:
-        """Return that the network is managed by a recipe file, which the draft does not change by itself."""
+        """Return the warning that a recipe file manages the network, and is not changed yet."""
         key = self._screen.cockpit.keymap.key_label(self._screen.cockpit.registry["draft.save"])
-        return f"{self.network} is managed by {Path(self._manager()).name}: {key} saves the draft there"
+        return (
+            f"{self.network} is managed by {Path(self._manager()).name}: "
+            f"{key} saves the draft there"
+        )
 
     def _keep(self, draft: Draft, item: Item | None = None) -> None:
         is_new = self._screen.drafts.of(draft.network) is None
@@ -176,8 +182,8 @@ class NetworkEditor:
         sheet = TextSheet(f"Draft of {draft.network}", rows)
         screen.open_panel(sheet)
 
-        def show(found: Sequence[Line]) -> None:
-            rows[:] = found
+        def show(lines: Sequence[Line]) -> None:
+            rows[:] = lines
             if sheet.open:
                 sheet.draw()
 
@@ -216,26 +222,26 @@ class NetworkEditor:
                 f"socket {target.name} exists in the network, with its messages and records",
                 remedy="add a socket with the new name, and delete this one when it is empty",
             )
-        before, dot, own = target.name.rpartition(".")
+        before, dot, short_name = target.name.rpartition(".")
 
         def on_answer(text: str) -> None:
             self.attempt(lambda: self._rename(target.name, f"{before}{dot}", text.strip()))
 
         self._screen.open_prompt(
-            Question(sign=f"rename {target.name} to: ", done=on_answer, start=own)
+            Question(sign=f"rename {target.name} to: ", done=on_answer, start=short_name)
         )
 
     def _rename(self, old: str, before: str, new: str) -> None:
         check_name(new)
         if any(f"{before}{new}" == name for name in names_of(self.draft_of(self.network).spec)):
             raise InvalidInput(f"{before}{new} exists", remedy="choose another name")
-        words = f"rename {old} to {before}{new}"
+        description = f"rename {old} to {before}{new}"
         item = Item(f"{before}{new}")
         draft = self.draft_of(self.network)
         if any(spec.name == old for spec in draft.start.processors):
-            self._keep(drafted.rename_processor(draft, old, new, words), item)
+            self._keep(drafted.rename_processor(draft, old, new, description), item)
         else:
-            self.edit(self.network, words, lambda spec: with_new_name(spec, old, new), item)
+            self.edit(self.network, description, lambda spec: with_new_name(spec, old, new), item)
 
     def do_scale_drafted(self, step: int) -> None:
         """Raise or lower the concurrency of the selected processor in the draft."""
@@ -267,8 +273,8 @@ class NetworkEditor:
                 spec = _DELETE[target.kind](target.name)(spec)
             return spec
 
-        words = f"delete {first_of([target.name for target in targets])}"
-        self.attempt(lambda: self.edit(self.network, words, change))
+        description = f"delete {first_of([target.name for target in targets])}"
+        self.attempt(lambda: self.edit(self.network, description, change))
 
     def do_save_draft(self) -> None:
         """Save the draft in a recipe file, or as a diff of one."""
@@ -277,8 +283,8 @@ class NetworkEditor:
 
     def _manager(self) -> str:
         """Return the recipe file that the network was applied from; empty if there is none."""
-        seen = self.view.snapshot
-        return recipe_files.source_file(seen.live.network) if seen else ""
+        snapshot = self.view.snapshot
+        return recipe_files.source_file(snapshot.live.network) if snapshot else ""
 
     # Apply
 
@@ -287,7 +293,10 @@ class NetworkEditor:
         self.attempt(lambda: self.offer(self.network))
 
     def offer(self, network: str, more: Sequence[Line] = ()) -> None:
-        """Plan the draft of a network, and ask whether to apply it; `more` is shown below the plan."""
+        """Plan the draft of a network, and ask whether to apply it.
+
+        `more` is shown below the plan.
+        """
         screen = self._screen
         draft = self.draft_of(network)
         store = self._screen.drafts
@@ -306,8 +315,8 @@ class NetworkEditor:
             if screen.drafts is store and present is not None and present.steps == draft.steps:
                 self._decide(present, planned, more)
             else:
-                words = "not applied: the draft was changed or discarded in the meantime"
-                screen.show_message(words, Tone.WARN)
+                message = "not applied: the draft was changed or discarded in the meantime"
+                screen.show_message(message, Tone.WARN)
 
         def on_error(error: FlowError) -> None:
             screen.report(f"not applied: {_reason(error)}", Tone.BAD, _COMMAND)
@@ -329,9 +338,9 @@ class NetworkEditor:
         guard = self._screen.cockpit.guard
 
         def act(control: Control) -> str:
-            done = drafts.apply(control.with_comment(drafts.comment(draft)), planned)
+            summary = drafts.apply(control.with_comment(drafts.comment(draft)), planned)
             screen.call_later(self._forget, draft)
-            return done
+            return summary
 
         def apply() -> None:
             self._action_runner.carry_out(act, _COMMAND)
@@ -343,15 +352,15 @@ class NetworkEditor:
         if self.is_in_graph and self._manager():
             notes.append(line((self._file_warning(), Tone.WARN)))
         elif not self.is_in_graph and self._read_manager:
-            words = f"managed by {Path(self._read_manager).name}: change it there, too"
-            notes.append(line((words, Tone.WARN)))
+            warning = f"managed by {Path(self._read_manager).name}: change it there, too"
+            notes.append(line((warning, Tone.WARN)))
         kept = line(("If you do not apply it, it stays in the graph as a draft.", Tone.DIM))
         screen.confirm(
             [*notes, *plan_lines(planned), *more, kept], apply, guard, "Apply this draft?"
         )
 
     def _forget(self, applied: Draft) -> None:
-        """Discard a draft that was applied, with its trial run, unless it was edited in the meantime."""
+        """Discard an applied draft with its trial run, unless it was edited in the meantime."""
         present = self._screen.drafts.of(applied.network)
         # The graph discards it first if it reads the changed network before this
         if present is not None and present is not applied:

@@ -94,11 +94,12 @@ class PlugMenu:
         )
         if not plugs:
             raise Refused(f"{name} can be connected to nothing else", remedy="A adds a processor")
-        needed = {
-            name: join_arguments(end.socket, function_of(end.processor, end.socket, read))
-            for name in {plug.target for plug in plugs if plug.argument}
-            for end in [ends.sockets[SocketName(name)]]
-        }
+        needed = {}
+        for target in {plug.target for plug in plugs if plug.argument}:
+            end = ends.sockets[SocketName(target)]
+            needed[target] = join_arguments(
+                end.socket, function_of(end.processor, end.socket, read)
+            )
         return [
             (_plug_line(plug, needed.get(plug.target, ())), partial(self._connect, plug, ends))
             for plug in plugs
@@ -106,17 +107,17 @@ class PlugMenu:
 
     def _connect(self, plug: PlugSpec, ends: PlugEnds) -> None:
         editor = self._network_editor
-        words = f"connect {plug.source} to {plug.target}"
+        description = f"connect {plug.source} to {plug.target}"
         item = Item(processor_of(plug.target))
 
         def change(spec: NetworkSpec) -> NetworkSpec:
             return add_plug(ends.with_names(spec, plug), plug)
 
-        editor.attempt(lambda: editor.edit(editor.network, words, change, item))
+        editor.attempt(lambda: editor.edit(editor.network, description, change, item))
 
 
 def _plug_line(plug: PlugSpec, needed: Sequence[str]) -> Line:
-    """Return the line of a plug, with those of the `needed` arguments that it leaves without a value."""
+    """Return the line of a plug, with the `needed` arguments that it leaves without a value."""
     shown = drafted_graph.plug_line(plug)
     if plug.argument or not needed:
         return shown

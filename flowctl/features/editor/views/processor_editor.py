@@ -38,7 +38,8 @@ T = TypeVar("T")
 _ENDING = ".py"
 _GIT = re.compile(r"(?:https?|ssh|git|file)://|[\w.-]+@[\w.-]+:")
 """The beginning of the URL of a git repository."""
-_IMAGE, _COMMAND = "image:", "command:"
+_IMAGE = "image:"
+_COMMAND = "command:"
 _MOST = 50
 """Maximum number of completions of a path."""
 
@@ -53,7 +54,10 @@ class ProcessorEditor:
         """Code with errors by network and processor, to continue with."""
 
     def check_new(self, network: str, name: str) -> None:
-        """Raise `InvalidInput` if a name is invalid, or if the processor exists; the network may be unknown."""
+        """Raise `InvalidInput` if a name is invalid, or if the processor exists.
+
+        The network may be unknown.
+        """
         check_name(name)
         if network:
             check_name(network)
@@ -78,7 +82,7 @@ class ProcessorEditor:
         self._screen.open_prompt(question)
 
     def _add(self, network: str, spec: ProcessorSpec, place: str) -> None:
-        """Add a processor with the code of a repository, image, program or file, or else typed in an editor."""
+        """Add a processor with code from a repository, image, program, file or the editor."""
         if _GIT.match(place):
             url, _, ref = place.partition(" ")
             source = Source(kind=SourceKind.GIT, url=url, ref=ref.strip())
@@ -87,8 +91,8 @@ class ProcessorEditor:
             container = Container(image=place.removeprefix(_IMAGE).strip())
             self._prompt_image_module(network, replace(spec, container=container))
         elif place.startswith(_COMMAND):
-            words = parse_value(scalars.COMMAND, place.removeprefix(_COMMAND))
-            source = Source(kind=SourceKind.COMMAND, command=tuple(shlex.split(words)))
+            command_line = parse_value(scalars.COMMAND, place.removeprefix(_COMMAND))
+            source = Source(kind=SourceKind.COMMAND, command=tuple(shlex.split(command_line)))
             self._prompt_sockets(network, replace(spec, source=source))
         elif place:
             self._screen.cockpit.refuse_remote("files of this machine")
@@ -101,11 +105,11 @@ class ProcessorEditor:
 
         def choose_module(repository: Repository | None) -> None:
             def use(module: str) -> None:
-                found = replace(spec, source=replace(spec.source, module=module))
+                with_module = replace(spec, source=replace(spec.source, module=module))
                 if repository:
-                    self._offer(network, found, repository.read(module))
+                    self._offer(network, with_module, repository.read(module))
                 else:
-                    self._prompt_functions(network, found)
+                    self._prompt_functions(network, with_module)
 
             modules = repository.modules if repository else ()
             self._prompt_module(use, modules)
@@ -133,9 +137,10 @@ class ProcessorEditor:
             return [name for name in modules if text in name and name != text][:_MOST]
 
         question = Question(
-            sign="module: ", hint="such as shop.price",
+            sign="module: ",
+            hint="such as shop.price",
             done=lambda text: self._network_editor.attempt(partial(use, text.strip())),
-        )  # fmt: skip
+        )
         if modules:
             question.complete = complete
         self._screen.open_prompt(question)
@@ -151,7 +156,10 @@ class ProcessorEditor:
         self._screen.open_prompt(Question(sign=f"sockets of {spec.name}: ", done=keep, hint=hint))
 
     def _prompt_functions(self, network: str, spec: ProcessorSpec, module: str = "") -> None:
-        """Ask for functions whose code cannot be read here; with a module they are imported from it."""
+        """Ask for functions whose code cannot be read here.
+
+        With a module, they are imported from it.
+        """
 
         def keep(text: str) -> None:
             names = text.split()
@@ -166,9 +174,9 @@ class ProcessorEditor:
         screen = self._screen
         view = self._screen.view
 
-        def go_on(found: T | None) -> None:
+        def go_on(code: T | None) -> None:
             if screen.view is view:  # the user has not left the graph
-                self._network_editor.attempt(partial(use, found))
+                self._network_editor.attempt(partial(use, code))
 
         def job(_control: Control) -> None:
             screen.call_later(go_on, read())
@@ -202,8 +210,11 @@ class ProcessorEditor:
 
     def edit_code(
         self, network: str, spec: ProcessorSpec, keys: Keys = (), *, applies: bool = False
-    ) -> CodePanel:  # fmt: skip
-        """Let the user type the code of a processor; with `applies`, the draft is offered at once."""
+    ) -> CodePanel:
+        """Let the user type the code of a processor.
+
+        With `applies`, the draft is offered at once.
+        """
         key = (network, spec.name)
         before = self.present(network, spec.name)
         template = "" if before else _template(spec)
@@ -229,10 +240,13 @@ class ProcessorEditor:
                 self._offer(network, changed, code, applies=applies)
 
         page = Page(
-            f"Code of {spec.name}", code, lambda text: self._network_editor.attempt(partial(use, text)),
-            check=partial(code_problem, spec), keys=keys,
+            f"Code of {spec.name}",
+            code,
+            lambda text: self._network_editor.attempt(partial(use, text)),
+            check=partial(code_problem, spec),
+            keys=keys,
             selected=template.splitlines()[-1].strip() if template == code != "" else "",
-        )  # fmt: skip
+        )
         return open_editor(self._screen, page)
 
     def _offer_functions(self, network: str, spec: ProcessorSpec) -> None:
@@ -242,44 +256,56 @@ class ProcessorEditor:
     def _offer(
         self, network: str, spec: ProcessorSpec, code: str, *, applies: bool = False
     ) -> None:
-        """Put a processor into the draft with these functions as sockets, and offer to choose among them."""
+        """Put a processor into the draft with these functions as sockets.
+
+        If there are several, the user may choose among them.
+        """
         if problem := code_problem(spec, code):
             where = f"line {problem.line}: " if problem.line else ""
             raise InvalidInput(f"the code of {spec.name} cannot be used: {where}{problem.text}")
         if spec.type is ProcessorType.DATA:
             self._put(network, spec, applies=applies)
             return
-        found = _functions(spec, code)
+        candidates = _functions(spec, code)
         present = self.present(network, spec.name) or spec
-        used = [function.name for function in found if _is_used(function, present)]
-        chosen = used or [function.name for function in found]
-        self._put(network, spec, chosen, applies=applies and len(found) == 1)
-        if len(found) > 1:
-            items = [(function.name, _signature(function)) for function in found]
+        used = [function.name for function in candidates if _is_used(function, present)]
+        chosen = used or [function.name for function in candidates]
+        self._put(network, spec, chosen, applies=applies and len(candidates) == 1)
+        if len(candidates) > 1:
+            items = [(function.name, _signature(function)) for function in candidates]
             what = "Routes" if spec.type is ProcessorType.ROUTER else "Sockets"
             keep = partial(self._put, network, spec, applies=applies)
             self._screen.open_panel(Checklist(f"{what} of {spec.name}", items, chosen, keep))
 
     def _put(
-        self, network: str, spec: ProcessorSpec, names: Sequence[str] | None = None,
-        *, applies: bool = False,
-    ) -> None:  # fmt: skip
-        """Put a new processor, or new code of a present one, into the draft, with sockets for functions.
+        self,
+        network: str,
+        spec: ProcessorSpec,
+        names: Sequence[str] | None = None,
+        *,
+        applies: bool = False,
+    ) -> None:
+        """Put a new processor, or new code of a present one, into the draft.
+
+        Each of the functions in `names` gets a socket.
 
         If it is invalid, its code is kept for the next attempt.
         """
         key = network, spec.name
         known = self.present(network, spec.name)
-        words = f"{'change' if known else 'add'} processor {spec.name}"
+        description = f"{'change' if known else 'add'} processor {spec.name}"
         # Other users may have changed its other settings since `spec` was read.
-        found = replace(known, source=spec.source) if known else spec
+        changed = replace(known, source=spec.source) if known else spec
         if names is not None:
-            found = with_functions(found, names)
+            changed = with_functions(changed, names)
 
         def act() -> None:
             self._rejected[key] = spec.source.code
             self._network_editor.edit(
-                network, words, lambda present: with_processor(present, found), Item(spec.name)
+                network,
+                description,
+                lambda present: with_processor(present, changed),
+                Item(spec.name),
             )
             del self._rejected[key]
             if applies:
@@ -309,7 +335,9 @@ def _template(spec: ProcessorSpec) -> str:
     """Return the code that a new processor starts with."""
     name = spec.name.replace("-", "_")
     result = "True" if spec.type is ProcessorType.ROUTER else "value"
-    return f"def {name}{'_' * iskeyword(name)}(value):\n    return {result}\n"
+    if iskeyword(name):
+        name += "_"
+    return f"def {name}(value):\n    return {result}\n"
 
 
 def _with_imports(spec: ProcessorSpec, module: str, names: Sequence[str]) -> ProcessorSpec:
@@ -323,7 +351,7 @@ def _is_used(function: Function, spec: ProcessorSpec) -> bool:
 
 
 def _signature(function: Function) -> str:
-    """Return a function with its arguments, their types, and the first line of its documentation."""
+    """Return a function with its arguments, their types, and the first line of its docstring."""
     return f"{function.name}{function.signature}  {function.doc}".rstrip()
 
 
@@ -333,9 +361,9 @@ def _python_files(text: str) -> list[str]:
         return []
     before, slash, start = text.rpartition("/")
     try:
-        found = sorted(expand(f"{before}{slash}" or ".").iterdir())
+        files = sorted(expand(f"{before}{slash}" or ".").iterdir())
     except (OSError, InvalidInput):
         return []
-    names = [f"{file.name}/" if file.is_dir() else file.name for file in found]
+    names = [f"{file.name}/" if file.is_dir() else file.name for file in files]
     fitting = [name for name in names if name.startswith(start) and name.endswith(("/", _ENDING))]
     return [f"{before}{slash}{name}" for name in fitting if start or name[0] != "."][:_MOST]

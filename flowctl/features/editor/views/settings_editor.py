@@ -68,7 +68,8 @@ class SettingsEditor:
 class DraftSettings:
     """The settings of a draft, as a form shows and changes them.
 
-    A setting that needs others, such as the URL of a repository without a module, waits here for them.
+    A setting that needs others, such as the URL of a repository without a module, waits here for
+    them.
     """
 
     def __init__(self, screen: PartScreen, editor: NetworkEditor, network: str) -> None:
@@ -92,7 +93,10 @@ class DraftSettings:
         return " > ".join((f"Settings of {kind} {name or self._network}", *rest))
 
     def fields(self, path: Path) -> Sequence[Field]:
-        """Return the fields of a form, with the settings that wait; each painting needs them several times."""
+        """Return the fields of a form, with the settings that wait.
+
+        They are cached, since each painting needs them several times.
+        """
         spec = self._spec
         pending = (path, self._waiting)
         if self._read is None or self._read[0] is not spec or self._read[1] != pending:
@@ -122,10 +126,10 @@ class DraftSettings:
         self.apply(setting)
         if field.is_new and setting.value == {}:
             path = setting.path
-        found = form.follow_path(path, before, self._spec)
-        if found != path:
-            self._editor.view.draft_changed(Item(found[1], is_edge=True))
-        return found
+        new_path = form.follow_path(path, before, self._spec)
+        if new_path != path:
+            self._editor.view.draft_changed(Item(new_path[1], is_edge=True))
+        return new_path
 
     def apply(self, setting: Setting) -> None:
         """Put a setting into the draft, or keep it until those that it needs are set.
@@ -135,18 +139,22 @@ class DraftSettings:
         """
         settings = (*self._waiting, setting)
         kind, name, rest = form.object_at(settings[0].path)
-        words = f"set {'.'.join(rest)} of {name or self._network}"
+        description = f"set {'.'.join(rest)} of {name or self._network}"
         if not rest:
-            words = f"{'delete' if settings[0].value is UNSET else 'add'} {kind} {name}"
+            description = f"{'delete' if settings[0].value is UNSET else 'add'} {kind} {name}"
         item = Item(name) if kind == "processor" and not rest else None
         try:
-            self._editor.edit(self._network, words, partial(self._apply_settings, settings), item)
+            self._editor.edit(
+                self._network, description, partial(self._apply_settings, settings), item
+            )
         except RecipeError as error:
             if form.is_about(error, setting):
                 raise
-            problem, owner = error.problems[0], ".".join(setting.path[:2])
+            problem = error.problems[0]
+            owner = ".".join(setting.path[:2])
             place = problem.path.removeprefix(owner).lstrip(".")
-            self._waiting, self.problem = settings, str(replace(problem, path=place))
+            self._waiting = settings
+            self.problem = str(replace(problem, path=place))
             return
         is_missing = setting.value == {} and not form.fields(self._spec, setting.path)
         self._waiting = settings if is_missing else ()
@@ -155,12 +163,12 @@ class DraftSettings:
     def _apply_settings(self, settings: Sequence[Setting], present: NetworkSpec) -> NetworkSpec:
         """Return the network after settings; remote users must not use files of this machine."""
         folder = "" if self._cockpit.is_remote else str(Folder.cwd())
-        found = form.with_settings(
+        changed = form.with_settings(
             present, settings, folder=folder, auto_concurrency=usable_cores()
         )
-        if _folders(found) - _folders(present):
+        if _folders(changed) - _folders(present):
             self._cockpit.refuse_remote("files of this machine")
-        return found
+        return changed
 
 
 def _folders(spec: NetworkSpec) -> set[Source]:

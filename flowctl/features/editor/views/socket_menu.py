@@ -25,7 +25,9 @@ Act = Callable[[str], None]
 def choose_socket(
     screen: PartScreen, spec: NetworkSpec, title: str, act: Act, first: Sequence[Option] = ()
 ) -> None:
-    """Call a function with the selected socket; if there are several, let the user choose, or one of `first`.
+    """Call a function with the selected socket.
+
+    If there are several, the user chooses one of them or one of the options in `first`.
 
     For a processor that stands for a network, these are the copied sockets that values enter by.
 
@@ -53,7 +55,7 @@ def _options(sockets: Mapping[str, str], act: Act) -> list[Option]:
 
 
 def _choose_entry(screen: PartScreen, spec: NetworkSpec, user: str, title: str, act: Act) -> None:
-    """Read the entries of a network; the keys that the user types in the meantime search the list."""
+    """Read the entries of a network; keys typed in the meantime search the list."""
     again = partial(_choose_entry, screen, spec, user, title, act)
     options: list[Option] = [(line(("reading networks", Tone.DIM)), again)]
     panel = Chooser(title, lambda text: filter_options(options, text))

@@ -1,4 +1,4 @@
-"""Try the network in the graph: run a socket on this machine with a test message, and show what happens."""
+"""Try the network in the graph: run a socket here with a test message, and show what happens."""
 
 from __future__ import annotations
 
@@ -88,11 +88,14 @@ class TrialRunner:
             spec,
             "Try which socket?",
             lambda socket: self._prompt_input(Start(spec, socket)),
-            [*self._again(spec), *self._against(spec)],
+            [*self._repeat_options(spec), *self._comparison_options(spec)],
         )
 
-    def _again(self, spec: NetworkSpec) -> list[Option]:
-        """Return the option that repeats the last run with the present code; none if its socket is gone."""
+    def _repeat_options(self, spec: NetworkSpec) -> list[Option]:
+        """Return the option that repeats the last run with the present code.
+
+        There is none if its socket is gone.
+        """
         start = Start(spec, self._began.get(spec.name, ""))
         if start.socket not in sockets_of(spec, processor_of(SocketName(start.socket))):
             return []
@@ -101,10 +104,13 @@ class TrialRunner:
         shown = line((f"run {start.socket} again with ", Tone.NOTE), text)
         return [(shown, partial(self._run, start, payload))]
 
-    def _against(self, spec: NetworkSpec) -> list[Option]:
-        """Return the option that compares a draft with recorded calls; none without edits or pure sockets."""
+    def _comparison_options(self, spec: NetworkSpec) -> list[Option]:
+        """Return the option that compares a draft with recorded calls.
+
+        There is none without edits or pure sockets.
+        """
         draft = self._screen.drafts.of(spec.name)
-        is_pure = any(socket.pure for item in spec.processors for socket in item.sockets)
+        is_pure = any(socket.pure for processor in spec.processors for socket in processor.sockets)
         shown = line(("compare the draft with the calls of 24 hours", Tone.NOTE))
         compare = partial(draft_comparison.show, self._screen)
         return [(shown, partial(compare, draft))] if draft and draft.steps and is_pure else []
@@ -113,8 +119,8 @@ class TrialRunner:
         """Let the user type JSON, or choose the last input or a recorded one."""
         last = self._last.get(start.address)
         trial = self._screen.trials.get(start.spec.name)
-        options = [self._option(start, item) for item in (*_scheduled_inputs(start), _NONE)]
-        options += self._against(start.spec)
+        options = [self._option(start, known) for known in (*_scheduled_inputs(start), _NONE)]
+        options += self._comparison_options(start.spec)
         if trial:
             shown = line(("show the calls of the last run", Tone.NOTE))
             options.insert(0, (shown, partial(self._show_calls, trial)))
@@ -122,13 +128,16 @@ class TrialRunner:
             same = KnownInput(id="", status="the same input again", payload=last)
             options.insert(0, self._option(start, same))
         if self._began.get(start.spec.name) != start.socket:
-            options[bool(last) : bool(last)] = self._again(start.spec)
+            options[bool(last) : bool(last)] = self._repeat_options(start.spec)
 
         def options_for(text: str) -> list[Option]:
             if not text:
                 return options
-            own: Option = (line("run with ", (text, Tone.STRONG)), partial(self._read, start, text))
-            return [own, *_filter_options(options, text)]
+            typed_option: Option = (
+                line("run with ", (text, Tone.STRONG)),
+                partial(self._read, start, text),
+            )
+            return [typed_option, *_filter_options(options, text)]
 
         chooser = Chooser(f"Try {start.socket} on this machine", options_for)
         chooser.foot = "type JSON, or search   Enter run   Esc close"
@@ -141,7 +150,7 @@ class TrialRunner:
         screen = self._screen
 
         def add(known: Sequence[KnownInput]) -> None:
-            options.extend(self._option(start, item) for item in known)
+            options.extend(self._option(start, known_input) for known_input in known)
             if chooser.open:
                 chooser.draw()
 
@@ -150,13 +159,13 @@ class TrialRunner:
 
         screen.threads.submit(read)
 
-    def _option(self, start: Start, item: KnownInput) -> Option:
+    def _option(self, start: Start, known: KnownInput) -> Option:
         """Return the line of an input, which runs the socket with it."""
-        payload = item.payload
+        payload = known.payload
         shown = line(
             f"{body_text(payload)}  ",
-            (item.status, tone_of("status", item.status) if item.id else Tone.DIM),
-            (f"  {item.id[:12]}", Tone.DIM),
+            (known.status, tone_of("status", known.status) if known.id else Tone.DIM),
+            (f"  {known.id[:12]}", Tone.DIM),
         )
         return shown, partial(self._run, start, payload)
 
@@ -174,7 +183,8 @@ class TrialRunner:
         self.cancel()  # one of a draft that was edited in the meantime
         screen = self._screen
         cancelled = Event()
-        self._last[start.address], self._cancelled = payload, cancelled
+        self._last[start.address] = payload
+        self._cancelled = cancelled
         self._began[start.spec.name] = start.socket
         environ = screen.cockpit.environ
 
@@ -210,7 +220,10 @@ class TrialRunner:
         return self._cancelled is cancelled and start.spec.name in self._screen.trials
 
     def _draw(self, start: Start, item: Item | None = None) -> bool:
-        """Draw the network with its trial run, with the cursor on an item; return whether it is on the screen."""
+        """Draw the network with its trial run, with the cursor on an item.
+
+        Returns whether it is on the screen.
+        """
         view = self._screen.view
         if not isinstance(view, Graph) or self._network_editor.network != start.spec.name:
             return False
