@@ -76,7 +76,8 @@ At = Annotated[
     typer.Option(
         "--at",
         metavar="TIME",
-        help="Draw it with its metrics at a past time, such as 03:10, 'yesterday 03:10' or 2h (ago).",
+        help="Draw it with its metrics at a past time, such as 03:10, "
+        "'yesterday 03:10' or 2h (ago).",
     ),
 ]
 
@@ -149,7 +150,7 @@ def _width() -> int:
 
 
 class View:
-    """The drawing of a network; its layout changes only with the network or the size of the terminal."""
+    """The drawing of a network; its layout changes only with the network or the terminal size."""
 
     def __init__(
         self, control: Control, name: str, selection: GraphSelection, options: PictureOptions
@@ -196,16 +197,16 @@ def _once(view: View, form: Form, flags: Flags) -> None:
 def _past(view: View, moment: datetime, form: Form, flags: Flags) -> None:
     """Draw a network as it was, and report what is not recorded."""
     now = view.control.clock.now()
-    found = past_graphs.measure(view.control, view.name, moment)
-    more = {"at": found.moment, "number": found.version, "unknown": found.unknown}
-    _draw(view, form, flags, found.topology, found.reading.overlay, more)
-    version = f", version {found.version}" if found.version else ""
+    past = past_graphs.measure(view.control, view.name, moment)
+    more = {"at": past.moment, "number": past.version, "unknown": past.unknown}
+    _draw(view, form, flags, past.topology, past.reading.overlay, more)
+    version = f", version {past.version}" if past.version else ""
     at = f"{clock_time(moment, 'seconds')} ({age(moment, now)} ago)"
     print_message(flags, f"{view.name} at {at}{version}")
-    if limit := found.reading.limit:
+    if limit := past.reading.limit:
         print_message(flags, f"{limit.processor} limited {view.name}: {limit.reason}")
-    for item in found.unknown:
-        print_message(flags, f"not recorded: {item}")
+    for missing in past.unknown:
+        print_message(flags, f"not recorded: {missing}")
 
 
 def _draw(
@@ -224,8 +225,13 @@ def _draw(
         case Form.MERMAID:
             emit(mermaid(shape))
         case Form.JSON:
-            found = {"version": VERSION, "kind": "graph", **document(shape, overlay), **more}
-            emit_json(json_text(found))
+            graph_document = {
+                "version": VERSION,
+                "kind": "graph",
+                **document(shape, overlay),
+                **more,
+            }
+            emit_json(json_text(graph_document))
         case Form.SVG:
             emit(svg(draw(shape, view.options), overlay))
         case Form.TEXT | Form.ASCII:
@@ -240,7 +246,10 @@ _TINTS = (
     (re.compile(r"[▲◌↻‖](?: \w[\w./]*)+"), "33"),
     (re.compile(r"●(?: \w+)+"), "32"),
 )
-"""Colors of error plugs, of plugs that lead back, and of states and troubles; shapes and texts show the same."""
+"""Colors of error plugs, of plugs that lead back, and of states and troubles.
+
+Shapes and texts show the same without colors.
+"""
 
 
 def _colorize(lines: Iterable[str], flags: Flags) -> list[str]:

@@ -5,9 +5,12 @@
 `picture.draw` runs the whole chain, with the sizes that `fitting` chooses; `picture.text` inserts
 present numbers into reserved space, so that nothing moves when they change.
 
-- `layout` is the entry point of the layout engine: `layering` (cycles, layers), `order` (few crossings, or as before), `place` (straight lines), `edge_tracks` (no two lines on one cell)
-- `glyphs`, `labels`, `cards` and `renderer` produce characters; `svg` and `exports` write other formats
-- `live` contains measurements, `bottleneck` interprets them: which processor limits the flow, and which concurrency would balance it
+- `layout` is the entry point of the layout engine: `layering` (cycles, layers), `order` (few
+  crossings, or as before), `place` (straight lines), `edge_tracks` (no two lines on one cell)
+- `glyphs`, `labels`, `cards` and `renderer` produce characters; `svg` and `exports` write other
+  formats
+- `live` contains measurements, `bottleneck` interprets them: which processor limits the flow,
+  and which concurrency would balance it
 
 Tests parse the pictures cell by cell and compare them with their graph. Lines touch only where they
 cross, and there the horizontal one has a gap.

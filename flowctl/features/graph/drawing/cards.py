@@ -1,4 +1,4 @@
-"""What a card shows of its processor. The texts adapt to the size of the card, never the reverse."""
+"""What a card shows of its processor. The texts adapt to the card's size, never the reverse."""
 
 from __future__ import annotations
 
@@ -22,7 +22,10 @@ from flowctl.text.formatting import duration
 from flowctl.text.short_numbers import amount, rate
 
 _HEADROOM = 1.15
-"""The top of a chart in relation to its greatest value, so that steady traffic does not touch the line above."""
+"""The top of a chart in relation to its greatest value.
+
+It keeps steady traffic from touching the line above.
+"""
 _CALLS_IN_WORDS = 19
 """Columns from which a rate has its noun."""
 _CHART_IN_LINE = 16
@@ -149,17 +152,21 @@ def _canary(sides: Sides) -> Fact:
 
 def _rollout_rows(numbers: ProcessorLive, sides: Sides, width: int, height: int) -> list[Row]:
     """Return the lines of both versions, and above them as much else as fits."""
-    own = state(numbers)
-    facts = [_canary(sides) if _can_run(numbers) else own]
-    facts += [fact for fact in troubles(numbers) if fact.role is Role.BAD][: height > 4]
+    state_fact = state(numbers)
+    facts = [_canary(sides) if _can_run(numbers) else state_fact]
+    failures = [fact for fact in troubles(numbers) if fact.role is Role.BAD]
+    if height > 4:
+        facts += failures[:1]
     first, *failed = (fact.row(width) for fact in facts)
     activity = _activity(numbers, width, max(0, height - 2 - len(facts)))
     return [first, *activity, *failed, *_side_rows(sides, width)][-height:]
 
 
 def _side_rows(sides: Sides, width: int) -> list[Row]:
-    """Return a line for each version with its share, failures and median duration, as far as they fit."""
-    old, new = both = sides.old, sides.new
+    """Return a line per version: its share, failures and median duration, as far as they fit."""
+    old = sides.old
+    new = sides.new
+    both = old, new
     is_worse = new.failed * old.calls > old.failed * new.calls
     name = [f"@{side.version}" for side in both], (Role.PLAIN, Role.WAITING)
     title = [f"old @{old.version}", f"new @{new.version}"], name[1]
@@ -181,8 +188,11 @@ def _side_rows(sides: Sides, width: int) -> list[Row]:
 
 
 def _failures(side: Side) -> str:
-    part = 100 * side.failed / side.calls if side.calls else None
-    return "-" if part is None else f"✗{part:.{int(0 < part < 9.95)}f}%"
+    if not side.calls:
+        return "-"
+    percent = 100 * side.failed / side.calls
+    decimals = 1 if 0 < percent < 9.95 else 0
+    return f"✗{percent:.{decimals}f}%"
 
 
 def _wait(wait: Wait, now: datetime | None) -> Fact:
@@ -201,8 +211,10 @@ def _wait(wait: Wait, now: datetime | None) -> Fact:
 def _partitions(numbers: ProcessorLive, width: int) -> list[Row]:
     """Return lines for the partitions with most waiting calls."""
     wait = next((wait for wait in numbers.waits if wait.reason != JOIN), None)
+    if not wait or width < _NUMBERS:
+        return []
     rows: list[Row] = []
-    for group in wait.groups if wait and width >= _NUMBERS else ():
+    for group in wait.groups:
         figure = amount(group.count)
         name = cut(f"  {_in_single_cells(group.label)}", width - len(figure) - 1)
         rows.append(((name.ljust(width - len(figure)), Role.DIM), (figure, Role.WAITING)))
@@ -227,19 +239,19 @@ def headline(numbers: ProcessorLive, trigger: str = "") -> Fact:
 
     The state of a task is its rate, or while it is idle, the `trigger` that calls it.
     """
-    own = state(numbers)
+    state_fact = state(numbers)
     worst = next(troubles(numbers), None)
     if not _can_run(numbers):
-        return own
+        return state_fact
     if worst and worst.role is not Role.PLAIN:
         return worst
     if numbers.is_task and numbers.rate:
         pace = f"{rate(numbers.rate)}/s"
-        return own._replace(wordings=(f"{pace} {_mean(numbers.seconds)}", pace))
-    if trigger and own.role is Role.DIM:
+        return state_fact._replace(wordings=(f"{pace} {_mean(numbers.seconds)}", pace))
+    if trigger and state_fact.role is Role.DIM:
         shorter = trigger.removeprefix("cron "), trigger.partition(" ")[0]
-        return own._replace(wordings=(trigger, *shorter, *own.wordings))
-    return own
+        return state_fact._replace(wordings=(trigger, *shorter, *state_fact.wordings))
+    return state_fact
 
 
 def card_rows(numbers: ProcessorLive, width: int, height: int) -> list[Row]:
@@ -269,8 +281,8 @@ def _activity(numbers: ProcessorLive, width: int, height: int) -> list[Row]:
     took = _mean(numbers.seconds)
     role = Role.RATE if numbers.rate else Role.DIM
     if height > 1:
-        words = cut(pace.replace("/s", " calls/s") if width >= _CALLS_IN_WORDS else pace, width)
-        figures = (words, role), (_right(took, width - len(words)), Role.TIME)
+        pace_text = cut(pace.replace("/s", " calls/s") if width >= _CALLS_IN_WORDS else pace, width)
+        figures = (pace_text, role), (_right(took, width - len(pace_text)), Role.TIME)
         return [*_chart(numbers, width, height - 1), figures]
     if width < _CHART_IN_LINE:
         return [((cut(pace, width), role), (_right(took, width - len(pace)), Role.TIME))]
@@ -317,10 +329,10 @@ def _load(numbers: ProcessorLive, width: int) -> Row:
     """Return a gauge of the busy part of the concurrency."""
     if numbers.utilisation is None:
         return ()
-    words = f"{100 * numbers.utilisation:.0f}% {'time' if numbers.is_task else 'busy'}"
+    percentage = f"{100 * numbers.utilisation:.0f}% {'time' if numbers.is_task else 'busy'}"
     cells = width - len(" 100% busy")
     if cells < 3:
-        return ((first_fit(width, words), Role.DIM),)
+        return ((first_fit(width, percentage), Role.DIM),)
     full = round(cells * numbers.utilisation)
     gauge = ("■" * full, Role.LOAD), ("·" * (cells - full), Role.SCALE)
-    return (*gauge, (words.rjust(width - cells), Role.DIM))
+    return (*gauge, (percentage.rjust(width - cells), Role.DIM))

@@ -41,10 +41,12 @@ def step(graph: Graph, layout: Layout, item: Item, side: Side, via: str = "") ->
     """Return the item next to another on one side, or None; `via` is the card visited before."""
     along = (side in (Side.RIGHT, Side.LEFT)) == (layout.orient is Orient.LR)
     if not item.is_edge:
-        found = (
-            _first(_edges_at_side(graph, layout, item.name, side), layout, item) if along else None
+        line = (
+            _middle_line(_edges_at_side(graph, layout, item.name, side), layout, item)
+            if along
+            else None
         )
-        return found or _beside(layout, layout.boxes[item.name], side, item.name)
+        return line or _beside(layout, layout.boxes[item.name], side, item.name)
     edge = next(edge for edge in graph.edges if edge.name == item.name)
     if along:
         return Item(edge.target if course(layout, edge) is side else edge.source)
@@ -60,22 +62,23 @@ def course(layout: Layout, edge: Edge) -> Side:
 
 def _edges_at_side(graph: Graph, layout: Layout, name: str, side: Side) -> list[Edge]:
     """Return the lines at one side of a card, in order."""
-    found = [
+    edges = [
         edge
         for edge in graph.edges
         if (edge.source == name and course(layout, edge) is side)
         or (edge.target == name and course(layout, edge).other is side)
     ]
-    return sorted(found, key=lambda edge: _touch(layout, edge, name))
+    return sorted(edges, key=lambda edge: _touch(layout, edge, name))
 
 
 def _touch(layout: Layout, edge: Edge, name: str) -> int:
+    """Return the position, across the direction of reading, at which a line touches a card."""
     points = layout.wires[edge.name].points
     end = points[0] if edge.source == name else points[-1]
     return end.y if layout.orient is Orient.LR else end.x
 
 
-def _first(edges: list[Edge], layout: Layout, item: Item) -> Item | None:
+def _middle_line(edges: list[Edge], layout: Layout, item: Item) -> Item | None:
     """Return the line that leaves nearest to the middle of a card."""
     box = layout.boxes[item.name]
     flat = layout.orient is Orient.LR
@@ -87,6 +90,7 @@ def _first(edges: list[Edge], layout: Layout, item: Item) -> Item | None:
 
 
 def _sibling(graph: Graph, layout: Layout, edge: Edge, end: str, side: Side) -> Item | None:
+    """Return the line next to `edge` on one side, among those that touch the card `end`."""
     course_there = course(layout, edge)
     there = course_there if edge.source == end else course_there.other
     row = [other.name for other in _edges_at_side(graph, layout, end, there)]
@@ -96,12 +100,12 @@ def _sibling(graph: Graph, layout: Layout, edge: Edge, end: str, side: Side) -> 
 
 def _beside(layout: Layout, here: Box, side: Side, name: str) -> Item | None:
     """Return the nearest card on one side of a position."""
-    found: list[tuple[float, str]] = []
+    candidates: list[tuple[float, str]] = []
     for other, box in layout.boxes.items():
         ahead, aside = _distance(here, box, side)
         if other != name and ahead > 0:
-            found.append((ahead + 3 * aside, other))
-    return Item(min(found)[1]) if found else None
+            candidates.append((ahead + 3 * aside, other))
+    return Item(min(candidates)[1]) if candidates else None
 
 
 def _distance(here: Box, box: Box, side: Side) -> tuple[float, float]:
@@ -148,12 +152,12 @@ def at(graph: Graph, picture: Picture, x: int, y: int) -> Item | None:
     near = ((x, y), (x - 1, y), (x + 1, y), (x, y - 1), (x, y + 1))
     for here in near:
         for edge in graph.edges:
-            if any(_on(here, one, two) for one, two in runs(layout.wires[edge.name])):
+            if any(_is_on_segment(here, one, two) for one, two in runs(layout.wires[edge.name])):
                 return Item(edge.name, True)
     return None
 
 
-def _on(cell: tuple[int, int], one: Point, two: Point) -> bool:
+def _is_on_segment(cell: tuple[int, int], one: Point, two: Point) -> bool:
     return one.x <= cell[0] <= two.x and one.y <= cell[1] <= two.y
 
 
@@ -165,17 +169,17 @@ def in_order(graph: Graph, layout: Layout) -> list[Item]:
         box = layout.boxes[name]
         return (box.x, box.y) if flat else (box.y, box.x)
 
-    found: list[Item] = []
+    items: list[Item] = []
     leaving: dict[str, list[str]] = {}
     for edge in graph.edges:
         leaving.setdefault(edge.source, []).append(edge.name)
     for name in sorted(layout.boxes, key=key):
-        found += [Item(name), *(Item(edge, True) for edge in leaving.get(name, ()))]
-    return found
+        items += [Item(name), *(Item(edge, True) for edge in leaving.get(name, ()))]
+    return items
 
 
 def neighbours(graph: Graph, item: Item) -> list[Item]:
-    """Return the cards at both ends of a line; or those connected to a card, the preceding ones first."""
+    """Return the cards at both ends of a line, or those connected to a card, preceding first."""
     if item.is_edge:
         ends = [(edge.source, edge.target) for edge in graph.edges if edge.name == item.name]
         return [Item(name) for pair in ends for name in pair]

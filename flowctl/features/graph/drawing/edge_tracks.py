@@ -28,7 +28,8 @@ class _Bend:
     high: int = field(init=False)
 
     def __post_init__(self) -> None:
-        self.low, self.high = min(self.begin, self.end), max(self.begin, self.end)
+        self.low = min(self.begin, self.end)
+        self.high = max(self.begin, self.end)
 
 
 Moves = list[list[tuple[int, int]]]
@@ -60,25 +61,25 @@ def route(lines: Sequence[tuple[int, int]]) -> tuple[Moves, int]:
 def _untangle(bends: list[_Bend], taken: set[int]) -> list[_Bend]:
     """Split a bend of every cyclic dependency of bends."""
     beginning = {bend.begin: bend for bend in bends}
-    seen: set[int] = set()
-    found = []
+    visited_lines: set[int] = set()
+    untangled = []
     for bend in bends:
-        if bend.line not in seen and _in_ring(bend, beginning, seen):
+        if bend.line not in visited_lines and _in_ring(bend, beginning, visited_lines):
             place = _free_place(bend, taken)
             taken.add(place)
-            found += [
+            untangled += [
                 _Bend(bend.line, bend.begin, place),
                 _Bend(bend.line, place, bend.end),
             ]
         else:
-            found.append(bend)
-    return found
+            untangled.append(bend)
+    return untangled
 
 
-def _in_ring(first: _Bend, beginning: dict[int, _Bend], seen: set[int]) -> bool:
+def _in_ring(first: _Bend, beginning: dict[int, _Bend], visited_lines: set[int]) -> bool:
     bend: _Bend | None = first
-    while bend is not None and bend.line not in seen:
-        seen.add(bend.line)
+    while bend is not None and bend.line not in visited_lines:
+        visited_lines.add(bend.line)
         bend = beginning.get(bend.end)
         if bend is first:
             return True
@@ -118,7 +119,10 @@ def _assign(bends: list[_Bend]) -> int:
 
 
 def _urgency(bend: _Bend) -> tuple[int, int]:
-    """Return the sort key: of lines in one direction the outermost turns first, to avoid crossings."""
+    """Return the sort key: of lines in one direction, the outermost turns first.
+
+    That avoids crossings.
+    """
     return (0, -bend.begin) if bend.end > bend.begin else (1, bend.begin)
 
 

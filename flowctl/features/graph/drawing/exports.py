@@ -41,16 +41,18 @@ def dot(graph: Graph) -> str:
 
 def _group_vertices(graph: Graph) -> dict[str, list[Vertex]]:
     """Return the vertices by their group, first those without one."""
-    found: dict[str, list[Vertex]] = {"": []}
+    groups: dict[str, list[Vertex]] = {"": []}
     for vertex in graph.vertices:
-        found.setdefault(vertex.group, []).append(vertex)
-    return found
+        groups.setdefault(vertex.group, []).append(vertex)
+    return groups
 
 
 def _style(edge: Edge) -> str:
     if not edge.is_plug:
         return ", style=dotted, arrowhead=open"
-    return ", style=dotted" if edge.error else ", style=dashed" if edge.cycle else ""
+    if edge.error:
+        return ", style=dotted"
+    return ", style=dashed" if edge.cycle else ""
 
 
 def _quote(text: str) -> str:
@@ -78,18 +80,25 @@ def mermaid(graph: Graph) -> str:
             lines.append(f'  {number[vertex.name]}["{label}"]')
         if group:
             lines.append("  end")
-    lines += [f"  {number[e.source]} {_arrow(e)} {number[e.target]}" for e in graph.edges]
+    lines += [
+        f"  {number[edge.source]} {_arrow(edge)} {number[edge.target]}" for edge in graph.edges
+    ]
     return "\n".join([*lines, ""])
 
 
 def _arrow(edge: Edge) -> str:
-    arrow = "-.-o" if not edge.is_plug else "-.->" if edge.error else "-->"
+    if not edge.is_plug:
+        arrow = "-.-o"
+    elif edge.error:
+        arrow = "-.->"
+    else:
+        arrow = "-->"
     return f'{arrow}|"{_entities(edge.title)}"|' if edge.title else arrow
 
 
 def _entities(text: str) -> str:
     """Return a text with all special characters of Mermaid escaped."""
-    return re.sub(r"[^\w .+/=-]", lambda found: f"#{ord(found[0])};", text)
+    return re.sub(r"[^\w .+/=-]", lambda match: f"#{ord(match[0])};", text)
 
 
 def document(graph: Graph, overlay: Overlay | None = None) -> dict[str, Any]:
@@ -115,5 +124,5 @@ def _plug(overlay: Overlay, name: str) -> dict[str, Any] | None:
     numbers = overlay.plugs.get(name)
     if numbers is None:
         return None
-    found = structs.asdict(numbers) | {"trend": numbers.trend.name.lower()}
-    return found | {"drains_in": numbers.drains_in, "full_in": numbers.fills_in}
+    values = structs.asdict(numbers) | {"trend": numbers.trend.name.lower()}
+    return values | {"drains_in": numbers.drains_in, "full_in": numbers.fills_in}

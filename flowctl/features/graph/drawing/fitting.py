@@ -1,4 +1,4 @@
-"""Chooses the direction and the sizes of cards and labels: the largest that fit the available space."""
+"""Chooses the direction and the sizes of cards and labels: the largest that fit the space."""
 
 from __future__ import annotations
 
@@ -57,24 +57,47 @@ class Choice(NamedTuple):
     """The lines of measurements on a card."""
 
 
-_LR, _TB = Orient.LR, Orient.TB
+_LR = Orient.LR
+_TB = Orient.TB
 _FULL, _SHORT, _RATE, _NONE = Level
 _LIVE = (
-    Choice(_LR, _FULL, 30), Choice(_LR, _FULL, 26), Choice(_LR, _SHORT, 24), Choice(_LR, _SHORT, 21),
-    Choice(_LR, _RATE, 21), Choice(_LR, _RATE, 20), Choice(_LR, _SHORT, 17), Choice(_LR, _RATE, 16),
-    Choice(_TB, _SHORT, 27), Choice(_TB, _RATE, 21), Choice(_TB, _RATE, 17),
-    Choice(_LR, _NONE, 20), Choice(_LR, _NONE, 16), Choice(_LR, _NONE, 14), Choice(_TB, _NONE, 15),
-    Choice(_TB, _SHORT, 19, True), Choice(_TB, _RATE, 13, True), Choice(_LR, _NONE, 12, True),
-    Choice(_TB, _RATE, 9, True), Choice(_TB, _NONE, 9, True),
-    Choice(_LR, _NONE, 0, True), Choice(_TB, _RATE, 0, True), Choice(_TB, _NONE, 0, True),
-)  # fmt: skip
+    Choice(_LR, _FULL, 30),
+    Choice(_LR, _FULL, 26),
+    Choice(_LR, _SHORT, 24),
+    Choice(_LR, _SHORT, 21),
+    Choice(_LR, _RATE, 21),
+    Choice(_LR, _RATE, 20),
+    Choice(_LR, _SHORT, 17),
+    Choice(_LR, _RATE, 16),
+    Choice(_TB, _SHORT, 27),
+    Choice(_TB, _RATE, 21),
+    Choice(_TB, _RATE, 17),
+    Choice(_LR, _NONE, 20),
+    Choice(_LR, _NONE, 16),
+    Choice(_LR, _NONE, 14),
+    Choice(_TB, _NONE, 15),
+    Choice(_TB, _SHORT, 19, True),
+    Choice(_TB, _RATE, 13, True),
+    Choice(_LR, _NONE, 12, True),
+    Choice(_TB, _RATE, 9, True),
+    Choice(_TB, _NONE, 9, True),
+    Choice(_LR, _NONE, 0, True),
+    Choice(_TB, _RATE, 0, True),
+    Choice(_TB, _NONE, 0, True),
+)
 """The most detailed first. The words of the state are the last to go; its sign always stays."""
 _NARROW_TASKS = Choice(_LR, _NONE, 12)
 """The last choice with figures; those of tasks need fewer columns than the state of a processor."""
 _STILL = (
-    Choice(_LR, _FULL), Choice(_LR, _SHORT), Choice(_TB, _SHORT), Choice(_TB, _SHORT, line=True),
-    Choice(_LR, _NONE), Choice(_TB, _NONE), Choice(_TB, _NONE, line=True), Choice(_LR, _NONE, line=True),
-)  # fmt: skip
+    Choice(_LR, _FULL),
+    Choice(_LR, _SHORT),
+    Choice(_TB, _SHORT),
+    Choice(_TB, _SHORT, line=True),
+    Choice(_LR, _NONE),
+    Choice(_TB, _NONE),
+    Choice(_TB, _NONE, line=True),
+    Choice(_LR, _NONE, line=True),
+)
 _COLUMNS_PER_ROW = 4
 """Keeps narrow cards from becoming tall."""
 _MOST_STRETCH = {_LR: 24, _TB: 2}
@@ -84,14 +107,17 @@ _MOST_APART = {_LR: 3, _TB: 4}
 def best_layout(
     graph: Graph, parts: Sequence[OrderedPart], options: PictureOptions
 ) -> tuple[Choice, Layout]:
-    """Return the first choice that fits; if none does, the first that is narrow enough, or the narrowest."""
+    """Return the first choice that fits.
+
+    If none does, return the first that is narrow enough, or the narrowest.
+    """
     choices = list(dict.fromkeys(_choices(graph, options)))
     for choice in choices:
         if layout := _fitted(parts, _metrics(graph, options, choice), options):
             return _enlarge(graph, parts, options, choice, layout)
     least = [choice for choice in choices if choice.level is choices[-1].level][-3:]
-    found = [(choice, lay_out(parts, _metrics(graph, options, choice))) for choice in least]
-    return min(found, key=lambda pair: max(pair[1].width, options.width))
+    layouts = [(choice, lay_out(parts, _metrics(graph, options, choice))) for choice in least]
+    return min(layouts, key=lambda pair: max(pair[1].width, options.width))
 
 
 def _choices(graph: Graph, options: PictureOptions) -> Iterator[Choice]:
@@ -117,12 +143,13 @@ def _enlarge(
 ) -> tuple[Choice, Layout]:
     """Give the remaining space to the lines of cards, and then to the distances between cards."""
     most = min(options.rows, max(3, choice.columns // _COLUMNS_PER_ROW))
-    for rows in range(most, 1, -1) if options.live and not choice.line else ():
-        taller = choice._replace(rows=rows)
-        if found := _fitted(parts, _metrics(graph, options, taller), options):
-            choice = taller
-            layout = found
-            break
+    if options.live and not choice.line:
+        for rows in range(most, 1, -1):
+            taller = choice._replace(rows=rows)
+            if enlarged := _fitted(parts, _metrics(graph, options, taller), options):
+                choice = taller
+                layout = enlarged
+                break
     if not options.spread:
         return choice, layout
     metrics = _metrics(graph, options, choice)
@@ -137,8 +164,8 @@ def _enlarge(
     # A margin remains around cards that moved apart.
     inner = replace(options, height=options.height - 2) if is_flat else options
     for apart in range(_MOST_APART[choice.orient], -1, -1):
-        if found := _fitted(parts, replace(metrics, apart=apart), inner if apart else options):
-            return choice, found
+        if enlarged := _fitted(parts, replace(metrics, apart=apart), inner if apart else options):
+            return choice, enlarged
     return choice, layout
 
 
@@ -167,7 +194,8 @@ def _metrics(graph: Graph, options: PictureOptions, choice: Choice) -> LayoutMet
 
 def _still_size(vertex: Vertex, choice: Choice) -> tuple[int, int]:
     texts = [vertex.name] if choice.line else [vertex.name, *vertex.rows]
-    return max(map(len, texts)) + 4, 1 if choice.line and choice.orient is _TB else len(texts) + 2
+    height = 1 if choice.line and choice.orient is _TB else len(texts) + 2
+    return max(map(len, texts)) + 4, height
 
 
 def _live_size(vertex: Vertex, choice: Choice, title_width: int) -> tuple[int, int]:
@@ -186,7 +214,10 @@ def _live_size(vertex: Vertex, choice: Choice, title_width: int) -> tuple[int, i
 def _fitted(
     parts: Sequence[OrderedPart], metrics: LayoutMetrics, options: PictureOptions
 ) -> Layout | None:
-    """Return the layout if it fits. A lower bound of its size saves most of the layouts that do not."""
+    """Return the layout if it fits.
+
+    A lower bound of its size avoids computing most of the layouts that do not fit.
+    """
 
     def fits(width: int, height: int) -> bool:
         return width <= (options.width or width) and height <= (options.height or height)

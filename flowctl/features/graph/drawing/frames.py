@@ -1,7 +1,8 @@
 """Where the frames of groups are in a picture, and the rows and columns that they need. Pure.
 
-A group has one frame if no other card is between its cards, otherwise several with the same name. Rows and
-columns are opened for the frames in the finished layout: lines get longer, and nothing changes places.
+A group has one frame if no other card is between its cards, otherwise several with the same name.
+Rows and columns are opened for the frames in the finished layout: lines get longer, and nothing
+changes places.
 """
 
 from __future__ import annotations
@@ -45,28 +46,28 @@ def frames(cards: Mapping[str, Area], groups: Mapping[str, str]) -> list[Frame]:
     for name, area in cards.items():
         if group := groups.get(name):
             members.setdefault(group, []).append(area)
-    found: list[Frame] = []
-    for group, own in members.items():
+    placed: list[Frame] = []
+    for group, areas in members.items():
         others = [area for name, area in cards.items() if groups.get(name) != group]
-        others += [frame.area for frame in found]
-        found += [Frame(name=group, area=area) for area in _unite(sorted(own), others)]
-    return found
+        others += [frame.area for frame in placed]
+        placed += [Frame(name=group, area=area) for area in _unite(sorted(areas), others)]
+    return placed
 
 
 def _unite(areas: Sequence[Area], others: Sequence[Area]) -> list[Area]:
     """Return few rectangles that contain these areas and meet none of the others."""
     if _is_free(whole := _hull(areas), others):
         return [whole]
-    found: list[Area] = []
+    united: list[Area] = []
     for area in areas:
-        for number, known in enumerate(found):
-            rest = [*found[:number], *found[number + 1 :]]
+        for number, known in enumerate(united):
+            rest = [*united[:number], *united[number + 1 :]]
             if _is_free(both := _hull((known, area)), [*others, *rest]):
-                found[number] = both
+                united[number] = both
                 break
         else:
-            found.append(area)
-    return found
+            united.append(area)
+    return united
 
 
 def _hull(areas: Iterable[Area]) -> Area:

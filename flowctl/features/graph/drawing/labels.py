@@ -40,20 +40,23 @@ def label_width(graph: Graph, level: Level, *, live: bool, flat: bool = True) ->
 
 
 def plug_texts(numbers: PlugLive | None, level: Level, widths: Sequence[int]) -> list[str]:
-    """Return a text for each slot of a plug: on its line, above and below it. An idle plug has none."""
+    """Return a text for each slot of a plug: on its line, above and below it.
+
+    An idle plug has only empty texts.
+    """
     if numbers is None:
         return [""] * len(widths)
     leaving = f"{rate(numbers.out_rate)}/s" if numbers.out_rate else ""
     if not numbers.has_backlog:
         texts = _delay_texts(numbers, leaving, widths) if numbers.delay else [(leaving,), (), ()]
-        return [first_fit(width, *some) for width, some in zip(widths, texts, strict=False)]
+        return [first_fit(width, *wordings) for width, wordings in zip(widths, texts, strict=False)]
     depth = amount(numbers.depth)
     is_full = level is Level.FULL
     waiting = f"{depth} waiting{_ARROWS[numbers.trend]}", f"{depth} waiting"
     forecast = _forecast(numbers) if is_full else ""
     if len(widths) == 1:
         parts = [leaving, waiting[0], forecast]
-        together = (", ".join(filter(None, some)) for some in (parts, parts[:2]))
+        together = (", ".join(filter(None, included)) for included in (parts, parts[:2]))
         return [first_fit(widths[0], *together, *waiting, f"{depth} wait", leaving)]
     differs = is_full and numbers.trend is not Trend.STEADY and numbers.in_rate is not None
     both = f"in {rate(numbers.in_rate)}, out {rate(numbers.out_rate)}/s" if differs else leaving
@@ -95,7 +98,9 @@ def plain(text: str) -> str:
 
 def cut(text: str, width: int) -> str:
     """Return a text truncated to a width, with an ellipsis."""
-    return text if len(text) <= width else text[: width - 1] + "…" if width > 0 else ""
+    if len(text) <= width:
+        return text
+    return text[: width - 1] + "…" if width > 0 else ""
 
 
 def span(seconds: float) -> str:

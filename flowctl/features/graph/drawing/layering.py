@@ -15,20 +15,20 @@ Pair = tuple[int, int]
 def edges_to_reverse(count: int, pairs: Sequence[Pair], weak: Collection[int]) -> set[int]:
     """Return the edges to turn so that no cycle is left, preferring those in `weak`."""
     strong = [index for index in range(len(pairs)) if index not in weak]
-    found = _back_edges(count, pairs, strong)
+    turned = _back_edges(count, pairs, strong)
     following: list[list[int]] = [[] for _ in range(count)]
     for index in strong:
         source, target = pairs[index]
-        if index in found:
+        if index in turned:
             source, target = target, source
         following[source].append(target)
     for index in sorted(weak):
         source, target = pairs[index]
         if _reaches(following, target, source):
-            found.add(index)
+            turned.add(index)
             source, target = target, source
         following[source].append(target)
-    return found
+    return turned
 
 
 def _back_edges(count: int, pairs: Sequence[Pair], chosen: Sequence[int]) -> set[int]:
@@ -39,23 +39,25 @@ def _back_edges(count: int, pairs: Sequence[Pair], chosen: Sequence[int]) -> set
         leaving[pairs[index][0]].append(index)
         entered[pairs[index][1]] += 1
     state = [0] * count
-    found = set[int]()
+    back = set[int]()
     for root in sorted(range(count), key=lambda vertex: entered[vertex] > 0):
         if not state[root]:
-            _search(root, leaving, pairs, state, found)
-    return found
+            _search(root, leaving, pairs, state, back)
+    return back
 
 
 def _search(
-    root: int, leaving: list[list[int]], pairs: Sequence[Pair], state: list[int], found: set[int]
+    root: int, leaving: list[list[int]], pairs: Sequence[Pair], state: list[int], back: set[int]
 ) -> None:
-    state[root], stack = 1, [(root, iter(leaving[root]))]
+    """Search depth first, and add to `back`; states are 0 (new), 1 (on the stack), 2 (done)."""
+    state[root] = 1
+    stack = [(root, iter(leaving[root]))]
     while stack:
         vertex, rest = stack[-1]
         for index in rest:
             target = pairs[index][1]
             if state[target] == 1:
-                found.add(index)
+                back.add(index)
             elif not state[target]:
                 state[target] = 1
                 stack.append((target, iter(leaving[target])))
@@ -66,14 +68,14 @@ def _search(
 
 
 def _reaches(following: list[list[int]], start: int, goal: int) -> bool:
-    seen = {start}
+    visited = {start}
     waiting = [start]
     while waiting:
         vertex = waiting.pop()
         if vertex == goal:
             return True
-        fresh = [near for near in following[vertex] if near not in seen]
-        seen.update(fresh)
+        fresh = [near for near in following[vertex] if near not in visited]
+        visited.update(fresh)
         waiting += fresh
     return False
 
@@ -138,6 +140,7 @@ def build_mesh(layer: Sequence[int], pairs: Sequence[Pair]) -> Mesh:
 
 
 def _chain(mesh: Mesh, levels: list[int], index: int, source: int, target: int) -> list[int]:
+    """Add the segments and bends of an edge to a mesh, and return the segments."""
     chain = []
     here = source
     for level in range(levels[source] + 1, levels[target] + 1):

@@ -120,12 +120,12 @@ def parts(graph: Graph) -> list[tuple[list[str], list[Edge]]]:
 
     for edge in graph.edges:
         home[find(edge.source)] = find(edge.target)
-    found: dict[str, tuple[list[str], list[Edge]]] = {}
+    by_root: dict[str, tuple[list[str], list[Edge]]] = {}
     for vertex in graph.vertices:
-        found.setdefault(find(vertex.name), ([], []))[0].append(vertex.name)
+        by_root.setdefault(find(vertex.name), ([], []))[0].append(vertex.name)
     for edge in graph.edges:
-        found[find(edge.source)][1].append(edge)
-    return list(found.values())
+        by_root[find(edge.source)][1].append(edge)
+    return list(by_root.values())
 
 
 def _skeleton(
@@ -137,10 +137,10 @@ def _skeleton(
     pairs = [(b, a) if index in back else (a, b) for index, (a, b) in enumerate(pairs)]
     mesh = build_mesh(layers_of(len(names), pairs), pairs)
     arrange(mesh, {number[name]: seed[name] for name in names if name in seed})
-    own = {name: groups[name] for name in names if name in groups}
-    if own:
-        bring_together(mesh, {number[name]: group for name, group in own.items()})
-    return OrderedPart(names, edges, back, mesh, own)
+    part_groups = {name: groups[name] for name in names if name in groups}
+    if part_groups:
+        bring_together(mesh, {number[name]: group for name, group in part_groups.items()})
+    return OrderedPart(names, edges, back, mesh, part_groups)
 
 
 def lay_out(parts: Sequence[OrderedPart], metrics: LayoutMetrics) -> Layout:
@@ -181,16 +181,16 @@ def lay_out(parts: Sequence[OrderedPart], metrics: LayoutMetrics) -> Layout:
 
 def _add_frames(layout: Layout, parts: Sequence[OrderedPart], groups: Mapping[str, str]) -> Layout:
     """Return a layout with frames around groups, for which it gets longer lines."""
-    found = frames({name: _area(box) for name, box in layout.boxes.items()}, groups)
-    across = Opened((frame.area.left, frame.area.right) for frame in found)
-    down = Opened((frame.area.top, frame.area.bottom) for frame in found)
+    unplaced = frames({name: _area(box) for name, box in layout.boxes.items()}, groups)
+    across = Opened((frame.area.left, frame.area.right) for frame in unplaced)
+    down = Opened((frame.area.top, frame.area.bottom) for frame in unplaced)
 
     def move_area(area: Area) -> Area:
         left, top, right, bottom = area
         return Area(across.at(left), down.at(top), across.at(right), down.at(bottom))
 
     areas = {name: move_area(_area(box)) for name, box in layout.boxes.items()}
-    placed = tuple(structs.replace(frame, area=move_area(frame.area)) for frame in found)
+    placed = tuple(structs.replace(frame, area=move_area(frame.area)) for frame in unplaced)
     wires = {}
     for edge in (edge for part in parts for edge in part.edges):
         wire = layout.wires[edge.name]
@@ -297,8 +297,8 @@ class _Part:
         places = self.places
         ends = [(places.above(mesh, s), places.below(mesh, s)) for s in segments]
         moves, tracks = route(ends)
-        for segment, found in zip(segments, moves, strict=True):
-            self.moves[segment] = found
+        for segment, segment_moves in zip(segments, moves, strict=True):
+            self.moves[segment] = segment_moves
         head = self._head(segments)
         tail = self._tail(segments)
         stretch = self.metrics.stretch
@@ -309,9 +309,11 @@ class _Part:
         self.start.append(self.start[number] + self.depth[number] + head + tracks + tail)
 
     def _head(self, segments: list[int]) -> int:
+        """Return the cells between a layer and the first track of the lines that leave it."""
         if self.flat or not self.metrics.dense:
             return 1
-        # An arrow head alone looks like a plain line; other kinds need a cell that shows their style.
+        # An arrow head alone looks like a plain line; other kinds need a cell that shows their
+        # style.
         mesh = self.part.mesh
         back = self.part.back
         edges = self.part.edges
@@ -322,6 +324,7 @@ class _Part:
         return int(any(odd))
 
     def _tail(self, segments: list[int]) -> int:
+        """Return the cells between the last track and the next layer."""
         if not self.flat:
             return 1
         mesh = self.part.mesh
@@ -335,12 +338,12 @@ class _Part:
 
     def boxes(self, x: int, y: int) -> dict[str, Box]:
         """Return the cards, moved to a place."""
-        found = {}
+        boxes = {}
         for number, layer in enumerate(self.part.mesh.layers):
             for item in layer:
                 if item < self.part.mesh.real:
-                    found[self.part.names[item]] = self._box(item, number, x, y)
-        return found
+                    boxes[self.part.names[item]] = self._box(item, number, x, y)
+        return boxes
 
     def _box(self, item: int, layer: int, x: int, y: int) -> Box:
         main = self.start[layer]
@@ -384,9 +387,9 @@ class _Part:
 
     def _corners(self, segment: int, layer: int, cross: int) -> list[tuple[int, int]]:
         base = self.start[layer] + self.depth[layer] + self.head[layer]
-        found = []
+        corners = []
         for track, place in self.moves[segment]:
             main = base + (2 * track if self.flat else track)
-            found += [(main, cross), (main, place)]
+            corners += [(main, cross), (main, place)]
             cross = place
-        return found
+        return corners

@@ -30,7 +30,7 @@ def bring_together(mesh: Mesh, groups: Mapping[int, str]) -> None:
         places: dict[str, list[int]] = {}
         for position, item in enumerate(layer):
             places.setdefault(groups.get(item, ""), []).append(position)
-        middle = {group: sum(found) / len(found) for group, found in places.items()}
+        middle = {group: sum(positions) / len(positions) for group, positions in places.items()}
         keys = {
             item: (middle[groups[item]], groups[item]) if item in groups else (float(position), "")
             for position, item in enumerate(layer)
@@ -40,15 +40,29 @@ def bring_together(mesh: Mesh, groups: Mapping[int, str]) -> None:
 
 def _search(mesh: Mesh) -> None:
     """Sweep from several initial orders, depending on the size of the graph, and keep the best."""
-    found: list[tuple[int, int, list[list[int]]]] = []
-    for number in range(4 if len(mesh.above) < 150 else 2 if len(mesh.above) < 300 else 1):
+    attempts: list[tuple[int, int, list[list[int]]]] = []
+    for number in range(_count_attempts(len(mesh.above))):
         _begin(mesh, number)
         _sweep(mesh)
         _swap_neighbours(mesh, frozenset())
-        found.append((crossings(mesh), number, [list(layer) for layer in mesh.layers]))
-        if not found[-1][0]:
+        attempts.append((crossings(mesh), number, [list(layer) for layer in mesh.layers]))
+        if not attempts[-1][0]:
             break
-    mesh.layers[:] = min(found)[2]
+    mesh.layers[:] = min(attempts)[2]
+
+
+def _count_attempts(items: int) -> int:
+    """Return how many initial orders are tried for a mesh with so many items."""
+    if items < 150:
+        return 4
+    return 2 if items < 300 else 1
+
+
+def _count_rounds(items: int) -> int:
+    """Return the most rounds of a sweep for a mesh with so many items."""
+    if items < 600:
+        return 24
+    return 8 if items < 4000 else 4
 
 
 def _begin(mesh: Mesh, number: int) -> None:
@@ -62,11 +76,11 @@ def _begin(mesh: Mesh, number: int) -> None:
 
 def _places(mesh: Mesh) -> list[int]:
     """Return the position of every item in its layer."""
-    found = [0] * len(mesh.above)
+    positions = [0] * len(mesh.above)
     for layer in mesh.layers:
         for position, item in enumerate(layer):
-            found[item] = position
-    return found
+            positions[item] = position
+    return positions
 
 
 def _by_traversal(mesh: Mesh, *, backwards: bool) -> None:
@@ -107,7 +121,7 @@ def _as_before(mesh: Mesh, seed: Mapping[int, float]) -> None:
 def _sweep(mesh: Mesh) -> None:
     """Reorder the layers repeatedly; small graphs get more rounds than large ones."""
     items = len(mesh.above)
-    rounds = 24 if items < 600 else 8 if items < 4000 else 4
+    rounds = _count_rounds(items)
     best = [list(layer) for layer in mesh.layers]
     least = crossings(mesh)
     idle = 0
@@ -117,11 +131,11 @@ def _sweep(mesh: Mesh) -> None:
         _pull(mesh, downwards=number % 2 == 0)
         if items < 400:
             _swap_neighbours(mesh, frozenset())
-        found = crossings(mesh)
+        count = crossings(mesh)
         idle += 1
-        if found < least:
+        if count < least:
             best = [list(layer) for layer in mesh.layers]
-            least = found
+            least = count
             idle = 0
     mesh.layers[:] = best
 
@@ -133,9 +147,9 @@ def _pull(mesh: Mesh, *, downwards: bool) -> None:
     for layer in mesh.layers if downwards else reversed(mesh.layers):
         keys = {}
         for item in layer:
-            found = near[item]
-            total = sum([places[other[segment]] for segment in found])
-            keys[item] = total / len(found) if found else places[item]
+            segments = near[item]
+            total = sum([places[other[segment]] for segment in segments])
+            keys[item] = total / len(segments) if segments else places[item]
         layer.sort(key=keys.__getitem__)
         for position, item in enumerate(layer):
             places[item] = position
@@ -146,13 +160,13 @@ def crossings(mesh: Mesh) -> int:
     places = _places(mesh)
     total = 0
     for layer in mesh.layers:
-        seen: list[int] = []
+        earlier_ends: list[int] = []
         for item in layer:
             ends = sorted([places[mesh.lower[segment]] for segment in mesh.below[item]])
-            if seen:
-                total += sum([len(seen) - bisect_right(seen, end) for end in ends])
+            if earlier_ends:
+                total += sum([len(earlier_ends) - bisect_right(earlier_ends, end) for end in ends])
             for end in ends:
-                insort(seen, end)
+                insort(earlier_ends, end)
     return total
 
 

@@ -84,17 +84,19 @@ def texts(
     """Yield the text of every slot of a drawing, or of those in a part of it, with its kind."""
     picture = drawing.picture
     shown = (overlay or Overlay()) if drawing.options.live else None
-    found: list[Written] = []
+    all_texts: list[Written] = []
     for edge in drawing.graph.edges:
         if label := picture.labels.get(edge.name):
             slots = (label, *picture.captions.get(edge.name, ()))
             if any(_is_in(window, slot) for slot in slots):
-                found += _edge_texts(edge, slots, shown, drawing.level)
+                all_texts += _edge_texts(edge, slots, shown, drawing.level)
     for vertex in drawing.graph.vertices:
         slots = picture.cards[vertex.name]
         if any(_is_in(window, slot) for slot in slots):
-            found += _card_texts(vertex, slots, _numbers(drawing, shown, vertex), line=drawing.line)
-    for written in found:
+            all_texts += _card_texts(
+                vertex, slots, _numbers(drawing, shown, vertex), line=drawing.line
+            )
+    for written in all_texts:
         yield written._replace(text=plain(written.text)) if drawing.options.ascii else written
 
 
@@ -113,7 +115,7 @@ def _edge_texts(
 
 
 def _numbers(drawing: Drawing, overlay: Overlay | None, vertex: Vertex) -> ProcessorLive | None:
-    """Return the numbers of a card, without the waiting messages that the labels of its plugs show."""
+    """Return the numbers of a card, without the waiting messages that its plugs' labels show."""
     numbers = overlay.of(vertex.name) if overlay else None
     if overlay is None or numbers is None or not numbers.waiting:
         return numbers
@@ -146,8 +148,8 @@ def _card_texts(
     elif numbers:
         rows[:_MOST_ROWS] = card_rows(numbers, inside[0].width - 1, min(height, _MOST_ROWS))
     for number, (slot, row) in enumerate(zip(inside, [*rows, *fixed], strict=True), 1):
-        words = "".join([piece for piece, _ in row])
-        yield Written(slot, words, TextKind.ROW, vertex.name, number, row)
+        row_text = "".join([piece for piece, _ in row])
+        yield Written(slot, row_text, TextKind.ROW, vertex.name, number, row)
 
 
 def _is_in(window: Box | None, slot: TextSlot) -> bool:

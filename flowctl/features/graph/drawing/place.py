@@ -47,11 +47,11 @@ def place_mesh(
 
     `sizes` are the least sizes of the vertices, `extent` is what each segment's lower pin takes
     with its label, `gap` is left free between two vertices, `limit` is how many units there are
-    (0 for no limit; a layer that needs more takes more). With `centred`, the middles of cards are aligned
-    instead of any of their pins, which keeps tall cards in a row.
+    (0 for no limit; a layer that needs more takes more). With `centred`, the middles of cards are
+    aligned instead of any of their pins, which keeps tall cards in a row.
     """
     _order_pins(mesh)
-    extent, out = _free_last_labels(mesh, extent)
+    extent, overhangs = _free_last_labels(mesh, extent)
     bends = len(mesh.above) - mesh.real
     size = [
         *(_size_with_pins(mesh, item, sizes[item], extent) for item in range(mesh.real)),
@@ -61,7 +61,7 @@ def place_mesh(
     for item in range(mesh.real):
         _spread(places.leave, mesh.below[item], size[item], [1] * len(mesh.below[item]))
         _spread(places.enter, mesh.above[item], size[item], [extent[s] for s in mesh.above[item]])
-    room = [limit - used for used in out] if limit else []
+    room = [limit - used for used in overhangs] if limit else []
     _Solver(mesh, places, extent, gap, room).run(centred=centred)
     return places
 
@@ -81,14 +81,14 @@ def _free_last_labels(mesh: Mesh, extent: Sequence[int]) -> tuple[list[int], lis
 
     Return what the pins take then, and what stands out of each layer at most.
     """
-    found = list(extent)
-    out = []
+    extents = list(extent)
+    overhangs = []
     for layer in mesh.layers:
         last = mesh.above[layer[-1]][-1:]
-        out.append(sum([found[segment] - 1 for segment in last]))
+        overhangs.append(sum([extents[segment] - 1 for segment in last]))
         for segment in last:
-            found[segment] = 1
-    return found, out
+            extents[segment] = 1
+    return extents, overhangs
 
 
 def _size_with_pins(mesh: Mesh, item: int, least: int, extent: Sequence[int]) -> int:
@@ -98,6 +98,7 @@ def _size_with_pins(mesh: Mesh, item: int, least: int, extent: Sequence[int]) ->
 
 
 def _spread(pins: list[int], segments: Sequence[int], size: int, extent: Sequence[int]) -> None:
+    """Distribute the pins of segments evenly over the side of a card."""
     free = size - 2 - sum(extent)
     if len(segments) == 1:
         pins[segments[0]] = max(1, min((size - 1) // 2, size - 1 - extent[0]))
@@ -122,13 +123,16 @@ class _Solver:
         real = mesh.real
         # Long edges should be straight: their bends get the greatest weight.
         self.weight = [
-            1 + (mesh.upper[s] >= real) + 2 * (mesh.upper[s] >= real and mesh.lower[s] >= real)
+            1
+            + (mesh.upper[s] >= real)
+            + 2 * (mesh.upper[s] >= real and mesh.lower[s] >= real)
             + (mesh.lower[s] >= real)
             for s in range(len(mesh.upper))
-        ]  # fmt: skip
+        ]
         self.bases = [self._pack(layer) for layer in mesh.layers]
 
     def _pack(self, layer: list[int]) -> list[int]:
+        """Return the positions of the items of a layer if they are as close as possible."""
         bases = []
         here = 0
         for number, item in enumerate(layer):
@@ -152,8 +156,9 @@ class _Solver:
             self._place_layer(number, above=above, below=below)
             if not centred:
                 self._move_pins_of(number)
-        for number in [*numbers, *reversed(numbers)] if centred else ():
-            self._move_pins_of(number)
+        if centred:
+            for number in [*numbers, *reversed(numbers)]:
+                self._move_pins_of(number)
         self._to_the_edge()
 
     def _place_layer(self, number: int, *, above: bool, below: bool) -> None:
@@ -179,20 +184,20 @@ class _Solver:
     def _preferred_places(self, item: int, base: int, *, above: bool, below: bool) -> list[int]:
         mesh = self.mesh
         places = self.places
-        found = list[int]()
+        preferences = list[int]()
         start = places.start
         leave = places.leave
         enter = places.enter
         if above:
             for s in mesh.above[item]:
                 preferred = start[mesh.upper[s]] + leave[s] - enter[s] - base
-                found += [preferred] * self.weight[s]
+                preferences += [preferred] * self.weight[s]
         if below:
             for s in mesh.below[item]:
                 preferred = start[mesh.lower[s]] + enter[s] - leave[s] - base
-                found += [preferred] * self.weight[s]
-        found.sort()
-        return found
+                preferences += [preferred] * self.weight[s]
+        preferences.sort()
+        return preferences
 
     def _move_pins(self, item: int) -> None:
         """Align the pins of a card with their lines, within its sides."""
@@ -221,6 +226,7 @@ class _Solver:
 def _slide(
     pins: list[int], segments: list[int], preferred: list[int], extent: list[int], room: int
 ) -> None:
+    """Move pins as near to their preferred places as their order and `room` allow."""
     if len(segments) == 1:
         pins[segments[0]] = min(max(preferred[0], 1), room + 1 - extent[0])
         return
@@ -236,7 +242,7 @@ def _slide(
 
 
 def fit(preferences: Sequence[list[int]]) -> list[int]:
-    """Return increasing numbers, each as near as possible to the median of its wishes.
+    """Return increasing numbers, each as near as possible to the median of its preferences.
 
     >>> fit([[5], [3], [9]])
     [4, 4, 9]

@@ -18,8 +18,9 @@ NOTE = "*"
 """The sign of a description, in the border of a card without measurements."""
 _CAPTION = len("169 waiting")
 """Columns to which a narrower caption is extended, where there is room."""
-_LEAST_WORDS, _MOST_WORDS = 9, 19
+_LEAST_WORDS = 9
 """Columns for the state in a card of one line; with fewer, it shows only the sign."""
+_MOST_WORDS = 19
 _SIDES = ((1, 0), (0, 1), (-1, 0), (0, -1))
 """Right, down, left, up: the order of arrows and pins."""
 
@@ -53,7 +54,8 @@ def paint(graph: Graph, layout: Layout, glyphs: Glyphs, *, live: bool = False) -
     """Render a layout without texts; a `live` one has slots for measurements."""
     canvas = [[" "] * layout.width for _ in range(layout.height)]
     wires = [(edge, layout.wires[edge.name]) for edge in graph.edges]
-    # Horizontal, then vertical, then corners: where two lines cross, the horizontal one has the gap.
+    # Horizontal, then vertical, then corners: where two lines cross, the horizontal one has the
+    # gap.
     for edge, wire in wires:
         _paint_across(canvas, wire, stroke(edge, wire, glyphs).across)
     for edge, wire in wires:
@@ -82,7 +84,7 @@ def paint(graph: Graph, layout: Layout, glyphs: Glyphs, *, live: bool = False) -
 
 
 def stroke(edge: Edge, wire: Wire, glyphs: Glyphs) -> Stroke:
-    """Return the style of a line: errors dotted, backward lines dashed, all that are no plugs faint."""
+    """Return the style of a line: errors dotted, backward lines dashed, non-plugs faint."""
     if not edge.is_plug:
         return glyphs.calls
     if edge.error:
@@ -160,7 +162,10 @@ def _paint_frame(canvas: list[list[str]], frame: Frame, glyph: str) -> None:
 
 
 def _title(row: list[str], name: str) -> tuple[int, str]:
-    """Return where a title fits into a border that lines may cross, and the title, cut if it fits nowhere."""
+    """Return where a title fits into a border that lines may cross, and the title.
+
+    The title is cut if it fits nowhere.
+    """
     gaps = [gap.span() for gap in re.finditer(" +", "".join(row))]
     title = f" {name} "
     fitting = [gap for gap in gaps if gap[1] - gap[0] >= len(title)]
@@ -210,7 +215,7 @@ def _caption_slots(
     canvas: list[list[str]], labels: dict[str, TextSlot]
 ) -> dict[str, tuple[TextSlot, ...]]:
     """Return the free cells above and below each label, as wide as the straight end of its line."""
-    found: dict[str, tuple[TextSlot, ...]] = dict.fromkeys(labels, ())
+    captions: dict[str, tuple[TextSlot, ...]] = dict.fromkeys(labels, ())
     taken: set[tuple[int, int]] = set()
     for step, most in ((-1, 1), (1, 1), (1, 2)):
         for name, label in labels.items():
@@ -218,13 +223,13 @@ def _caption_slots(
             left = label.x - 1
             right = label.x + label.width + 1
             is_free = 0 <= y < len(canvas) and set(canvas[y][left:right]) == {" "}
-            if is_free and (label.x, y) not in taken and len(found[name]) < most:
+            if is_free and (label.x, y) not in taken and len(captions[name]) < most:
                 taken.add((label.x, y))
                 before = "".join(canvas[y][max(0, min(left, right - _CAPTION) - 1) : left])
                 # One cell stays free beside a card or a line.
                 left -= len(before) - len(before.rstrip()) - bool(before.strip())
-                found[name] += (TextSlot(x=left, y=y, width=right - left, middle=True),)
-    return found
+                captions[name] += (TextSlot(x=left, y=y, width=right - left, middle=True),)
+    return captions
 
 
 def _still_slots(vertex: Vertex, box: Box) -> tuple[TextSlot, ...]:

@@ -38,10 +38,10 @@ def svg(drawing: Drawing, overlay: Overlay | None = None) -> str:
     size = {"w": CELL * (layout.width + 2), "h": LINE * (layout.height + 2)}
     parts = [_HEAD.format(**size)]
     parts += [text for frame in layout.frames for text in _frame(frame)]
-    parts += [_line(e, layout.wires[e.name], layout.orient) for e in drawing.graph.edges]
+    parts += [_line(edge, layout.wires[edge.name], layout.orient) for edge in drawing.graph.edges]
     notes = {vertex.name: vertex.note for vertex in drawing.graph.vertices}
     parts += [_card(box, notes[name]) for name, box in layout.boxes.items()]
-    parts += _words(drawing, overlay)
+    parts += _text_elements(drawing, overlay)
     return "\n".join([*parts, "</svg>", ""])
 
 
@@ -59,8 +59,12 @@ def _line(edge: Edge, wire: Wire, orient: Orient) -> str:
     last = wire.points[-1]
     way = [_at(first.x - dx / 2, first.y - dy / 2), *map(_cell, wire.points)]
     way.append(_at(last.x + dx / 2, last.y + dy / 2))
-    kind = "error" if edge.error else "back" if wire.back else "plain"
-    kind = kind if edge.is_plug else "calls"
+    if not edge.is_plug:
+        kind = "calls"
+    elif edge.error:
+        kind = "error"
+    else:
+        kind = "back" if wire.back else "plain"
     return f'<polyline class="{kind}" marker-end="url(#head)" points="{" ".join(way)}"/>'
 
 
@@ -89,13 +93,13 @@ def _card(box: Box, note: str) -> str:
     return f'<rect x="{x}" y="{y}" {size}{hint}'
 
 
-def _words(drawing: Drawing, overlay: Overlay | None) -> Iterator[str]:
+def _text_elements(drawing: Drawing, overlay: Overlay | None) -> Iterator[str]:
     for slot, text, part, *_ in texts(drawing, overlay):
         if text:
-            yield _word(slot, text, part)
+            yield _text_element(slot, text, part)
 
 
-def _word(slot: TextSlot, text: str, kind: str) -> str:
+def _text_element(slot: TextSlot, text: str, kind: str) -> str:
     x = slot.x + (slot.width if slot.middle else len(text)) / 2
     place = f'x="{CELL * (x + 1):g}" y="{LINE * (slot.y + 1.5) + 4:g}"'
     return f'<text class="{kind}" {place}>{escape(text)}</text>'

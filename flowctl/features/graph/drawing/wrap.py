@@ -1,7 +1,7 @@
 """Wraps a picture that is too wide into several rows, with a letter where a line continues.
 
-A cut crosses only horizontal lines, and no card, corner, label or arrow. Both ends of a cut line have the same
-letter, so joining the rows at equal letters results in the original picture.
+A cut crosses only horizontal lines, and no card, corner, label or arrow. Both ends of a cut line
+have the same letter, so joining the rows at equal letters results in the original picture.
 """
 
 from __future__ import annotations
@@ -48,16 +48,16 @@ def sheets(
     if not options.width or whole.layout.width <= options.width or options.orient is Orient.TB:
         return (GraphSheet(whole),)
     narrow: list[Graph] = []
-    found: list[GraphSheet] = []
+    wrapped: list[GraphSheet] = []
     for names, edges in parts(graph):
         part = _part(graph, set(names), edges)
         sheet = _sheet(part, options, seed)
         if sheet.cuts:
-            found.append(sheet)
+            wrapped.append(sheet)
         else:
             narrow.append(part)
     rest = _together(graph, narrow)
-    return (*found, GraphSheet(draw(rest, options, seed))) if rest.vertices else tuple(found)
+    return (*wrapped, GraphSheet(draw(rest, options, seed))) if rest.vertices else tuple(wrapped)
 
 
 def _part(graph: Graph, names: set[str], edges: Sequence[Edge]) -> Graph:
@@ -65,9 +65,9 @@ def _part(graph: Graph, names: set[str], edges: Sequence[Edge]) -> Graph:
     return Graph(name=graph.name, vertices=vertices, edges=tuple(edges))
 
 
-def _together(graph: Graph, several: Sequence[Graph]) -> Graph:
-    vertices = tuple(vertex for part in several for vertex in part.vertices)
-    edges = tuple(edge for part in several for edge in part.edges)
+def _together(graph: Graph, subgraphs: Sequence[Graph]) -> Graph:
+    vertices = tuple(vertex for part in subgraphs for vertex in part.vertices)
+    edges = tuple(edge for part in subgraphs for edge in part.edges)
     return Graph(name=graph.name, vertices=vertices, edges=edges)
 
 
@@ -87,11 +87,11 @@ def _sheet(graph: Graph, options: PictureOptions, seed: Mapping[str, float] | No
 
 def lines(several: Sequence[GraphSheet], overlay: Overlay | None = None) -> list[str]:
     """Return sheets as lines, one below the other."""
-    found: list[str] = []
+    all_rows: list[str] = []
     for sheet in several:
         rows = text(sheet.drawing, overlay)
-        found += ["", *(squeeze(fold(rows, sheet.cuts)) if sheet.cuts else rows)]
-    return found[1:]
+        all_rows += ["", *(squeeze(fold(rows, sheet.cuts)) if sheet.cuts else rows)]
+    return all_rows[1:]
 
 
 def squeeze(rows: Sequence[str]) -> list[str]:
@@ -107,16 +107,16 @@ def cuts(picture: Picture, width: int) -> list[Cut] | None:
     """Return the cuts that limit a picture to a number of columns, or None if it cannot be cut."""
     layout = picture.layout
     free = _free(picture)
-    found: list[Cut] = []
+    chosen: list[Cut] = []
     start = 0
-    while layout.width - start + (ROOM if found else 0) > width:
-        room = width - ROOM - (ROOM if found else 0)
+    while layout.width - start + (ROOM if chosen else 0) > width:
+        room = width - ROOM - (ROOM if chosen else 0)
         ends = [x for x in range(start + 1, start + room + 1) if x < layout.width and free[x]]
         if not ends:
             return None
-        found.append(Cut(ends[-1], _crossing_rows(layout, ends[-1])))
+        chosen.append(Cut(ends[-1], _crossing_rows(layout, ends[-1])))
         start = ends[-1]
-    return found
+    return chosen
 
 
 def _free(picture: Picture) -> list[bool]:
@@ -152,10 +152,10 @@ def _crossing_rows(layout: Layout, x: int) -> tuple[int, ...]:
 
 def fold(rows: Sequence[str], where: Sequence[Cut]) -> list[str]:
     """Return the pieces of a cut picture one below the other, separated by an empty row."""
-    found: list[str] = []
+    folded: list[str] = []
     for piece in pieces(rows, where):
-        found += ["", *_trim(piece)]
-    return found[1:]
+        folded += ["", *_trim(piece)]
+    return folded[1:]
 
 
 def pieces(rows: Sequence[str], where: Sequence[Cut]) -> list[list[str]]:

@@ -1,7 +1,8 @@
 """The graph of a network at a past moment, from its versions and what was recorded.
 
-The recipe comes from the change log, depths and concurrency from the samples of the scheduler, rates and
-failures from the recorded calls, and statuses from the events. What is not recorded is unknown, not zero.
+The recipe comes from the change log, depths and concurrency from the samples of the scheduler,
+rates and failures from the recorded calls, and statuses from the events. What is not recorded is
+unknown, not zero.
 """
 
 from __future__ import annotations
@@ -94,15 +95,15 @@ class _Name:
 
 
 def _names_since(control: Control, network: str, moment: datetime) -> tuple[_Name, ...]:
-    """Return the names of a network since a moment, in order: records keep the name of their time."""
-    found = []
+    """Return the names of a network since a moment, in order; records keep the name they had."""
+    later_names = []
     until = control.clock.now()
     for change in reversed(control.store.renaming.history().renamings):
         if change.new == queue_prefix(network) and change.at >= moment:
-            found.append(_Name(network, change.at, until))
+            later_names.append(_Name(network, change.at, until))
             network = change.old.removesuffix(".")
             until = change.at
-    return (_Name(network, moment, until), *reversed(found))
+    return (_Name(network, moment, until), *reversed(later_names))
 
 
 @dataclass(frozen=True)
@@ -161,35 +162,39 @@ class _Records:
         if not self.has("events"):
             return {}
         present = self.control.store.flows.processors(self.network)
-        found: dict[str, ProcessorStatus] = {}
+        former: dict[str, ProcessorStatus] = {}
         for name in self.names:
             for event in self._status_changes(name):
-                found.setdefault(event.object, ProcessorStatus(event.note.partition(" -> ")[0]))
-        return {processor.name: processor.status for processor in present} | found
+                former.setdefault(event.object, ProcessorStatus(event.note.partition(" -> ")[0]))
+        return {processor.name: processor.status for processor in present} | former
 
     def _status_changes(self, name: _Name) -> Iterator[Event]:
         """Yield the changes of statuses while the network had a name."""
         last = 0
         while page := self.control.store.events.list(
-            kind="processor", network=name.name, action="status", since=name.since, since_id=last,
+            kind="processor",
+            network=name.name,
+            action="status",
+            since=name.since,
+            since_id=last,
             limit=_PAGE,
-        ):  # fmt: skip
+        ):
             last = page[-1].id
             yield from (event for event in page if event.at <= name.until)
 
     @cached_property
     def concurrency(self) -> dict[str, dict[str, int]]:
         """The last measurements of each processor, by metric."""
-        found: dict[str, dict[str, int]] = {}
+        by_processor: dict[str, dict[str, int]] = {}
         since = self.moment - UNCHANGED
         prefix = address_prefix(self.former)
         for sample in self.control.store.scheduling.samples(
             "processor", "", "", since, self.moment
         ):
             if sample.object.startswith(prefix):
-                values = found.setdefault(sample.object.removeprefix(prefix), {})
+                values = by_processor.setdefault(sample.object.removeprefix(prefix), {})
                 values[sample.metric] = int(sample.value)
-        return found
+        return by_processor
 
     @cached_property
     def queues(self) -> Recorded:
@@ -222,7 +227,7 @@ class _Records:
 
     def to_reading(self, topology: Topology) -> Reading:
         """Return the numbers of the network, computed as for the present."""
-        found = FlowMeter(
+        reading = FlowMeter(
             topology=topology,
             paces=self.control.store.traffic.calls.pace(self.former, self.since, self.moment),
             depths=self.depths,
@@ -231,19 +236,19 @@ class _Records:
             now=self.moment,
             has_calls=self.has("calls"),
         ).read()
-        limit = found.limit if self.is_measured and self.has("calls") else None
+        limit = reading.limit if self.is_measured and self.has("calls") else None
         processors = {
             name: self._recorded_numbers(
                 name, numbers if limit else structs.replace(numbers, limiting="")
             )
-            for name, numbers in found.overlay.processors.items()
+            for name, numbers in reading.overlay.processors.items()
         }
         sockets = {
             name: with_state(numbers, processors[processor_of(SocketName(name))])
-            for name, numbers in found.overlay.sockets.items()
+            for name, numbers in reading.overlay.sockets.items()
         }
-        overlay = Overlay(plugs=found.overlay.plugs, processors=processors, sockets=sockets)
-        return replace(found, overlay=overlay, limit=limit)
+        overlay = Overlay(plugs=reading.overlay.plugs, processors=processors, sockets=sockets)
+        return replace(reading, overlay=overlay, limit=limit)
 
     def _recorded_numbers(self, name: str, numbers: ProcessorLive) -> ProcessorLive:
         """Return the numbers of a processor without those that are not recorded."""

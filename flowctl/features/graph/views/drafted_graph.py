@@ -57,13 +57,24 @@ def combine(live: Topology, draft: Draft | None) -> Topology:
 
 
 def _changed_only(live: Topology, spec: NetworkSpec) -> NetworkSpec:
-    """Return a network with only those processors and plugs that are new or differ: each record takes time."""
+    """Return a network with only those processors and plugs that are new or differ.
+
+    Building the record of each takes time.
+    """
     processors = {record.name: record.spec for record in live.processors}
     plugs = {record.name: record.spec for record in live.plugs}
     return replace(
         spec,
-        processors=tuple(item for item in spec.processors if processors.get(item.name) != item),
-        plugs=tuple(item for item in spec.plugs if plugs.get(plug_name(item)) != item),
+        processors=tuple(
+            drafted_spec
+            for drafted_spec in spec.processors
+            if processors.get(drafted_spec.name) != drafted_spec
+        ),
+        plugs=tuple(
+            drafted_spec
+            for drafted_spec in spec.plugs
+            if plugs.get(plug_name(drafted_spec)) != drafted_spec
+        ),
     )
 
 
@@ -85,22 +96,23 @@ def _apply_renames(live: Topology, draft: Draft) -> Topology:
 
 def _merge(live: Iterable[R], drafted: Iterable[R]) -> tuple[R, ...]:
     """Return the records of a network with the specs of its draft."""
-    found = {record.name: record for record in live}
+    records = {record.name: record for record in live}
     for record in drafted:
-        known = found.get(record.name)
-        found[record.name] = replace(known, spec=record.spec) if known else record
-    return tuple(found[name] for name in sorted(found))
+        known = records.get(record.name)
+        records[record.name] = replace(known, spec=record.spec) if known else record
+    return tuple(records[name] for name in sorted(records))
 
 
 def marks(draft: Draft) -> dict[Item, Span]:
     """Return the mark of each object that the draft changes, such as `+ added`."""
     renamed = {Item(new): Span(f"~ was {old}", Tone.NOTE) for old, new in draft.names.items()}
-    return renamed | {
-        Item(change.name, change.kind == "plug"): Span(f"{SIGNS[change.action]} {word}", tone)
-        for change in draft.changes.changes
-        for word, tone in [_MARKS[change.action]]
-        if change.kind in ("processor", "socket", "plug")
-    }
+    changed = {}
+    for change in draft.changes.changes:
+        label, tone = _MARKS[change.action]
+        if change.kind in ("processor", "socket", "plug"):
+            item = Item(change.name, change.kind == "plug")
+            changed[item] = Span(f"{SIGNS[change.action]} {label}", tone)
+    return renamed | changed
 
 
 def restored_item(step: DraftEdit) -> Item | None:
@@ -108,7 +120,11 @@ def restored_item(step: DraftEdit) -> Item | None:
     if step.renamed:
         return Item(step.renamed[0])
     cards = ("processor", "socket")
-    names = [own.name for own in step.differences if own.kind in cards and own.after is None]
+    names = [
+        difference.name
+        for difference in step.differences
+        if difference.kind in cards and difference.after is None
+    ]
     return Item(min(names)) if names else None
 
 
@@ -122,20 +138,20 @@ def describe_item(draft: Draft, item: Item) -> str:
         gather = f", gathers {plug.gather}" if plug.gather else ""
         return f"{plug.source} -> {plug.target}, {plug.kind}{argument}{gather}"
     name = processor_of(SocketName(item.name))
-    found = next((spec for spec in draft.spec.processors if spec.name == name), None)
-    if found is None:
+    processor = next((spec for spec in draft.spec.processors if spec.name == name), None)
+    if processor is None:
         return ""
-    if found.network:
-        return f"network {found.network} as a processor"
-    sockets = ", ".join(socket.name for socket in found.sockets) or "none"
-    return one_line(f"concurrency {found.concurrency}, sockets: {sockets}", 60)
+    if processor.network:
+        return f"network {processor.network} as a processor"
+    sockets = ", ".join(socket.name for socket in processor.sockets) or "none"
+    return one_line(f"concurrency {processor.concurrency}, sockets: {sockets}", 60)
 
 
 def summary(draft: Draft) -> Span:
     """Return the number of changes of a draft, for the bottom bar."""
     renamed = f"{len(draft.names)} renamed" if draft.names else ""
-    words = ", ".join(filter(None, (summarize_counts(draft.changes), renamed))) or "no changes"
-    return Span(f" draft: {words} ", Tone.CHIP)
+    text = ", ".join(filter(None, (summarize_counts(draft.changes), renamed))) or "no changes"
+    return Span(f" draft: {text} ", Tone.CHIP)
 
 
 def plug_line(plug: PlugSpec) -> Line:
@@ -150,6 +166,7 @@ def plug_line(plug: PlugSpec) -> Line:
     ]
     arrow = "!>" if plug.kind is PlugKind.ERROR else "->"
     return line(
-        f"{plug.source} {arrow} ", (plug.target, Tone.NAME),
+        f"{plug.source} {arrow} ",
+        (plug.target, Tone.NAME),
         (f"   {' '.join(filter(None, parts))}", Tone.DIM),
-    )  # fmt: skip
+    )

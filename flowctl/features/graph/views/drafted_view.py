@@ -29,9 +29,15 @@ from flowctl.tui.core.targets import Target
 from flowctl.tui.core.view_history import ViewPlace
 
 _STAGED = {
-    "draft.apply": "apply", "graph.try": "try", "draft.add": "add", "draft.connect": "connect",
-    "draft.settings": "form", "draft.back": "undo", "back": "discard", "help": "all keys",
-}  # fmt: skip
+    "draft.apply": "apply",
+    "graph.try": "try",
+    "draft.add": "add",
+    "draft.connect": "connect",
+    "draft.settings": "form",
+    "draft.back": "undo",
+    "back": "discard",
+    "help": "all keys",
+}
 """The actions that the bottom bar names beside a draft, with a word each."""
 _TRIED = {"graph.try": "again", "back": "end the trial", "draft.apply": "apply", "help": "all keys"}
 """Those beside a trial run."""
@@ -57,7 +63,7 @@ class DraftedView(GraphView):
 
     _summary = Span("")
     _noted: Draft | None = None
-    """The draft that `_notes` and `_summary` describe; the graph is also drawn with each new number."""
+    """The draft that `_notes` and `_summary` describe, so that new numbers do not renew them."""
     _notes: Mapping[Item, Span] = {}
     marked: frozenset[str] = frozenset()
     """The marked processors."""
@@ -79,23 +85,27 @@ class DraftedView(GraphView):
 
     def show(self, value: Any, *, stale: bool) -> None:
         """Show the network with its draft, which may be newer than what was read."""
-        seen: NetworkSnapshot = value
-        before = self.main_screen.drafts.of(seen.spec.name)
-        draft = drafts.follow(self.main_screen.drafts, seen.spec, seen.revision)
+        snapshot: NetworkSnapshot = value
+        before = self.main_screen.drafts.of(snapshot.spec.name)
+        draft = drafts.follow(self.main_screen.drafts, snapshot.spec, snapshot.revision)
         if changes := drafts.describe_merge(before, draft):
             self.main_screen.show_message(f"merged from the network: {changes}", Tone.NOTE)
-        if draft is not seen.draft:
-            shown = drafted_graph.combine(seen.live, draft)
+        if draft is not snapshot.draft:
+            shown = drafted_graph.combine(snapshot.live, draft)
             drawn = sketch_graph(
-                shown, self.graph_request(), self.graph_widget.sketch or seen.sketch
+                shown, self.graph_request(), self.graph_widget.sketch or snapshot.sketch
             )
-            seen = replace(seen, topology=shown, sketch=drawn, draft=draft)
-        super().show(seen, stale=stale)
+            snapshot = replace(snapshot, topology=shown, sketch=drawn, draft=draft)
+        super().show(snapshot, stale=stale)
 
     def draft_changed(self, item: Item | None = None) -> None:
-        """Draw the draft again, with the cursor on an item; a trial run of the former draft is outdated."""
+        """Draw the draft again, with the cursor on an item.
+
+        A trial run of the former draft is outdated.
+        """
         self.end_trial()
-        self._pending_item, self.marked = item, frozenset()
+        self._pending_item = item
+        self.marked = frozenset()
         if self.reading.at is not None:
             self.display_reading()
         if self._pending_item is not None and self.hops:  # the item is outside of the drawn part
@@ -145,20 +155,23 @@ class DraftedView(GraphView):
     def staged_spans(self) -> list[Span]:
         """Return the summary of the draft, and its keys."""
         chips = [trial_notes.summary(self.trial)] if self.trial else []
-        chips += [self._summary] if self.draft else []
+        if self.draft:
+            chips.append(self._summary)
         if not chips:
             return []
-        words = _TRIED if self.trial else _STAGED
+        labels = _TRIED if self.trial else _STAGED
         if self.trial and self.trial.ending is None:
-            words = {"graph.try": "cancel"}
+            labels = {"graph.try": "cancel"}
         cockpit = self.main_screen.cockpit
-        known = [(cockpit.keymap.key_label(cockpit.registry[name]), words[name]) for name in words]
+        known = [
+            (cockpit.keymap.key_label(cockpit.registry[name]), labels[name]) for name in labels
+        ]
         keys = known if self.draft else [key for key in known if key[1] != "apply"]
         left = self.size.width - sum(size(chip.text) for chip in chips) - 3
         return [*chips, Span("  "), *hints_within(keys, left)]
 
     def clear(self) -> bool:
-        """End the search, show all again, remove the notes of a trial run, or else discard the draft."""
+        """End the search, show all again, remove the notes of a trial, or discard the draft."""
         if super().clear():
             return True
         if self.trial:
@@ -206,8 +219,8 @@ class DraftedView(GraphView):
         def discard() -> None:
             screen.drafts.discard(draft.network)
             if screen.drafts.of(draft.network):
-                words = "not discarded: another cockpit changed the draft, which is shown now"
-                screen.show_message(words, Tone.WARN)
+                message = "not discarded: another cockpit changed the draft, which is shown now"
+                screen.show_message(message, Tone.WARN)
                 self.draft_changed()
                 return
             key = screen.cockpit.keymap.key_label(screen.cockpit.registry["undo"])
@@ -230,12 +243,13 @@ class DraftedView(GraphView):
             self._notes = drafted_graph.marks(self.draft) | _warnings(self.draft)
             self._summary = drafted_graph.summary(self.draft)
         notes = dict(self._notes) if self.draft else {}
-        for processor in self.processors() if self.main_screen.stage else ():
-            staged = self.main_screen.stage.of(processor.address)
-            if staged is not None:
-                notes[Item(processor.name)] = Span(
-                    f"scale {staged.has} → {staged.desired}", Tone.CHIP
-                )
+        if self.main_screen.stage:
+            for processor in self.processors():
+                staged = self.main_screen.stage.of(processor.address)
+                if staged is not None:
+                    notes[Item(processor.name)] = Span(
+                        f"scale {staged.has} → {staged.desired}", Tone.CHIP
+                    )
         self._mark_chosen(notes)
         self._mark_trial(notes)
         self.graph_widget.draw()
@@ -243,13 +257,15 @@ class DraftedView(GraphView):
     def _mark_chosen(self, notes: dict[Item, Span]) -> None:
         """Show which cards are marked, beside what the draft does to them."""
         drawn = self.graph_widget.sketch
-        for name in drawn.drawing.layout.boxes if drawn and self.marked else ():
+        if not drawn or not self.marked:
+            return
+        for name in drawn.drawing.layout.boxes:
             if processor_of(SocketName(name)) in self.marked:
                 note = notes.get(Item(name))
                 notes[Item(name)] = Span(f"* {note.text if note else 'marked'}", Tone.CHIP)
 
     def _mark_trial(self, notes: Mapping[Item, Span]) -> None:
-        """Show what the trial run did instead of other notes; all that it did not reach steps back."""
+        """Show what the trial run did instead of other notes; dim all that it did not reach."""
         widget = self.graph_widget
         trial = self.trial
         widget.notes = trial_notes.marks(trial) if trial else notes

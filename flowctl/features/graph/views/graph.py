@@ -1,4 +1,4 @@
-"""The live graph of a network, with navigation, zoom, bottleneck, operations and the draft of its user."""
+"""The live graph of a network, with navigation, zoom, bottleneck, operations and the draft."""
 
 from __future__ import annotations
 
@@ -70,19 +70,33 @@ class Graph(PanelledView):
         """Return its actions."""
         return (
             Action(
-                "graph.bottleneck", ("b",), "bottleneck: show what limits the flow", Group.GRAPH, "graph",
+                "graph.bottleneck",
+                ("b",),
+                "bottleneck: show what limits the flow",
+                Group.GRAPH,
+                "graph",
                 handler=on(Graph, lambda view: view.do_bottleneck()),
             ),
             Action(
-                "graph.past", ("T",), "the network at a past time, with its numbers", Group.GRAPH, "graph",
+                "graph.past",
+                ("T",),
+                "the network at a past time, with its numbers",
+                Group.GRAPH,
+                "graph",
                 handler=on(Graph, lambda view: view.do_past()),
             ),
             Action(
-                "processor.retry", ("Q",), "retry all dead letters of the processor", Group.CHANGE, "graph", frozenset({"processor"}),
-                handler=on(Graph, lambda view: view.do_retry()), when=lambda target: bool(target.document.get("dead")),
+                "processor.retry",
+                ("Q",),
+                "retry all dead letters of the processor",
+                Group.CHANGE,
+                "graph",
+                frozenset({"processor"}),
+                handler=on(Graph, lambda view: view.do_retry()),
+                when=lambda target: bool(target.document.get("dead")),
             ),
             *WALKING,
-        )  # fmt: skip
+        )
 
     # Reading
 
@@ -113,14 +127,16 @@ class Graph(PanelledView):
             known = [*names, *kept]
             # A network that another user adds must not replace the one that is being edited.
             name = network or (spec.name if spec.name in known else next(iter(known), ""))
-            live, reading = drafted_graph.empty_topology(name, control.clock.now()), _NO_NUMBERS
+            live = drafted_graph.empty_topology(name, control.clock.now())
+            reading = _NO_NUMBERS
             if name in names or (name and name not in kept):
                 live = with_sends(control, networks.topology(control, name))
                 reading = meter.measure(control, live)
                 if (spec.name, revision) != (name, live.network.revision):
                     spec, revision = recipes.present(control, name)
             else:
-                spec, revision = NetworkSpec(name=name), 0
+                spec = NetworkSpec(name=name)
+                revision = 0
             draft = kept.get(name)
             topology = drafted_graph.combine(live, draft)
             last = sketch_graph(topology, request, last)
@@ -140,32 +156,38 @@ class Graph(PanelledView):
     def target(self) -> Target | None:
         """Return the selected processor, socket or plug."""
         item = self.graph_widget.cursor
-        seen = self.seen
-        if item is None or seen is None:
+        snapshot = self.seen
+        if item is None or snapshot is None:
             return self.place.about
-        found = self._target(seen, item)
-        if found is None or found.kind == "network":
-            return found
-        return replace(found, document={**found.document, "managed_by": self.recipe})
+        target = self._target(snapshot, item)
+        if target is None or target.kind == "network":
+            return target
+        return replace(target, document={**target.document, "managed_by": self.recipe})
 
-    def _target(self, seen: GraphSnapshot, item: Item) -> Target | None:
-        network = seen.topology.network.name
+    def _target(self, snapshot: GraphSnapshot, item: Item) -> Target | None:
+        network = snapshot.topology.network.name
         if item.is_edge:
             plug = next(
-                (known_plug for known_plug in seen.topology.plugs if known_plug.name == item.name),
+                (
+                    known_plug
+                    for known_plug in snapshot.topology.plugs
+                    if known_plug.name == item.name
+                ),
                 None,
             )
-            edges = (e for e in seen.sketch.graph.edges if e.name == item.name and not e.is_plug)
+            edges = (
+                e for e in snapshot.sketch.graph.edges if e.name == item.name and not e.is_plug
+            )
             if edge := next(edges, None):
-                if seen.sketch.graph.of_tasks:
-                    return seen.socket(edge.source)
-                return seen.processor(processor_of(SocketName(edge.source)))
-            held = seen.reading.overlay.plugs.get(item.name)
+                if snapshot.sketch.graph.of_tasks:
+                    return snapshot.socket(edge.source)
+                return snapshot.processor(processor_of(SocketName(edge.source)))
+            held = snapshot.reading.overlay.plugs.get(item.name)
             document = {"queue": plug.queue if plug else "", "ready": held.depth if held else None}
             return Target("plug", item.name, network, document)
         if "/" in item.name:  # another network, or a socket in it, which this graph cannot edit
             return Target("network", network_in(Address(item.name)))
-        return seen.processor(item.name) or seen.socket(item.name)
+        return snapshot.processor(item.name) or snapshot.socket(item.name)
 
     @property
     def streams(self) -> bool:
@@ -181,28 +203,30 @@ class Graph(PanelledView):
             sum(getattr(card, name) or 0 for card in cards)
             for name in ("rate", "waiting", "dead_letters")
         )
-        found = [Span(f"{rate(calls)} calls/s", Tone.OUT) if calls else Span("idle", Tone.DIM)]
-        found += [Span(f"{amount(waiting)} waiting", Tone.WAITING)] * bool(waiting)
-        found += [Span(plural(dead, "dead letter"), Tone.BAD)] * bool(dead)
-        return [span for total in found for span in (Span(" · ", Tone.DIM), total)][1:]
+        totals = [Span(f"{rate(calls)} calls/s", Tone.OUT) if calls else Span("idle", Tone.DIM)]
+        if waiting:
+            totals.append(Span(f"{amount(waiting)} waiting", Tone.WAITING))
+        if dead:
+            totals.append(Span(plural(dead, "dead letter"), Tone.BAD))
+        return [span for total in totals for span in (Span(" · ", Tone.DIM), total)][1:]
 
     def heading(self) -> list[Span]:
         """Show the network, and the selected zoom and part."""
-        seen = self.seen
+        snapshot = self.seen
         drawn = self.graph_widget.sketch
-        if seen is None or drawn is None or not seen.topology.network.name:
-            return [Span("There are no networks yet" if seen else "graph")]
-        found = [Span(seen.topology.network.name)]
+        if snapshot is None or drawn is None or not snapshot.topology.network.name:
+            return [Span("There are no networks yet" if snapshot else "graph")]
+        spans = [Span(snapshot.topology.network.name)]
         if self.recipe:
-            found.append(Span(f" from {one_line(self.recipe, 20)}", Tone.DIM))
+            spans.append(Span(f" from {one_line(self.recipe, 20)}", Tone.DIM))
         if self.trial:
-            found += [Span(" "), Span(" trial, live queues unchanged ", Tone.CHIP)]
-        if words := _zoom_words(drawn):
-            found.append(Span(f" as {words}", Tone.DIM))
-        if not self.network and seen.networks > 1:
-            found.append(Span(f" (1 of {seen.networks} networks, @ selects)", Tone.DIM))
+            spans += [Span(" "), Span(" trial, live queues unchanged ", Tone.CHIP)]
+        if zoom_text := _zoom_words(drawn):
+            spans.append(Span(f" as {zoom_text}", Tone.DIM))
+        if not self.network and snapshot.networks > 1:
+            spans.append(Span(f" (1 of {snapshot.networks} networks, @ selects)", Tone.DIM))
         if drawn.request.focus:
-            found.append(
+            spans.append(
                 Span(
                     f" within {plural(drawn.request.hops, 'plug')} of {drawn.request.focus}",
                     Tone.WARN,
@@ -210,18 +234,21 @@ class Graph(PanelledView):
             )
         if self._searched:
             none = Span("" if self.graph_widget.found else " no match", Tone.WARN)
-            found += [Span(" /"), Span(self._searched, Tone.MATCH), none]
-        return found
+            spans += [Span(" /"), Span(self._searched, Tone.MATCH), none]
+        return spans
 
     def command(self) -> str:
         """Return the same picture as a command."""
         if self.seen is None:
             return ""
-        words = ["flowctl", "graph", self.seen.topology.network.name, "--live"]
-        words += ["--sockets"] if self.seen.sketch.zoom is Zoom.SOCKETS else []
-        words += ["--focus", self.middle, "--hops", str(self.hops)] if self.hops else []
-        words += ["--orient", str(self.orient)] if self.orient else []
-        return line(*words)
+        arguments = ["flowctl", "graph", self.seen.topology.network.name, "--live"]
+        if self.seen.sketch.zoom is Zoom.SOCKETS:
+            arguments.append("--sockets")
+        if self.hops:
+            arguments += ["--focus", self.middle, "--hops", str(self.hops)]
+        if self.orient:
+            arguments += ["--orient", str(self.orient)]
+        return line(*arguments)
 
     # Navigation
 
@@ -237,7 +264,10 @@ class Graph(PanelledView):
         self.go_to(item)
 
     def do_enter(self) -> None:
-        """Apply what is staged; else go into the panel, the processor or its network, or describe the socket or plug."""
+        """Apply what is staged, or else open the selection.
+
+        It goes into the panel, the processor or its network, or describes the socket or plug.
+        """
         target = self.target()
         screen = self.main_screen
         if self.open_tile():
@@ -256,18 +286,26 @@ class Graph(PanelledView):
             screen.navigation.go(ViewPlace(self.word, inside, failing), inside=True)
 
     def _sockets(self, card: str) -> list[Target]:
-        """Return the sockets of a processor, or of its copies, those with the most dead letters first."""
-        if (seen := self.seen) is None:
+        """Return the sockets of a processor, or of its copies; the most dead letters come first."""
+        if (snapshot := self.seen) is None:
             return []
-        owners = processors_of(seen.topology, card)
-        found = [seen.socket(s.name) for s in seen.topology.sockets if s.processor in owners]
-        return sorted(found, key=lambda socket: -socket.document["dead"])
+        owners = processors_of(snapshot.topology, card)
+        sockets = [
+            snapshot.socket(socket.name)
+            for socket in snapshot.topology.sockets
+            if socket.processor in owners
+        ]
+        return sorted(sockets, key=lambda socket: -socket.document["dead"])
 
     def do_retry(self) -> None:
         """Retry the dead letters of all sockets of the selected processor."""
         target = self.target()
         screen = self.main_screen
-        dead = [s for s in self._sockets(target.name) if s.document["dead"]] if target else []
+        dead = (
+            [socket for socket in self._sockets(target.name) if socket.document["dead"]]
+            if target
+            else []
+        )
         if self.draft:
             screen.show_message(
                 "apply or discard the draft first: it is not running yet", Tone.WARN
@@ -278,15 +316,18 @@ class Graph(PanelledView):
             screen.show_message(f"{target.name} has no dead letters")
 
     def _card_name(self, processor: str) -> str:
-        """Return the card of a processor; that of a copy is the processor that stands for its network."""
+        """Return the card of a processor.
+
+        The card of a copy is the processor that stands for its network.
+        """
         known = self.seen.topology.processors if self.seen else ()
-        origin = next((item.spec.original for item in known if item.name == processor), None)
+        origin = next((record.spec.original for record in known if record.name == processor), None)
         return origin.user if origin else processor
 
     def _embedded_network(self, processor: str) -> str:
         """Return the network that a processor stands for; empty for others."""
         known = self.seen.topology.processors if self.seen else ()
-        return next((item.spec.network for item in known if item.name == processor), "")
+        return next((record.spec.network for record in known if record.name == processor), "")
 
     def do_bottleneck(self) -> None:
         """Select the bottleneck, and show its cause."""
@@ -301,19 +342,22 @@ class Graph(PanelledView):
     def problems(self) -> list[Item]:
         """Return the items with problems in the drawn part."""
         drawn = self.graph_widget.sketch
-        seen = self.seen
-        return problems(drawn.graph, seen.reading.overlay) if drawn and seen else []
+        snapshot = self.seen
+        return problems(drawn.graph, snapshot.reading.overlay) if drawn and snapshot else []
 
     def way(self, drawn: RenderedGraph) -> list[Item]:
         """Order the items so that `n` leads from one without a problem to a failing card first."""
         items = super().way(drawn)
-        seen = self.seen
-        if seen is None or self._searched:
+        snapshot = self.seen
+        if snapshot is None or self._searched:
             return items
-        ranks = {
-            item: 1 if not item.is_edge and box_tone(seen.reading.overlay.of(item.name)) is Tone.BAD else 2
-            for item in self.problems()
-        }  # fmt: skip
+        ranks = {}
+        for problem in self.problems():
+            is_failing = (
+                not problem.is_edge
+                and box_tone(snapshot.reading.overlay.of(problem.name)) is Tone.BAD
+            )
+            ranks[problem] = 1 if is_failing else 2
         return sorted(items, key=lambda item: ranks.get(item, 0))
 
     def do_past(self) -> None:

@@ -207,8 +207,8 @@ def _card_notes(scene: Scene, item: Item) -> list[Span]:
     rows = max(1, len(slots) - bool(printed))
     lines = textwrap.wrap(note.text, width) or [""]
     lines[rows - 1 :] = [cut(" ".join(lines[rows - 1 :]), width)] if len(lines) >= rows else []
-    found = [Span(line, note.tone) for line in lines]
-    return [*found, Span(cut(printed.text, width), printed.tone)] if printed else found
+    spans = [Span(line, note.tone) for line in lines]
+    return [*spans, Span(cut(printed.text, width), printed.tone)] if printed else spans
 
 
 def _is_dimmed(scene: Scene, item: Item) -> bool:

@@ -60,21 +60,21 @@ class GraphWidget(Scrollable):
 
     @property
     def extent(self) -> tuple[int, int]:
-        """The first visible row and the number of rows of a table of tasks, which has no small map."""
+        """The first visible row and the number of rows of a table of tasks, which has no map."""
         if self.sketch is None or not self.sketch.graph.of_tasks:
             return super().extent
         return self.top, self.sketch.drawing.layout.height
 
     def set_sketch(self, sketch: RenderedGraph) -> None:
-        """Show another drawing with the same selection, or that of a neighbour if the item is gone."""
+        """Show another drawing with the same selection; if that is gone, select a neighbour."""
         before = self.sketch
         self.sketch = sketch
-        if self.cursor is None or not self._knows(self.cursor):
+        if self.cursor is None or not self._is_drawn(self.cursor):
             near = neighbours(before.graph, self.cursor) if before and self.cursor else []
             order = in_order(sketch.graph, sketch.drawing.layout)
-            self.cursor = next(filter(self._knows, (*near, *order)), None)
+            self.cursor = next(filter(self._is_drawn, (*near, *order)), None)
 
-    def _knows(self, item: Item) -> bool:
+    def _is_drawn(self, item: Item) -> bool:
         assert self.sketch is not None
         layout = self.sketch.drawing.layout
         return item.name in (layout.wires if item.is_edge else layout.boxes)
@@ -84,7 +84,7 @@ class GraphWidget(Scrollable):
         if self.sketch is None or not self.size.width:
             return
         if self.sketch.zoom is Zoom.MAP:
-            self.paint(inset(self._scene(), self._small(self.size.width, self.size.height)))
+            self.paint(inset(self._scene(), self._minimap(self.size.width, self.size.height)))
             return
         self._keep_in_view()
         scene = self._scene()
@@ -107,9 +107,15 @@ class GraphWidget(Scrollable):
         assert self.sketch is not None
         window = Box(x=self.left, y=self.top, width=self.size.width, height=self.size.height)
         return Scene(
-            self.sketch.drawing, self.overlay, window, self.cursor, self.notes, self.prints,
-            self.found, self.only_found,
-        )  # fmt: skip
+            self.sketch.drawing,
+            self.overlay,
+            window,
+            self.cursor,
+            self.notes,
+            self.prints,
+            self.found,
+            self.only_found,
+        )
 
     def _keep_in_view(self) -> None:
         assert self.sketch is not None
@@ -123,10 +129,10 @@ class GraphWidget(Scrollable):
         self.top = max(0, min(self.top, layout.height - size.height))
 
     def _with_map(self, lines: list[Line], scene: Scene) -> list[Line]:
-        """Add a small map in a corner without cards, or else in the one that is farthest from the cursor."""
+        """Add a small map in a corner without cards, or else in the farthest from the cursor."""
         width = min(_MAP[0], self.size.width // 5)
         height = min(_MAP[1], self.size.height // 5)
-        small = inset(scene, self._small(width, height))
+        small = inset(scene, self._minimap(width, height))
         wide = max((len(line.text) for line in small), default=0)
         box = self._cursor_box()
         right = box is None or box.x - self.left < self.size.width / 2
@@ -151,7 +157,7 @@ class GraphWidget(Scrollable):
             lines[number] = _over(lines[number], line, chosen.x, chosen.width)
         return lines
 
-    def _small(self, width: int, height: int) -> Minimap:
+    def _minimap(self, width: int, height: int) -> Minimap:
         """Return the small map, which depends only on the layout and its own size."""
         assert self.sketch is not None
         layout = self.sketch.drawing.layout
@@ -174,7 +180,7 @@ class GraphWidget(Scrollable):
 
     def go(self, item: Item, via: str = "") -> None:
         """Select an item."""
-        if self.sketch is not None and self._knows(item):
+        if self.sketch is not None and self._is_drawn(item):
             self.cursor = item
             self.via = via
             self.draw()
@@ -186,10 +192,10 @@ class GraphWidget(Scrollable):
             return False
         drawing = self.sketch.drawing
         here = self.cursor
-        found = step(drawing.graph, drawing.layout, here, side, self.via)
-        if found is None:
+        neighbour = step(drawing.graph, drawing.layout, here, side, self.via)
+        if neighbour is None:
             return False
-        self.go(found, self.via if here.is_edge else here.name)
+        self.go(neighbour, self.via if here.is_edge else here.name)
         return True
 
     def move_lines(self, step: int) -> None:
@@ -224,9 +230,9 @@ class GraphWidget(Scrollable):
         x = event.x - side + self.left
         y = event.y - above + self.top
         drawing = self.sketch.drawing
-        found = at(drawing.graph, drawing.picture, x, y)
-        if found is not None:
-            self.go(found)
+        clicked = at(drawing.graph, drawing.picture, x, y)
+        if clicked is not None:
+            self.go(clicked)
             if event.chain == 2:
                 self.post_message(self.Opened())
 

@@ -1,7 +1,7 @@
 """Chooses the drawing of a network that fits the screen: its detail, direction and size. Pure.
 
-The layout changes only with the network, the size of the screen or the options, not with the numbers. It starts
-from the order of the previous layout, so that objects keep their places.
+The layout changes only with the network, the size of the screen or the options, not with the
+numbers. It starts from the order of the previous layout, so that objects keep their places.
 """
 
 from __future__ import annotations
@@ -57,7 +57,10 @@ class GraphRequest:
     ascii: bool = False
     level: Level | None = None
     noted: bool = False
-    """Whether cards show notes instead of measurements: they are lower, and wide if the picture still fits."""
+    """Whether cards show notes instead of measurements.
+
+    Then they are lower, and wide if the picture still fits.
+    """
 
 
 @dataclass(frozen=True)
@@ -101,12 +104,13 @@ def sketch(
     drawing = _best_drawing(shape, request, seeds.get(grain))
     if not request.focus:
         seeds = {**seeds, grain: drawing.layout.order}
-    near = zoom if zoom is not None else Zoom.BOXES if drawing.line else Zoom.CARDS
-    return RenderedGraph(request, near, drawing, seeds)
+    if zoom is None:
+        zoom = Zoom.BOXES if drawing.line else Zoom.CARDS
+    return RenderedGraph(request, zoom, drawing, seeds)
 
 
 def rows_needed(drawn: RenderedGraph, width: int, most: int) -> int:
-    """Return the rows of the best drawing of the same graph in `width` columns and at most `most` rows."""
+    """Return the rows of the best drawing of the same graph in `width` columns, at most `most`."""
     if len(drawn.graph.vertices) > FEW:
         return most
     request = replace(drawn.request, width=width, height=most)
@@ -120,30 +124,50 @@ def _best_drawing(
     """Return a drawing that fits, else the one that needs the least scrolling."""
     few = len(shape.vertices) <= FEW
     whole = PictureOptions(
-        width=request.width, height=request.height, orient=request.orient, ascii=request.ascii, live=True,
-        level=request.level, line=_LINE.get(request.zoom), rows=3 if request.noted else MOST_ROWS, spread=spread,
-    )  # fmt: skip
-    for options in _attempts(whole, noted=request.noted) if few else ():
-        drawing = draw(shape, options, seed)
-        if _fits(drawing, request) and (options is whole or drawing.level is not Level.NONE):
-            return drawing
-        # The order is computed once; all other attempts keep it.
-        seed = seed or drawing.layout.order
+        width=request.width,
+        height=request.height,
+        orient=request.orient,
+        ascii=request.ascii,
+        live=True,
+        level=request.level,
+        line=_LINE.get(request.zoom),
+        rows=3 if request.noted else MOST_ROWS,
+        spread=spread,
+    )
+    if few:
+        for options in _attempts(whole, noted=request.noted):
+            drawing = draw(shape, options, seed)
+            if _fits(drawing, request) and (options is whole or drawing.level is not Level.NONE):
+                return drawing
+            # The order is computed once; all other attempts keep it.
+            seed = seed or drawing.layout.order
     if shape.of_tasks and request.orient is not Orient.LR:
         table = PictureOptions(
-            width=request.width, orient=Orient.TB, ascii=request.ascii, live=True, line=True,
-            level=request.level or Level.RATE, columns=_STATE_OF_TASK,
-        )  # fmt: skip
+            width=request.width,
+            orient=Orient.TB,
+            ascii=request.ascii,
+            live=True,
+            line=True,
+            level=request.level or Level.RATE,
+            columns=_STATE_OF_TASK,
+        )
         return draw(shape, table, seed)
     large = [draw(shape, options, seed) for options in _large(request, few=few)]
     # A screen that scrolls only up and down cuts no names.
     return min(
-        large, key=lambda found: (_screens(found, request), found.layout.width > request.width)
+        large,
+        key=lambda candidate: (
+            _screens(candidate, request),
+            candidate.layout.width > request.width,
+        ),
     )
 
 
 def _attempts(whole: PictureOptions, *, noted: bool) -> Iterator[PictureOptions]:
-    """Yield the options to try. Notes need labels, and wide cards if the picture has to turn for them."""
+    """Yield the options to try.
+
+    Notes need labels, and wide cards if the picture has to turn for them.
+    """
     if noted and not whole.line:
         yield structs.replace(whole, orient=whole.orient or Orient.LR, line=False)
         yield structs.replace(whole, columns=_NOTED, line=False)
@@ -153,9 +177,13 @@ def _attempts(whole: PictureOptions, *, noted: bool) -> Iterator[PictureOptions]
 def _large(request: GraphRequest, *, few: bool) -> Iterator[PictureOptions]:
     """Yield drawings that may be larger than the screen, which then scrolls."""
     chosen = _LINE.get(request.zoom)
-    for line in (False, True) if chosen is None and few else [bool(chosen)]:
-        for orient in [request.orient] if request.orient else list(Orient) if few else [Orient.LR]:
-            # A vertical drawing gives up detail to fit the width, so that it scrolls only up and down.
+    line_choices = [False, True] if chosen is None and few else [bool(chosen)]
+    possible_orients = list(Orient) if few else [Orient.LR]
+    orients = [request.orient] if request.orient else possible_orients
+    for line in line_choices:
+        for orient in orients:
+            # A vertical drawing gives up detail to fit the width, so that it scrolls only up and
+            # down.
             width = request.width if orient is Orient.TB else 0
             short = None if width else Level.SHORT
             level = request.level or (Level.NONE if request.zoom is Zoom.BOXES else short)
@@ -175,5 +203,6 @@ def _fits(drawing: Drawing, request: GraphRequest) -> bool:
 
 
 def _screens(drawing: Drawing, request: GraphRequest) -> int:
+    """Return the number of screens that a drawing covers."""
     layout = drawing.layout
     return -(-layout.width // max(1, request.width)) * -(-layout.height // max(1, request.height))

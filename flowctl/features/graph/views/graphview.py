@@ -26,7 +26,10 @@ from flowctl.tui.core.view import View
 from flowctl.tui.core.view_history import ViewPlace
 
 QUICK = 24
-"""Maximum number of sockets for a layout in the thread of the screen; larger networks are laid out by the reading thread."""
+"""Maximum number of sockets for a layout in the thread of the screen.
+
+Larger networks are laid out by the reading thread.
+"""
 _HOPS = (0, 1, 2, 3)
 _LEVELS = {
     None: "as many numbers as fit",
@@ -50,26 +53,34 @@ class GraphSnapshot:
 
     def processor(self, name: str) -> Target | None:
         """Return a processor with its numbers."""
-        found = (item for item in self.topology.processors if item.name == name)
-        return next(map(self.target_of, found), None)
+        matches = (processor for processor in self.topology.processors if processor.name == name)
+        return next(map(self.target_of, matches), None)
 
     def target_of(self, processor: Processor) -> Target:
         """Return a processor of this network with its numbers."""
         numbers = self.reading.overlay.processors.get(processor.name)
-        return Target("processor", processor.name, processor.network, {
-            "cpus": processor.spec.concurrency, "running_cpus": processor.running_concurrency, "status": str(processor.status),
-            "requested_status": str(processor.requested_status), **_failures(numbers),
-        })  # fmt: skip
+        return Target(
+            "processor",
+            processor.name,
+            processor.network,
+            {
+                "cpus": processor.spec.concurrency,
+                "running_cpus": processor.running_concurrency,
+                "status": str(processor.status),
+                "requested_status": str(processor.requested_status),
+                **_failures(numbers),
+            },
+        )
 
     def socket(self, name: str) -> Target:
-        """Return a socket of this network with its numbers, and the concurrency of its processor."""
+        """Return a socket of this network with its numbers, and its processor's concurrency."""
         numbers = self.reading.overlay.sockets.get(name)
         owner = self.processor(processor_of(SocketName(name)))
         scale = {"cpus": owner.document["cpus"]} if owner else {}
-        named = [own for own in self.topology.sockets if own.name == name]
+        named = [socket for socket in self.topology.sockets if socket.name == name]
         document = {
-            "paused": any(own.paused for own in named),
-            "is_webhook": any(own.spec.webhook for own in named),
+            "paused": any(socket.paused for socket in named),
+            "is_webhook": any(socket.spec.webhook for socket in named),
             **_failures(numbers),
             **scale,
         }
@@ -105,25 +116,40 @@ class GraphView(View):
         """Return the options of the drawing."""
         size = self.graph_widget.size
         return GraphRequest(
-            width=size.width, height=size.height, zoom=self.zoom, orient=self.orient,
-            focus=self.middle if self.hops else "", hops=self.hops, ascii=self.main_screen.cockpit.ascii,
+            width=size.width,
+            height=size.height,
+            zoom=self.zoom,
+            orient=self.orient,
+            focus=self.middle if self.hops else "",
+            hops=self.hops,
+            ascii=self.main_screen.cockpit.ascii,
             level=self.level,
-        )  # fmt: skip
+        )
 
     def show(self, value: Any, *, stale: bool) -> None:
         """Show the drawing with new numbers."""
-        seen: GraphSnapshot = value
-        self.seen = seen
+        snapshot: GraphSnapshot = value
+        self.seen = snapshot
         request = self.graph_request()
-        if request.width and seen.sketch.request != request and self._is_quick(seen.topology):
-            seen = replace(seen, sketch=sketch_graph(seen.topology, request, seen.sketch))
-            self.seen = seen
+        if (
+            request.width
+            and snapshot.sketch.request != request
+            and self._is_quick(snapshot.topology)
+        ):
+            snapshot = replace(
+                snapshot, sketch=sketch_graph(snapshot.topology, request, snapshot.sketch)
+            )
+            self.seen = snapshot
             self.read_again()
         is_first = self.graph_widget.cursor is None
-        self.graph_widget.set_sketch(seen.sketch)
-        self.graph_widget.overlay = seen.reading.overlay
-        if is_first and seen.sketch.graph.of_tasks and self._pending_item is None:
-            worst = max((v.name for v in seen.sketch.graph.vertices), key=self._urgency, default="")
+        self.graph_widget.set_sketch(snapshot.sketch)
+        self.graph_widget.overlay = snapshot.reading.overlay
+        if is_first and snapshot.sketch.graph.of_tasks and self._pending_item is None:
+            worst = max(
+                (vertex.name for vertex in snapshot.sketch.graph.vertices),
+                key=self._urgency,
+                default="",
+            )
             self._pending_item = Item(worst) if any(self._urgency(worst)) else None
         if self._pending_item is not None:
             self.go_to(self._pending_item)
@@ -148,16 +174,23 @@ class GraphView(View):
     def memory(self) -> dict[str, Any]:
         """Return the selection and the zoom, for `recall`."""
         return {
-            "at": self.graph_widget.cursor or self._pending_item, "zoom": self.zoom, "orient": self.orient, "middle": self.middle,
-            "hops": self.hops, "sketch": self.graph_widget.sketch, "level": self.level,
-        }  # fmt: skip
+            "at": self.graph_widget.cursor or self._pending_item,
+            "zoom": self.zoom,
+            "orient": self.orient,
+            "middle": self.middle,
+            "hops": self.hops,
+            "sketch": self.graph_widget.sketch,
+            "level": self.level,
+        }
 
     def recall(self, memory: Mapping[str, Any]) -> None:
         """Restore a state returned by `memory`."""
         if memory:
             self._pending_item = memory["at"]
-            self.zoom, self.orient = memory["zoom"], memory["orient"]
-            self.middle, self.hops = memory["middle"], memory["hops"]
+            self.zoom = memory["zoom"]
+            self.orient = memory["orient"]
+            self.middle = memory["middle"]
+            self.hops = memory["hops"]
             self.level = memory["level"]
             self.graph_widget.sketch = memory["sketch"]
 
@@ -229,13 +262,13 @@ class GraphView(View):
                 else "already at the farthest zoom"
             )
             return
-        self._pending_item = self._same(new_zoom, near)
+        self._pending_item = self._selection_at_zoom(new_zoom, near)
         self.zoom = new_zoom
         self.redraw()
         if self._pending_item is not None:
             self.go_to(self._pending_item)
 
-    def _same(self, new_zoom: Zoom, near: Zoom) -> Item | None:
+    def _selection_at_zoom(self, new_zoom: Zoom, near: Zoom) -> Item | None:
         """Return the selected item as it is named at another zoom level."""
         item = self.graph_widget.cursor
         if item is None or item.is_edge or (new_zoom is Zoom.SOCKETS) is (near is Zoom.SOCKETS):
@@ -243,8 +276,8 @@ class GraphView(View):
         if near is Zoom.SOCKETS:
             return Item(processor_of(SocketName(item.name)))
         sockets = self.seen.topology.sockets if self.seen else ()
-        own = [socket.name for socket in sockets if socket.processor == item.name]
-        return Item(max(own, key=self._urgency)) if own else None
+        names = [socket.name for socket in sockets if socket.processor == item.name]
+        return Item(max(names, key=self._urgency)) if names else None
 
     def do_around(self) -> None:
         """Show only objects near the selected one: up to 1, 2 or 3 plugs away, then all again."""
@@ -265,9 +298,9 @@ class GraphView(View):
     def do_turn(self) -> None:
         """Change the direction of the drawing."""
         self.orient = _ORIENTS[(_ORIENTS.index(self.orient) + 1) % len(_ORIENTS)]
-        word = {None: "automatic", Orient.LR: "left to right", Orient.TB: "top to bottom"}
+        descriptions = {None: "automatic", Orient.LR: "left to right", Orient.TB: "top to bottom"}
         self.redraw()
-        self.main_screen.show_message(f"direction: {word[self.orient]}")
+        self.main_screen.show_message(f"direction: {descriptions[self.orient]}")
 
     def do_numbers(self) -> None:
         """Show more or less text on lines."""
@@ -282,12 +315,12 @@ class GraphView(View):
         if drawn is None or self.graph_widget.cursor is None:
             return
         candidates = list(self.graph_widget.found) if self._searched else self.problems()
-        found = cycle(self.way(drawn), candidates, self.graph_widget.cursor, by)
-        if found is None:
+        next_item = cycle(self.way(drawn), candidates, self.graph_widget.cursor, by)
+        if next_item is None:
             message = f'no match for "{self._searched}"' if self._searched else "no problems found"
             self.main_screen.show_message(message, Tone.WARN if self._searched else Tone.GOOD)
         else:
-            self.graph_widget.go(found)
+            self.graph_widget.go(next_item)
 
     # Search
 
@@ -302,11 +335,11 @@ class GraphView(View):
         if drawn is None:
             return
         low = text.lower()
-        found = [Item(v.name) for v in drawn.graph.vertices if low and low in v.name.lower()]
-        found += [Item(e.name, True) for e in drawn.graph.edges if low and low in e.name.lower()]
-        self.graph_widget.found = frozenset(found)
-        if found and self.graph_widget.cursor not in self.graph_widget.found:
-            self.graph_widget.go(found[0])
+        matches = [Item(v.name) for v in drawn.graph.vertices if low and low in v.name.lower()]
+        matches += [Item(e.name, True) for e in drawn.graph.edges if low and low in e.name.lower()]
+        self.graph_widget.found = frozenset(matches)
+        if matches and self.graph_widget.cursor not in self.graph_widget.found:
+            self.graph_widget.go(matches[0])
         self.graph_widget.draw()
         self.main_screen.repaint_bars()
 
@@ -328,7 +361,7 @@ class GraphView(View):
 def sketch_graph(
     topology: Topology, request: GraphRequest, before: RenderedGraph | None
 ) -> RenderedGraph:
-    """Return the drawing for these options; the whole network if the focused object no longer exists."""
+    """Return the drawing for these options; the whole network if the focused object is gone."""
     try:
         return sketch(topology, request, before)
     except NotFound:
@@ -336,21 +369,140 @@ def sketch_graph(
 
 
 WALKING = (
-    Action("move.right", ("right",), "follow the plug, or move right", Group.MOVE, "picture", handler=on(GraphView, lambda view: view.do_walk(0))),
-    Action("move.down", ("j", "down"), "down", Group.MOVE, "picture", handler=on(GraphView, lambda view: view.do_walk(1))),
-    Action("move.left", ("left",), "follow the plug back, or move left", Group.MOVE, "picture", handler=on(GraphView, lambda view: view.do_walk(2))),
-    Action("move.up", ("k", "up"), "up", Group.MOVE, "picture", handler=on(GraphView, lambda view: view.do_walk(3))),
-    Action("graph.next", ("n",), "next problem or match", Group.GRAPH, "picture", handler=on(GraphView, lambda view: view.do_problem(1))),
-    Action("graph.last", ("N",), "previous problem or match", Group.GRAPH, "picture", handler=on(GraphView, lambda view: view.do_problem(-1))),
-    Action("graph.out", ("{",), "zoom out: cards, boxes, map", Group.GRAPH, "picture", handler=on(GraphView, lambda view: view.do_zoom(-1))),
-    Action("graph.in", ("}",), "zoom in: boxes, cards, sockets", Group.GRAPH, "picture", handler=on(GraphView, lambda view: view.do_zoom(1))),
-    Action("graph.around", ("a",), "show only what is 1, 2 or 3 plugs away", Group.GRAPH, "picture", handler=on(GraphView, lambda view: view.do_around())),
-    Action("graph.numbers", ("i",), "choose the numbers shown on the plugs", Group.GRAPH, "picture", handler=on(GraphView, lambda view: view.do_numbers())),
-    Action("graph.turn", ("v",), "direction: left to right, top to bottom, automatic", Group.GRAPH, "picture", handler=on(GraphView, lambda view: view.do_turn())),
-    Action("graph.first", ("g", "home"), "first processor", Group.MOVE, "picture", handler=on(GraphView, lambda view: view.do_edge(-1))),
-    Action("graph.end", ("G", "end"), "last processor", Group.MOVE, "picture", handler=on(GraphView, lambda view: view.do_edge(1))),
-    Action("graph.page-down", ("pagedown", "ctrl+f"), "a page down", Group.MOVE, "picture", handler=on(GraphView, lambda view: view.do_page(1.0))),
-    Action("graph.page-up", ("pageup",), "a page up", Group.MOVE, "picture", handler=on(GraphView, lambda view: view.do_page(-1.0))),
-    Action("graph.half-down", (")", "ctrl+d"), "half a page down", Group.MOVE, "picture", handler=on(GraphView, lambda view: view.do_page(0.5))),
-    Action("graph.half-up", ("(", "ctrl+u"), "half a page up", Group.MOVE, "picture", handler=on(GraphView, lambda view: view.do_page(-0.5))),
-)  # fmt: skip
+    Action(
+        "move.right",
+        ("right",),
+        "follow the plug, or move right",
+        Group.MOVE,
+        "picture",
+        handler=on(GraphView, lambda view: view.do_walk(0)),
+    ),
+    Action(
+        "move.down",
+        ("j", "down"),
+        "down",
+        Group.MOVE,
+        "picture",
+        handler=on(GraphView, lambda view: view.do_walk(1)),
+    ),
+    Action(
+        "move.left",
+        ("left",),
+        "follow the plug back, or move left",
+        Group.MOVE,
+        "picture",
+        handler=on(GraphView, lambda view: view.do_walk(2)),
+    ),
+    Action(
+        "move.up",
+        ("k", "up"),
+        "up",
+        Group.MOVE,
+        "picture",
+        handler=on(GraphView, lambda view: view.do_walk(3)),
+    ),
+    Action(
+        "graph.next",
+        ("n",),
+        "next problem or match",
+        Group.GRAPH,
+        "picture",
+        handler=on(GraphView, lambda view: view.do_problem(1)),
+    ),
+    Action(
+        "graph.last",
+        ("N",),
+        "previous problem or match",
+        Group.GRAPH,
+        "picture",
+        handler=on(GraphView, lambda view: view.do_problem(-1)),
+    ),
+    Action(
+        "graph.out",
+        ("{",),
+        "zoom out: cards, boxes, map",
+        Group.GRAPH,
+        "picture",
+        handler=on(GraphView, lambda view: view.do_zoom(-1)),
+    ),
+    Action(
+        "graph.in",
+        ("}",),
+        "zoom in: boxes, cards, sockets",
+        Group.GRAPH,
+        "picture",
+        handler=on(GraphView, lambda view: view.do_zoom(1)),
+    ),
+    Action(
+        "graph.around",
+        ("a",),
+        "show only what is 1, 2 or 3 plugs away",
+        Group.GRAPH,
+        "picture",
+        handler=on(GraphView, lambda view: view.do_around()),
+    ),
+    Action(
+        "graph.numbers",
+        ("i",),
+        "choose the numbers shown on the plugs",
+        Group.GRAPH,
+        "picture",
+        handler=on(GraphView, lambda view: view.do_numbers()),
+    ),
+    Action(
+        "graph.turn",
+        ("v",),
+        "direction: left to right, top to bottom, automatic",
+        Group.GRAPH,
+        "picture",
+        handler=on(GraphView, lambda view: view.do_turn()),
+    ),
+    Action(
+        "graph.first",
+        ("g", "home"),
+        "first processor",
+        Group.MOVE,
+        "picture",
+        handler=on(GraphView, lambda view: view.do_edge(-1)),
+    ),
+    Action(
+        "graph.end",
+        ("G", "end"),
+        "last processor",
+        Group.MOVE,
+        "picture",
+        handler=on(GraphView, lambda view: view.do_edge(1)),
+    ),
+    Action(
+        "graph.page-down",
+        ("pagedown", "ctrl+f"),
+        "a page down",
+        Group.MOVE,
+        "picture",
+        handler=on(GraphView, lambda view: view.do_page(1.0)),
+    ),
+    Action(
+        "graph.page-up",
+        ("pageup",),
+        "a page up",
+        Group.MOVE,
+        "picture",
+        handler=on(GraphView, lambda view: view.do_page(-1.0)),
+    ),
+    Action(
+        "graph.half-down",
+        (")", "ctrl+d"),
+        "half a page down",
+        Group.MOVE,
+        "picture",
+        handler=on(GraphView, lambda view: view.do_page(0.5)),
+    ),
+    Action(
+        "graph.half-up",
+        ("(", "ctrl+u"),
+        "half a page up",
+        Group.MOVE,
+        "picture",
+        handler=on(GraphView, lambda view: view.do_page(-0.5)),
+    ),
+)

@@ -45,22 +45,22 @@ def about(graph: Graph, reading: Reading, item: Item) -> list[Span]:
         edge = next(edge for edge in graph.edges if edge.name == item.name)
         numbers = reading.overlay.plugs.get(edge.name)
         name = edge.title or edge.name
-        found = [Span(f"{edge.source} > {edge.target}", Tone.HERE)]
+        spans = [Span(f"{edge.source} > {edge.target}", Tone.HERE)]
         if name not in ("", f"{edge.source}>{edge.target}"):
-            found.append(Span(f" {name}", Tone.NAME))
+            spans.append(Span(f" {name}", Tone.NAME))
         if edge.sends:
             pairs = ", ".join(f"{source} > {target}" for source, target in edge.sends)
             is_repeated = edge.sends == ((edge.source, edge.target),)
             return [
-                *found,
+                *spans,
                 Span(f"  {'learned from the calls' if is_repeated else pairs}", Tone.DIM),
             ]
         if edge.calls:
             return [
-                *found,
+                *spans,
                 Span("  canvas step: its messages wait in the queue of the socket", Tone.DIM),
             ]
-        return [*found, Span(f"  {plug_text(numbers)}", label_tone(numbers))]
+        return [*spans, Span(f"  {plug_text(numbers)}", label_tone(numbers))]
     vertex = next(vertex for vertex in graph.vertices if vertex.name == item.name)
     if "/" in vertex.name:
         return [Span(vertex.name, Tone.HERE), Span("  in another network", Tone.DIM)]

@@ -21,10 +21,15 @@ from flowctl.tui.core.view_history import ViewPlace
 from flowctl.tui.widgets.textual_internals import call_after
 
 PAUSE = 0.12
-"""Seconds until the panels read about a new selection, so that moving across the graph reads nothing."""
+"""Seconds until the panels read about a new selection.
+
+Thus moving across the graph reads nothing.
+"""
 MEDIUM, LARGE = (110, 26), (170, 42)
 """The least columns and rows for three panels, and for the live log and the hosts."""
-_LEAST_PANEL, _LEAST_GRAPH, _LOWEST = 8, 7, 9
+_LEAST_PANEL = 8
+_LEAST_GRAPH = 7
+_LOWEST = 9
 _HANDFUL, _SQUEEZED_PANEL = 5, 6
 """On a small screen, the panel gives up rows for more processors, so that all show their state."""
 _FEW = 8
@@ -77,7 +82,8 @@ class PanelledView(DraftedView, Dashboard):
             cards = len(self.seen.topology.sockets)
         is_large = cards > _FEW
         most = min(area.height - _LEAST_PANEL, round(area.height * (0.7 if is_large else 0.55)))
-        most = area.height - _LEAST_PANEL if self.trial or area.height < MEDIUM[1] else most
+        if self.trial or area.height < MEDIUM[1]:
+            most = area.height - _LEAST_PANEL
         if area.height < MEDIUM[1] and cards > _HANDFUL:
             most = area.height - _SQUEEZED_PANEL
         return max(_LEAST_GRAPH, self.graph_widget.rows_needed(area.width - 4, most - 2) + 2)
@@ -98,19 +104,20 @@ class PanelledView(DraftedView, Dashboard):
         self.draw_frames()
 
     def paint_frame(self) -> None:
-        """Follow the selection; called whenever it, or anything else in the view, may have changed."""
+        """Follow the selection; called whenever it, or anything else here, may have changed."""
         if self.seen is not None and self.is_attached:
             target = self.target()
             selected = target, bool(target and target.is_failing and not self.trial)
             self.lay_out()
             if self.places and selected != self._selected:
                 self._select(*selected)
-            self._entitle(target)
+            self._update_titles(target)
             self._sheets["state"].draw()
         super().paint_frame()
 
     def _select(self, target: Target | None, fails: bool) -> None:
-        (before, failed), self._selected = self._selected, (target, fails)
+        before, failed = self._selected
+        self._selected = target, fails
         errors = self.tile("errors")
         if fails and not failed and errors in self.places:
             self._covered = next((tab for tab in self.tabs(errors) if tab in self.shown), None)
@@ -132,16 +139,17 @@ class PanelledView(DraftedView, Dashboard):
         self._sheets["code"].draw()
         self._poll()
 
-    def _entitle(self, target: Target | None) -> None:
+    def _update_titles(self, target: Target | None) -> None:
         graph = self.tile("graph")
         state = self.tile("state")
-        graph.title, graph.note = self.heading(), self.totals()
+        graph.title = self.heading()
+        graph.note = self.totals()
         state.title = [Span(self.panels.title(target))]
         has_tabs = state in self.places and len(self.tabs(state)) > 1
-        named = [Span(state.title[0].text, Tone.NAME)] * (has_tabs or self.enlarged)
+        named = [Span(state.title[0].text, Tone.NAME)] if has_tabs or self.enlarged else []
         for name in (*_OPENS, "code"):
             self.tile(name).note = named
-        state.note = named * has_tabs
+        state.note = list(named) if has_tabs else []
         self.tile("charts").note = named or self.panels.chart_span()
 
     def totals(self) -> list[Span]:
@@ -156,7 +164,8 @@ class PanelledView(DraftedView, Dashboard):
         # A large network costs more to read.
         at_rest = min(6.0, 2.0 + len(value.topology.processors) / 50)
         self.pace(has_changed=not is_same, at_rest=at_rest)
-        # The errors name the number of dead letters, and a slow read must not leave those of another object.
+        # The errors name the number of dead letters, and a slow read must not leave those of
+        # another object.
         self._redraw_panels("errors", *(n for n, f in self.panels.feeds.items() if not f.is_known))
         if not is_same:  # they end at the counts of the card
             self._sheets["charts"].draw()
@@ -221,13 +230,14 @@ class PanelledView(DraftedView, Dashboard):
     def explain(self) -> None:
         """Show the state of the selection with its advice."""
         self.paint_frame()  # a failing card brings its errors to the front first
-        self.enlarged, state = False, self.tile("state")
+        self.enlarged = False
+        state = self.tile("state")
         is_covered = self.places.get(state) == self.places.get(self.tile("graph"))
         self.bring_to_front(state)
         self.focus_tile(state if is_covered else self.tile("graph"))
 
     def open_tile(self) -> bool:
-        """Open the view with all that the focused panel shows a part of; return whether it has one."""
+        """Open the full view of what the focused panel shows; return whether there is one."""
         name = self.focused_tile.name
         screen = self.main_screen
         subject = self.panels.subject

@@ -51,10 +51,31 @@ class Past(GraphView):
     def actions() -> tuple[Action, ...]:
         """Return its actions."""
         return (
-            Action("past.earlier", ("<",), "one minute earlier", Group.GRAPH, "past", handler=on(Past, lambda view: view.do_shift(-STEP))),
-            Action("past.later", (">",), "one minute later", Group.GRAPH, "past", handler=on(Past, lambda view: view.do_shift(STEP))),
-            Action("past.time", ("T",), "another time", Group.GRAPH, "past", handler=on(Past, lambda view: view.do_time())),
-        )  # fmt: skip
+            Action(
+                "past.earlier",
+                ("<",),
+                "one minute earlier",
+                Group.GRAPH,
+                "past",
+                handler=on(Past, lambda view: view.do_shift(-STEP)),
+            ),
+            Action(
+                "past.later",
+                (">",),
+                "one minute later",
+                Group.GRAPH,
+                "past",
+                handler=on(Past, lambda view: view.do_shift(STEP)),
+            ),
+            Action(
+                "past.time",
+                ("T",),
+                "another time",
+                Group.GRAPH,
+                "past",
+                handler=on(Past, lambda view: view.do_time()),
+            ),
+        )
 
     def __init__(self, place: ViewPlace) -> None:
         super().__init__(place)
@@ -86,33 +107,33 @@ class Past(GraphView):
 
     def show(self, value: Any, *, stale: bool) -> None:
         """Show the network, unless another moment was chosen in the meantime."""
-        seen: PastSnapshot = value
-        self.moment = self.moment or seen.past.moment
-        if seen.past.moment == self.moment:
-            super().show(seen, stale=stale)
+        snapshot: PastSnapshot = value
+        self.moment = self.moment or snapshot.past.moment
+        if snapshot.past.moment == self.moment:
+            super().show(snapshot, stale=stale)
 
     def heading(self) -> list[Span]:
         """Show the time, the selected item, and what is not recorded."""
-        seen = self.seen
+        snapshot = self.seen
         item = self.graph_widget.cursor
-        if not isinstance(seen, PastSnapshot):
+        if not isinstance(snapshot, PastSnapshot):
             return [Span(self.words)]
         if self.reading.error is not None:
             return [Span(self.reading.error.message, Tone.BAD)]
-        past = seen.past
+        past = snapshot.past
         now = self.main_screen.now()
-        found = [
+        spans = [
             Span(self.network, Tone.STRONG),
             Span(f" at {clock_time(past.moment, 'seconds')}", Tone.CHIP),
             Span(f" {age(past.moment, now)} ago", Tone.DIM),
         ]
         if past.version:
-            found.append(Span(f", version {past.version}", Tone.DIM))
+            spans.append(Span(f", version {past.version}", Tone.DIM))
         if past.unknown:
-            found.append(Span(f"  not recorded: {'; '.join(past.unknown)}", Tone.WARN))
+            spans.append(Span(f"  not recorded: {'; '.join(past.unknown)}", Tone.WARN))
         if item is not None:
-            found += [Span("  "), *about(seen.sketch.graph, seen.reading, item)]
-        return found
+            spans += [Span("  "), *about(snapshot.sketch.graph, snapshot.reading, item)]
+        return spans
 
     def processors(self) -> list[Target]:
         """Return nothing: past processors cannot be changed."""
@@ -129,8 +150,8 @@ class Past(GraphView):
     def problems(self) -> list[Item]:
         """Return the items with problems in the drawn part."""
         drawn = self.graph_widget.sketch
-        seen = self.seen
-        return problems(drawn.graph, seen.reading.overlay) if drawn and seen else []
+        snapshot = self.seen
+        return problems(drawn.graph, snapshot.reading.overlay) if drawn and snapshot else []
 
     def do_enter(self) -> None:
         """Open nothing: all details are those of the present."""
@@ -143,11 +164,16 @@ class Past(GraphView):
     def staged_spans(self) -> list[Span]:
         """Return the keys that change the time."""
         cockpit = self.main_screen.cockpit
-        found = [Span(" past ", Tone.CHIP)]
-        for name, word in (("past.earlier", "earlier"), ("past.later", "later"), ("past.time", "time"), ("back", "live")):  # fmt: skip
+        spans = [Span(" past ", Tone.CHIP)]
+        for name, label in (
+            ("past.earlier", "earlier"),
+            ("past.later", "later"),
+            ("past.time", "time"),
+            ("back", "live"),
+        ):
             key = cockpit.keymap.key_label(cockpit.registry[name])
-            found += [Span("  "), Span(key, Tone.HEAD), Span(f" {word}", Tone.DIM)]
-        return found
+            spans += [Span("  "), Span(key, Tone.HEAD), Span(f" {label}", Tone.DIM)]
+        return spans
 
     def command(self) -> str:
         """Return the same picture as a command."""

@@ -46,10 +46,15 @@ class Path(GraphView):
         """Return its actions."""
         return (
             Action(
-                "look.path", ("p",), "show the run on the graph", Group.LOOK, "object",
-                frozenset({"call", "run"}), handler=opens("path"),
+                "look.path",
+                ("p",),
+                "show the run on the graph",
+                Group.LOOK,
+                "object",
+                frozenset({"call", "run"}),
+                handler=opens("path"),
             ),
-        )  # fmt: skip
+        )
 
     def __init__(self, place: ViewPlace) -> None:
         super().__init__(place)
@@ -71,11 +76,11 @@ class Path(GraphView):
 
         def read(control: Control) -> RunSnapshot:
             nonlocal last
-            found = without_relays(calls.trace(control, about.name if about else ""))
-            topology = networks.topology(control, found[0].network)
+            run_calls = without_relays(calls.trace(control, about.name if about else ""))
+            topology = networks.topology(control, run_calls[0].network)
             last = sketch_graph(topology, request, last)
             reading = Reading(Overlay(), None, True, {})
-            return RunSnapshot(topology, reading, last, 1, found[0].run_id, tuple(found))
+            return RunSnapshot(topology, reading, last, 1, run_calls[0].run_id, tuple(run_calls))
 
         return read
 
@@ -125,18 +130,18 @@ class Path(GraphView):
         """Show the totals of the run and the selected hop."""
         if not isinstance(self.seen, RunSnapshot):
             return [Span(self.words)]
-        found = [Span(f"run {self.seen.run[:12]}", Tone.STRONG), Span(f"  {whole(self._hops)}")]
+        spans = [Span(f"run {self.seen.run[:12]}", Tone.STRONG), Span(f"  {whole(self._hops)}")]
         hop = self.hop()
         here = self.graph_widget.cursor
         if hop is not None:
-            found += [Span("  "), Span(hop.name, Tone.HERE), Span(f"  {hop.words}", _tone(hop))]
+            spans += [Span("  "), Span(hop.name, Tone.HERE), Span(f"  {hop.words}", _tone(hop))]
         elif here is not None:
-            found += [
+            spans += [
                 Span("  "),
                 Span(here.name, Tone.HERE),
                 Span("  not part of this run", Tone.DIM),
             ]
-        return found
+        return spans
 
     def command(self) -> str:
         """Return the tree of the run as a command."""

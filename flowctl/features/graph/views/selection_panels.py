@@ -45,7 +45,8 @@ _LEAST_CODE = 4
 _FEW = 5
 _ROOMY = 50
 """The least width at which the legend of a chart has room for all series."""
-_LOG_LINES, _CODE_LINES = 2_000, 400
+_LOG_LINES = 2_000
+_CODE_LINES = 400
 _BEGIN = (
     ("draft.add", "add a processor, or an entry of the library"),
     ("draft.connect", "connect two processors"),
@@ -66,27 +67,37 @@ class SelectionPanels:
         self._redraw = redraw
         self._explanations = Explanations(view, partial(redraw, "errors"))
         self.contents: dict[str, Callable[[int, int], Sequence[Line]]] = {
-            "state": self._state, "charts": self._charts, "calls": self._calls, "errors": self._errors,
-            "log": self._own_log, "code": self._code, "live log": self._log, "hosts": self._hosts,
-        }  # fmt: skip
+            "state": self._state,
+            "charts": self._charts,
+            "calls": self._calls,
+            "errors": self._errors,
+            "log": self._own_log,
+            "code": self._code,
+            "live log": self._log,
+            "hosts": self._hosts,
+        }
         calls = TileFeed(self._read_calls, partial(redraw, "state", "calls"), every=2)
         log = TileFeed(self._read_log, self._add_log)
         self.feeds = {
-            "state": calls, "calls": calls, "log": log, "live log": log,
+            "state": calls,
+            "calls": calls,
+            "log": log,
+            "live log": log,
             "charts": TileFeed(self._read_charts, partial(redraw, "charts"), every=5),
             "errors": TileFeed(self._read_errors, partial(redraw, "errors"), every=3),
             "hosts": TileFeed(lambda: _read_hosts, partial(redraw, "hosts"), every=5),
-        }  # fmt: skip
+        }
 
     # Reading
 
     def select(self, target: Target | None) -> None:
         """Be about another object."""
-        seen = self._view.seen
+        snapshot = self._view.seen
         network = self.subject.network
-        if seen is None or target is None:
+        if snapshot is None or target is None:
             return
-        self._target, self.subject = target, _subject(seen.topology, target)
+        self._target = target
+        self.subject = _subject(snapshot.topology, target)
         for name in ("calls", "charts", "errors"):
             self.feeds[name].reset()
         if network != self.subject.network:
@@ -96,11 +107,11 @@ class SelectionPanels:
 
     def poll(self, visible: Collection[str], ticks: int) -> None:
         """Start the reads that are due for these panels."""
-        seen = self._view.seen
+        snapshot = self._view.seen
         name = self._target.name
-        if seen is None or not self.subject.network:
+        if snapshot is None or not self.subject.network:
             return
-        overlay = seen.reading.overlay
+        overlay = snapshot.reading.overlay
         numbers = overlay.plugs.get(name) or overlay.of(name)
         stamps: dict[TileFeed, object] = {
             self.feeds["log"]: object(),
@@ -112,8 +123,10 @@ class SelectionPanels:
             feed.poll(self._view, stamps.get(feed, numbers), ticks=ticks)
         shown = self.feeds["errors"].value if "errors" in visible else None
         self._explanations.request(
-            ShownError(failures.kind_of(one.call), one.calls, failures.message_of(one.call))
-            for one in shown or ()
+            ShownError(
+                failures.kind_of(failure.call), failure.calls, failures.message_of(failure.call)
+            )
+            for failure in shown or ()
         )
 
     def _read_calls(self) -> Read:
@@ -155,75 +168,77 @@ class SelectionPanels:
 
     def chart_span(self) -> list[Span]:
         """Return the time that the charts cover."""
-        found: Sequence[Chart] = self.feeds["charts"].value or ()
-        seconds = round((found[0].end - found[0].begin).total_seconds()) if found else 0
+        recorded: Sequence[Chart] = self.feeds["charts"].value or ()
+        seconds = round((recorded[0].end - recorded[0].begin).total_seconds()) if recorded else 0
         return [Span(f"last {duration(float(seconds))}", Tone.DIM)] if seconds else []
 
     def _state(self, width: int, height: int) -> list[Line]:
         view = self._view
-        seen = view.seen
+        snapshot = view.seen
         item = view.graph_widget.cursor
         target = view.target()
-        if seen is None or item is None or target is None:
-            keys = [(self._key_of(name), words) for name, words in _BEGIN]
+        if snapshot is None or item is None or target is None:
+            keys = [(self._key_of(name), description) for name, description in _BEGIN]
             return [row for key in keys if key[0] for row in hint_lines([key], width)]
         name = Span(f"{item.name}  ", Tone.STRONG)
         if view.trial:
             return wrap_words(line(name, *trial_notes.describe_item(view.trial, item)), width)
         head = []
         if view.draft and (mark := view.graph_widget.notes.get(item)):
-            words = drafted_graph.describe_item(view.draft, item)
-            head = [*wrap_words(line(name, mark, "  ", words), width), EMPTY]
+            description = drafted_graph.describe_item(view.draft, item)
+            head = [*wrap_words(line(name, mark, "  ", description), width), EMPTY]
         if target.kind == "network":
             return wrap_words(line((f"{item.name} is in another network", Tone.DIM)), width)
         known = self.feeds["calls"].value if target == self._target else None
         now = view.main_screen.cockpit.clock.now()
         selected = Selected(
-            target, fold_copies(seen.topology), seen.reading, known, self._key_of, now
+            target, fold_copies(snapshot.topology), snapshot.reading, known, self._key_of, now
         )
-        found = [*head, *selected.lines(width)]
-        spare = height - len(found) - 1
+        lines = [*head, *selected.lines(width)]
+        spare = height - len(lines) - 1
         if spare >= _LEAST_CODE and target == self._target:
-            found += [EMPTY, *_highlighted(_code_of(seen.topology, self.subject))[:spare]]
-        return found
+            lines += [EMPTY, *_highlighted(_code_of(snapshot.topology, self.subject))[:spare]]
+        return lines
 
     def _charts(self, width: int, height: int) -> list[Line]:
-        if found := self.feeds["charts"].value:
-            seen = self._view.seen
+        if shown := self.feeds["charts"].value:
+            snapshot = self._view.seen
             if (
-                seen
-                and (numbers := seen.reading.overlay.of(self._target.name))
+                snapshot
+                and (numbers := snapshot.reading.overlay.of(self._target.name))
                 and self._target.kind != "plug"
             ):
-                found = [_ending_with(chart, numbers) for chart in found]
-            found = [*map(_without_blips, found)]
-            found = [*map(_essential, found)] if width < _ROOMY else found
-            return charts.stack(found, width, height, ascii_only=self._is_ascii)
+                shown = [_ending_with(chart, numbers) for chart in shown]
+            shown = [*map(_without_blips, shown)]
+            shown = [*map(_essential, shown)] if width < _ROOMY else shown
+            return charts.stack(shown, width, height, ascii_only=self._is_ascii)
         return centered("no data yet; the scheduler records it", width, height)
 
     def _calls(self, width: int, height: int) -> list[Line]:
-        found = self.feeds["calls"].value
-        if found and found.calls:
-            return call_lines(found, width)
+        latest = self.feeds["calls"].value
+        if latest and latest.calls:
+            return call_lines(latest, width)
         key = self._key_of("socket.send")
         return centered(f"no calls on record{key and f'; {key} sends a message'}", width, height)
 
     def _errors(self, width: int, height: int) -> list[Line]:
         view = self._view
-        found = self.feeds["errors"].value
+        groups = self.feeds["errors"].value
         target = view.target() or self._target
         keys = retry_hint(target, self._key_of)
-        if not found and not target.document.get("dead"):
+        if not groups and not target.document.get("dead"):
             return centered("no failures on record", width, height)
         is_inside = self._view.body is not view.graph_widget
-        action, words = ("look.open", "list all") if is_inside else ("look.failures", "enlarge")
+        action, label = ("look.open", "list all") if is_inside else ("look.failures", "enlarge")
         if (key := self._key_of(action)) and (is_inside or target.kind != "plug"):
-            keys.append((key, words))
+            keys.append((key, label))
         head = hint_lines(keys, width)
-        if not found:
+        if not groups:
             text = "The calls of these dead letters are no longer on record."
             return [*head, *wrap_words(line((text, Tone.DIM)), width)]
-        explained = [(one, self._explanations.of(failures.kind_of(one.call))) for one in found]
+        explained = [
+            (group, self._explanations.of(failures.kind_of(group.call))) for group in groups
+        ]
         return [*head, *failure_lines(explained, width, height - len(head))]
 
     def _own_log(self, width: int, height: int) -> list[Line]:
@@ -235,20 +250,20 @@ class SelectionPanels:
         newest = (e for e in lines if not about or about.search(f"{e.source} {e.text}"))
         entries = [*islice(newest, height)][::-1]
         style = Style(names=0 if about else names_width(entries, width))
-        found = [row for entry in entries for row in style.line(entry, width)]
-        return found or centered("no log lines", width, height)
+        rows = [row for entry in entries for row in style.line(entry, width)]
+        return rows or centered("no log lines", width, height)
 
     def _code(self, width: int, height: int) -> Sequence[Line]:
-        seen = self._view.seen
+        snapshot = self._view.seen
         subject = self.subject
-        text = _code_of(seen.topology, subject) if seen else ""
+        text = _code_of(snapshot.topology, subject) if snapshot else ""
         return _highlighted(text) or centered("no code: no worker has loaded it", width, height)
 
     def _hosts(self, width: int, height: int) -> list[Line]:
         agents, usage = self.feeds["hosts"].value or ((), None)
-        found = [item.line for item in overview.hosts(agents, {}, width)]
-        room = height - len(found)
-        return [*found, *overview.chart_below(usage, width, room, ascii_only=self._is_ascii)]
+        rows = [item.line for item in overview.hosts(agents, {}, width)]
+        room = height - len(rows)
+        return [*rows, *overview.chart_below(usage, width, room, ascii_only=self._is_ascii)]
 
     @property
     def _is_ascii(self) -> bool:
@@ -259,10 +274,10 @@ def _ending_with(chart: Chart, numbers: ProcessorLive) -> Chart:
     """Return a chart whose counts end at those of the card: its last sample is some seconds old."""
     counts = {"waiting": numbers.waiting, "dead letters": numbers.dead_letters}
     series = (
-        replace(item, values=(*item.values[:-1], counts[item.name]))
-        if item.name in counts
-        else item
-        for item in chart.series
+        replace(curve, values=(*curve.values[:-1], counts[curve.name]))
+        if curve.name in counts
+        else curve
+        for curve in chart.series
     )
     return replace(chart, series=tuple(series))
 
@@ -270,25 +285,29 @@ def _ending_with(chart: Chart, numbers: ProcessorLive) -> Chart:
 def _without_blips(chart: Chart) -> Chart:
     """Return a chart without the waiting messages if they were never more than a few."""
     shown = (
-        s for s in chart.series if s.name != "waiting" or any((v or 0) > _FEW for v in s.values)
+        series
+        for series in chart.series
+        if series.name != "waiting" or any((v or 0) > _FEW for v in series.values)
     )
     return replace(chart, series=tuple(shown))
 
 
 def _essential(chart: Chart) -> Chart:
-    """Return a chart without the series that are zero, lie between others, or would cover the first."""
-    totals = {item.name: sum(filter(None, item.values)) for item in chart.series}
+    """Return a chart without series that are zero, lie between others, or cover the first."""
+    totals = {series.name: sum(filter(None, series.values)) for series in chart.series}
     keeps_up = isclose(totals.get("in", 0), totals.get("out", 0), rel_tol=0.05)
     hidden = ("p95", "in") if keeps_up else ("p95",)
-    shown = tuple(item for item in chart.series if totals[item.name] and item.name not in hidden)
+    shown = tuple(
+        series for series in chart.series if totals[series.name] and series.name not in hidden
+    )
     return replace(chart, series=shown or chart.series[:1])
 
 
 def _read_hosts(control: Control) -> tuple[list[Agent], Chart | None]:
     """Return the agents, the busiest first, and the usage of its host."""
     agents = sorted(fleet.agents(control), key=lambda agent: -agent.resources.cpu_percent // 25)
-    found = metrics.charts(control, "agent", agents[0].name, minutes=_MINUTES) if agents else {}
-    return agents, found.get("usage")
+    by_name = metrics.charts(control, "agent", agents[0].name, minutes=_MINUTES) if agents else {}
+    return agents, by_name.get("usage")
 
 
 def _subject(topology: Topology, target: Target) -> activity.Subject:
@@ -307,14 +326,19 @@ def _subject(topology: Topology, target: Target) -> activity.Subject:
 
 
 def processors_of(topology: Topology, card: str) -> tuple[str, ...]:
-    """Return the processors that run the calls of a card: itself, or its copies if it stands for a network."""
-    origins = ((item.name, item.spec.original) for item in topology.processors)
+    """Return the processors that run the calls of a card.
+
+    That is the card's processor, or its copies if it stands for a network.
+    """
+    origins = ((processor.name, processor.spec.original) for processor in topology.processors)
     return tuple(name for name, origin in origins if origin and origin.user == card) or (card,)
 
 
 def _code_of(topology: Topology, subject: activity.Subject) -> str:
-    """Return the module of a processor if the recipe contains it, else the functions that workers found."""
-    specs = [item.spec for item in topology.processors if item.name in subject.processors]
+    """Return the module of a processor if the recipe has it, else the functions workers found."""
+    specs = [
+        processor.spec for processor in topology.processors if processor.name in subject.processors
+    ]
     tasks = [
         socket.task
         for socket in topology.sockets

@@ -1,4 +1,4 @@
-"""The panel about the selection in a graph: its state, what to do about it with which key, and facts. Pure."""
+"""The panel about the selection in a graph: its state, remedies with keys, and facts. Pure."""
 
 from __future__ import annotations
 
@@ -80,7 +80,9 @@ class Selected:
         name = self.target.name
         plug = next((plug for plug in self.topology.plugs if plug.name == name), None)
         owner = processor_of(SocketName(name))
-        processor = next((item for item in self.topology.processors if item.name == owner), None)
+        processor = next(
+            (record for record in self.topology.processors if record.name == owner), None
+        )
         numbers = self.reading.overlay.of(name)
         if self.target.kind == "plug" and plug:
             live = self.reading.overlay.plugs.get(name, PlugLive())
@@ -95,12 +97,14 @@ class Selected:
         return [*note_lines(notes, width), EMPTY, *_fact_lines(facts, width)]
 
     def _keys(self, *hints: tuple[str, str]) -> list[tuple[str, str]]:
-        return [(self.key(action), words) for action, words in hints if self.key(action)]
+        return [
+            (self.key(action), description) for action, description in hints if self.key(action)
+        ]
 
-    def _processor_keys(self, action: str, words: str, command: str) -> list[tuple[str, str]]:
+    def _processor_keys(self, action: str, description: str, command: str) -> list[tuple[str, str]]:
         """Return the key of an action on processors; on the card of a socket, its command."""
-        keys = self._keys((action, words))
-        return [(f":{command}", words)] if keys and self.target.kind == "socket" else keys
+        keys = self._keys((action, description))
+        return [(f":{command}", description)] if keys and self.target.kind == "socket" else keys
 
     def _notes(self, processor: Processor, numbers: ProcessorLive) -> Iterator[Note]:
         notes = [*self._obstacles(processor), *self._failures(numbers)]
@@ -110,7 +114,10 @@ class Selected:
         if limit and self._is_about(limit) and numbers.status != STALLED:
             notes.append(self._bottleneck(processor, limit))
         if numbers.incomplete:
-            text = f"{plural(numbers.incomplete, 'incomplete join')}: another branch is slower, or failed"
+            text = (
+                f"{plural(numbers.incomplete, 'incomplete join')}: another branch is slower, "
+                "or failed"
+            )
             notes.append(
                 Note("◌", text, Tone.WAITING, "", self._keys(("graph.next", "next problem")))
             )
@@ -129,7 +136,7 @@ class Selected:
             yield Note("◆", numbers.lock, Tone.PLAIN)
 
     def _is_about(self, limit: Limit) -> bool:
-        """Return whether the selection is the bottleneck, or one of the tasks that share it evenly."""
+        """Return whether the selection is the bottleneck, or a task that shares it evenly."""
         name = self.target.name
         if limit.socket:
             return name in (limit.processor, limit.socket)
@@ -205,7 +212,7 @@ class Selected:
         overlay = self.reading.overlay
         is_task = self.target.kind == "socket"
         numbers = overlay.sockets if is_task else overlay.processors
-        dead = [name for name, item in numbers.items() if item.dead_letters and name != card]
+        dead = [name for name, live in numbers.items() if live.dead_letters and name != card]
         if dead:
             keys = self._keys(("graph.next", "next problem"))
             yield Note("✗", f"{dead[0]} has dead letters", Tone.DIM, "", keys)
@@ -226,14 +233,16 @@ class Selected:
             yield label, Span(f"{getattr(numbers, label) or '':}", Tone.WAITING)
         yield "hosts", Span(", ".join(activity.agents) if activity else "", Tone.NAME)
         yield "code", Span(f"network {spec.network}" if spec.network else _source(spec.source))
-        if made := activity.version if activity else None:
-            since = f"{time_of_day(made.at, self.now)} by {made.who}"
-            yield "version", Span(f"{made.network}@{made.version}, {since}")
+        if version := activity.version if activity else None:
+            since = f"{time_of_day(version.at, self.now)} by {version.who}"
+            yield "version", Span(f"{version.network}@{version.version}, {since}")
         yield "description", Span(one_line(spec.description, 200))
         yield "timeout", Span(duration(spec.timeout) if spec.timeout else "")
         yield "rate limit", Span(f"{rate(numbers.rate_limit)}/s" if numbers.rate_limit else "")
         name = self.target.name
-        sockets = [item for item in self.topology.sockets if name in (item.name, item.processor)]
+        sockets = [
+            socket for socket in self.topology.sockets if name in (socket.name, socket.processor)
+        ]
         yield from self._connections(sockets)
 
     def _connections(self, sockets: Sequence[Socket]) -> Iterator[tuple[str, Span]]:
@@ -248,7 +257,10 @@ class Selected:
             if is_fed or socket.spec.join.field:
                 yield "join", Span(join_text(socket.spec))
         yield "from", Span(", ".join(plug.source for plug in inbound), Tone.NAME)
-        yield "to", Span(", ".join(p.target for p in plugs if p.source in names), Tone.NAME)
+        yield (
+            "to",
+            Span(", ".join(plug.target for plug in plugs if plug.source in names), Tone.NAME),
+        )
 
 
 def _load(processor: Processor, numbers: ProcessorLive) -> Iterator[tuple[str, Span]]:
@@ -278,22 +290,25 @@ def _side(side: Side) -> Span:
 
 def retry_hint(target: Target, key: Keys) -> list[tuple[str, str]]:
     """Return the key that retries all dead letters of a card, if it has any."""
-    found = key("queue.requeue")
-    found = found and key("processor.retry") if target.kind == "processor" else found
+    retry_key = key("queue.requeue")
+    if retry_key and target.kind == "processor":
+        retry_key = key("processor.retry")
     dead = target.document.get("dead")
-    return [(found, f"retry all {dead:,}" if dead > 1 else "retry")] if found and dead else []
+    if not (retry_key and dead):
+        return []
+    return [(retry_key, f"retry all {dead:,}" if dead > 1 else "retry")]
 
 
 def hint_lines(keys: Sequence[tuple[str, str]], width: int) -> list[Line]:
     """Return keys with their descriptions; none is split between lines."""
-    found: list[Line] = []
-    for key, words in keys:
-        spans = Span(key, Tone.KEY), Span(f" {words}")
-        if found and len(f"{found[-1].text}   {key} {words}") <= width:
-            found[-1] = Line((*found[-1].spans, Span("   "), *spans))
+    lines: list[Line] = []
+    for key, description in keys:
+        spans = Span(key, Tone.KEY), Span(f" {description}")
+        if lines and len(f"{lines[-1].text}   {key} {description}") <= width:
+            lines[-1] = Line((*lines[-1].spans, Span("   "), *spans))
         else:
-            found += wrap_words(Line(spans), width)
-    return found
+            lines += wrap_words(Line(spans), width)
+    return lines
 
 
 def note_lines(notes: Sequence[Note], width: int) -> Iterator[Line]:
@@ -301,7 +316,8 @@ def note_lines(notes: Sequence[Note], width: int) -> Iterator[Line]:
     room = max(8, width - 2)
     for note in notes:
         rows = wrap_words(line((printable(note.text), note.tone)), room)
-        rows += wrap_words(line((printable(note.advice), Tone.STRONG)), room) if note.advice else []
+        if note.advice:
+            rows += wrap_words(line((printable(note.advice), Tone.STRONG)), room)
         rows += hint_lines(note.keys, room)
         for number, row in enumerate(rows):
             yield line(("  " if number else f"{note.sign} ", note.tone), *row.spans)

@@ -45,31 +45,31 @@ def marks(trial: Trial) -> dict[Item, Span]:
     """
     results: dict[str, Result | None] = {records.call.id: records.result for records in trial.calls}
     return {
-        item: Span(_sent_text(found, results), Tone.NOTE)
+        item: Span(_sent_text(calls, results), Tone.NOTE)
         if item.is_edge
-        else _outcome(_calls_through(found))
-        for item, found in _by_item(trial).items()
+        else _outcome(_calls_through(calls))
+        for item, calls in _by_item(trial).items()
     }
 
 
 def prints(trial: Trial) -> dict[Item, Span]:
     """Return what the functions of each card printed last."""
-    found = {}
+    notes = {}
     for item, calls in _by_item(trial).items():
         printed = [records.call.output for records in calls if records.call.output.strip()]
         if printed and not item.is_edge:
             last = printed[-1].rstrip().splitlines()[-1]
-            found[item] = Span(f"printed {printable(one_line(last))}", Tone.DIM)
-    return found
+            notes[item] = Span(f"printed {printable(one_line(last))}", Tone.DIM)
+    return notes
 
 
 def describe_item(trial: Trial, item: Item) -> list[Span]:
     """Return what an object received, returned and printed."""
-    found = _calls_through(_by_item(trial).get(item, ()))
-    if not found:
+    calls = _calls_through(_by_item(trial).get(item, ()))
+    if not calls:
         return [Span("not reached", Tone.DIM)]
-    chosen = next(iter(failures(found)), found[-1])
-    spans = [Span(f"{plural(len(found), 'call')}, such as ", Tone.DIM)] if len(found) > 1 else []
+    chosen = next(iter(failures(calls)), calls[-1])
+    spans = [Span(f"{plural(len(calls), 'call')}, such as ", Tone.DIM)] if len(calls) > 1 else []
     call = chosen.call
     given = Span(_input_text(chosen))
     if item.is_edge:
@@ -84,8 +84,8 @@ def describe_item(trial: Trial, item: Item) -> list[Span]:
 
 
 def _by_item(trial: Trial) -> dict[Item, list[CallRecords]]:
-    """Return the calls of each card, by the names of socket and processor, and those over each line."""
-    found: dict[Item, list[CallRecords]] = defaultdict(list)
+    """Return the calls of each card, by socket and by processor, and those over each line."""
+    calls: dict[Item, list[CallRecords]] = defaultdict(list)
     for records in trial.calls:
         call = records.call
         items = [Item(call.plug, True)] if call.plug else []
@@ -93,18 +93,21 @@ def _by_item(trial: Trial) -> dict[Item, list[CallRecords]]:
             items += [Item(call.socket), Item(processor_of(call.socket))]
         items += [Item(trial.shown.get(item.name, item.name), item.is_edge) for item in items]
         for item in dict.fromkeys(items):
-            found[item].append(records)
-    return found
+            calls[item].append(records)
+    return calls
 
 
-def _calls_through(found: Records) -> Records:
-    """Return the calls of a card; for that of a network only the last ones, with the values that entered it."""
-    if len({processor_of(records.call.socket) for records in found}) < 2:
-        return found
-    known: dict[str, CallRecords] = {records.call.id: records for records in found}
-    senders = {records.call.parent for records in found}
+def _calls_through(calls: Records) -> Records:
+    """Return the calls of a card.
+
+    For the card of a network, these are only the last ones, with the values that entered it.
+    """
+    if len({processor_of(records.call.socket) for records in calls}) < 2:
+        return calls
+    known: dict[str, CallRecords] = {records.call.id: records for records in calls}
+    senders = {records.call.parent for records in calls}
     last = []
-    for records in found:
+    for records in calls:
         if records.call.id in senders and records.call.status is not CallStatus.FAILED:
             continue
         first = records
@@ -114,15 +117,15 @@ def _calls_through(found: Records) -> Records:
     return last
 
 
-def _outcome(found: Records) -> Span:
+def _outcome(calls: Records) -> Span:
     """Return the outcome of the only call, or the number of calls."""
-    failed = failures(found)
-    last = found[-1]
+    failed = failures(calls)
+    last = calls[-1]
     if last.call.status is CallStatus.RUNNING:
-        return Span(f"● running{f', call {len(found)}' if len(found) > 1 else ''}", Tone.WARN)
-    is_partial = not failed and any(records.call.is_omitted for records in found)
-    if len(found) > 1 and not is_partial:
-        text = plural(len(found), "call")
+        return Span(f"● running{f', call {len(calls)}' if len(calls) > 1 else ''}", Tone.WARN)
+    is_partial = not failed and any(records.call.is_omitted for records in calls)
+    if len(calls) > 1 and not is_partial:
+        text = plural(len(calls), "call")
         if failed:
             return Span(f"✗ {len(failed)} of {text}", Tone.BAD)
         return Span(f"✓ {text}", Tone.GOOD)
@@ -133,16 +136,19 @@ def _outcome(found: Records) -> Span:
     return Span("◌ partial" if is_partial else f"◌ {last.call.status}", Tone.WARN)
 
 
-def _sent_text(found: Records, results: Mapping[str, Result | None]) -> str:
-    """Return the only value of a line: the input of a call, or what its sender returned if it is part of a join."""
-    if len(found) > 1:
-        return f"{len(found)} values"
-    given = found[0].given
-    call = found[0].call
+def _sent_text(calls: Records, results: Mapping[str, Result | None]) -> str:
+    """Return the only value of a line.
+
+    That is the input of a call, or what its sender returned if it is part of a join.
+    """
+    if len(calls) > 1:
+        return f"{len(calls)} values"
+    given = calls[0].given
+    call = calls[0].call
     result = results.get(call.parent) if call.parent else None
     if result and (given is None or given.content_type == ARGUMENTS):
         return body_text(result)
-    return _input_text(found[0])
+    return _input_text(calls[0])
 
 
 def _input_text(records: CallRecords) -> str:
