@@ -1,4 +1,4 @@
-"""`host`: install, upgrade and remove flowctl on other hosts over SSH, and change their passwords."""
+"""`host`: install, upgrade and remove flowctl on other hosts over SSH; change their passwords."""
 
 from __future__ import annotations
 
@@ -75,11 +75,11 @@ def status(
     with session.control(allow_newer=True) as control:
         targets = find_targets(control, hosts or [], {"key": key, "path": path})
         with start_progress(session, targets) as progress:
-            found = on_each(
+            outcomes = on_each(
                 targets, lambda host, report: host_install.status(control, host, report), progress
             )
-        found = host_records.after_status(control, targets, found)
-    show_outcomes(session, found)
+        outcomes = host_records.after_status(control, targets, outcomes)
+    show_outcomes(session, outcomes)
 
 
 @app.command(
@@ -126,29 +126,30 @@ def passwd(
             control, lambda name, line: print_message(session.flags, f"{name}: {line}"),
             account=account, management=management_address(management),
         )  # fmt: skip
-        found, logins = change.check(targets), " and ".join(change.logins)
+        outcomes = change.check(targets)
+        logins = " and ".join(change.logins)
         if change.is_interrupted:
             print_message(
                 session.flags, "an earlier change was interrupted; this command completes it"
             )
         try:
             if not force:
-                change.check_all_reached(found)
+                change.check_all_reached(outcomes)
             if dry_run:
                 print_message(session.flags, f"would change the passwords of {logins}")
                 return
             session.confirm(f"Change the passwords of {logins}?", yes=yes)
-            found = change.run(targets, found, force=force)
+            outcomes = change.run(targets, outcomes, force=force)
             if not change.is_changed:
-                change.check_all_reached(found)
+                change.check_all_reached(outcomes)
         finally:
-            show_table(passwords(found, SystemClock().now()), session.flags)
+            show_table(passwords(outcomes, SystemClock().now()), session.flags)
     print_message(session.flags, f"passwords of {logins} changed")
-    _report_passwords(session, change.urls, found, out)
+    _report_passwords(session, change.urls, outcomes, out)
 
 
 def _report_passwords(
-    session: Session, urls: dict[str, str], found: list[HostOutcome], out: str
+    session: Session, urls: dict[str, str], outcomes: list[HostOutcome], out: str
 ) -> None:
     """Store new URLs for the user; exit with an error code if hosts do not have them."""
     for line in host_passwords.update_settings(session.settings, os.environ):
@@ -156,7 +157,7 @@ def _report_passwords(
     if out:
         lines = [f"FLOWCTL_{name.upper()}={shlex.quote(url)}\n" for name, url in urls.items()]
         contexts.write_private(out, "".join(lines))
-    if failed := [outcome.host for outcome in found if outcome.error]:
+    if failed := [outcome.host for outcome in outcomes if outcome.error]:
         print_message(
             session.flags,
             f"not complete on {', '.join(failed)}: repair, then run this command again",
@@ -195,5 +196,5 @@ def remove(
             return dead_hosts.remove_or_forget(control, host, uninstall, report, force=force)
 
         with start_progress(session, targets) as progress:
-            found = on_each(targets, one, progress)
-    show_outcomes(session, found)
+            outcomes = on_each(targets, one, progress)
+    show_outcomes(session, outcomes)

@@ -36,7 +36,8 @@ Path = Annotated[
     str,
     typer.Option(
         "--path",
-        help="Installation folder (default: /opt/flowctl for root and sudo, else ~/.local/lib/flowctl).",
+        help="Installation folder (default: /opt/flowctl for root and sudo, "
+        "else ~/.local/lib/flowctl).",
     ),
 ]
 
@@ -51,9 +52,10 @@ def check_owner(control: Control) -> None:
     """Check that this user may change hosts, and that no change of passwords is under way."""
     control.may_write()
     host_passwords.check_complete(control.settings)
-    if own := accounts.current(control):
+    if account := accounts.current(control):
         raise Refused(
-            f"account {own.name} cannot install hosts: they would get its URLs, which daemons cannot use",
+            f"account {account.name} cannot install hosts: they would get its URLs, "
+            "which daemons cannot use",
             remedy="set FLOWCTL_STATE and FLOWCTL_BROKER to the URLs of the owner of the tables; "
             "see Accounts of daemons in docs/guides/accounts.md",
         )
@@ -73,8 +75,8 @@ def secret_keys(session: Session, control: Control) -> str:
 def find_targets(control: Control, words: list[str], how: dict[str, str]) -> list[HostAddress]:
     """Return the hosts, by default all; options override their remembered addresses."""
     words = words or [host.address for host in addresses.listed_addresses(control)]
-    found = addresses.resolve_addresses(control, host_groups.members(control, words))
-    return with_options(found, how)
+    hosts = addresses.resolve_addresses(control, host_groups.members(control, words))
+    return with_options(hosts, how)
 
 
 def with_options(hosts: list[HostAddress], how: dict[str, str]) -> list[HostAddress]:

@@ -38,7 +38,8 @@ Servers = Annotated[
     typer.Option(
         "--servers",
         metavar="HOST",
-        help="Install Postgres and RabbitMQ on this host, or renew their certificate, and use them.",
+        help="Install Postgres and RabbitMQ on this host, or renew their certificate, "
+        "and use them.",
         autocompletion=complete_host,
     ),
 ]
@@ -86,8 +87,9 @@ def install(
 ) -> None:
     """Install flowctl on hosts and start an agent on each, or change their installations.
 
-    A host must accept your SSH key; for services, log in as root or as a user with sudo. The command shows
-    its plan, asks if it runs on a terminal, and can be repeated. Omitted options keep their current values.
+    A host must accept your SSH key; for services, log in as root or as a user with sudo. The
+    command shows its plan, asks if it runs on a terminal, and can be repeated. Omitted options keep
+    their current values.
     """
     session = session_of(ctx)
     labels = tuple(label) if label else None
@@ -95,7 +97,7 @@ def install(
     requested = RequestedOptions(slots=slots, labels=labels, scheduler=scheduler)
     how = {"key": key, "path": path, "python": python}
     targets = _find_targets(session, hosts, how, has_cluster=not servers)
-    api_hosts = {_among(word, targets) for word in api or ()}
+    api_hosts = {_api_host(name, targets) for name in api or ()}
     progress = host_commands.start_progress(session, targets)
     installation = Installation(targets, requested, progress.report, api=api_hosts)
     if servers:
@@ -107,43 +109,44 @@ def install(
 
 
 def _find_targets(
-    session: Session, words: list[str], how: dict[str, str], *, has_cluster: bool
+    session: Session, names: list[str], how: dict[str, str], *, has_cluster: bool
 ) -> list[HostAddress]:
     """Return the hosts; unless `has_cluster`, the current context need not work."""
     if has_cluster:
         with session.control(allow_newer=True) as control:
-            return host_commands.find_targets(control, words, how)
-    if groups := [word for word in words if word.startswith("@")]:
+            return host_commands.find_targets(control, names, how)
+    if groups := [name for name in names if name.startswith("@")]:
         try:
-            return _find_targets(session, words, how, has_cluster=True)
+            return _find_targets(session, names, how, has_cluster=True)
         except Unavailable as error:
             command = "flowctl host install HOST --servers HOST"
             error.remedy = f"only the database knows {groups[0]}; to start it, run: {command}"
             raise
     if session.settings.shared:
         with suppress(FlowError), session.control(allow_newer=True) as control:
-            return host_commands.find_targets(control, words, how)
+            return host_commands.find_targets(control, names, how)
     personal = addresses.personal_addresses(session.settings)
-    return host_commands.with_options(addresses.resolve_among(words, personal), how)
+    return host_commands.with_options(addresses.resolve_among(names, personal), how)
 
 
-def _among(word: str, targets: list[HostAddress]) -> str:
-    host = addresses.resolve(word, targets)
+def _api_host(name: str, targets: list[HostAddress]) -> str:
+    """Return the name of the host that `--api` names; it must be one of the targets."""
+    host = addresses.resolve(name, targets)
     if host.name not in {target.name for target in targets}:
-        raise InvalidInput(f"--api {word}: it is not one of the hosts", remedy="add it to them")
+        raise InvalidInput(f"--api {name}: it is not one of the hosts", remedy="add it to them")
     return host.name
 
 
 def _find_servers(
-    session: Session, word: str, targets: list[HostAddress], how: dict[str, str]
+    session: Session, name: str, targets: list[HostAddress], how: dict[str, str]
 ) -> HostAddress:
     """Return the host of the servers; it need not be one of the targets."""
-    if word.startswith("@"):
-        raise InvalidInput(f"--servers {word}: expected one host, got a group")
-    listed = addresses.resolve(word, targets)
+    if name.startswith("@"):
+        raise InvalidInput(f"--servers {name}: expected one host, got a group")
+    listed = addresses.resolve(name, targets)
     if listed in targets:
         return listed
-    return _find_targets(session, [word], how, has_cluster=False)[0]
+    return _find_targets(session, [name], how, has_cluster=False)[0]
 
 
 def _install_hosts(
@@ -179,8 +182,8 @@ def _install_cluster(
     _confirm(session, cluster.plan(), installation.warnings(), yes=yes)
     with progress:
         name = cluster.install_servers()
-        own = Session(replace(session.flags, context=name))
-        with own.control(prepare=create_tables, allow_newer=True) as control:
+        cluster_session = Session(replace(session.flags, context=name))
+        with cluster_session.control(prepare=create_tables, allow_newer=True) as control:
             host_commands.check_owner(control)
             cluster.install_hosts(control, progress.end)
     _report_context(session, name)

@@ -1,4 +1,4 @@
-"""Messages of several hosts on stderr, and on a terminal a last line with those that are still busy."""
+"""Messages of several hosts on stderr; on a terminal, a last line names those still busy."""
 
 from __future__ import annotations
 

@@ -37,30 +37,31 @@ def upgrade(
 ) -> None:
     """Upgrade to this version: migrate the database, and replace the daemons and then the workers of hosts.
 
-    No call is interrupted. If the command is, run it again. A host whose daemons do not work with the new
-    version returns to its earlier one, unless a migration excludes that, and the remaining hosts keep theirs.
-    """
+    No call is interrupted. If the command is, run it again. A host whose daemons do not work with
+    the new version returns to its earlier one, unless a migration excludes that, and the remaining
+    hosts keep theirs.
+    """  # noqa: E501
     session = session_of(ctx)
-    words = hosts or ["@all"]
+    names = hosts or ["@all"]
     with session.control(allow_older=True) as control:
-        targets = host_commands.find_targets(control, words, {"key": key, "path": path})
+        targets = host_commands.find_targets(control, names, {"key": key, "path": path})
         host_commands.check_owner(control)
         _confirm_migration(session, control, yes=yes)
         wheels = WheelSet(secret_keys=host_commands.secret_keys(session, control))
         with host_commands.start_progress(session, targets) as progress:
-            found = Upgrade(control, wheels, progress.report).run(targets, progress.end)
-        found = host_records.with_schedulers(control, found)
-        for name in host_records.unlisted_agents(control) if "@all" in words else ():
+            outcomes = Upgrade(control, wheels, progress.report).run(targets, progress.end)
+        outcomes = host_records.with_schedulers(control, outcomes)
+        for name in host_records.unlisted_agents(control) if "@all" in names else ():
             warning = f"agent {name} is not on the list of hosts, and was not upgraded"
             print_message(session.flags, f"warning: {warning}; add it with `flowctl host install`")
-    host_commands.show_outcomes(session, found)
+    host_commands.show_outcomes(session, outcomes)
 
 
 def _confirm_migration(session: Session, control: Control, *, yes: bool) -> None:
-    found, required = database.schema_versions(control)
-    if found < required:
+    present, required = database.schema_versions(control)
+    if present < required:
         print_message(session.flags, database.CLIENTS_FIRST)
         session.confirm(
-            f"Migrate the database from schema {found} to {required}? This cannot be undone.",
+            f"Migrate the database from schema {present} to {required}? This cannot be undone.",
             yes=yes,
         )

@@ -1,11 +1,12 @@
 """The steps that install flowctl on another host, derived from a description of the host. Pure.
 
-Each release has a separate folder with a unique name in the installation folder, so that a new release is
-built beside the old one while the old workers continue:
+Each release has a separate folder with a unique name in the installation folder, so that a new
+release is built beside the old one while the old workers continue:
 
     /opt/flowctl/0.1.0-5f2c81aa-x7ab/   a venv; incomplete ones are never used
     /opt/flowctl/current                the active release
-    /opt/flowctl/order.json             URLs and options of its daemons, readable by administrators only
+    /opt/flowctl/order.json             URLs and options of its daemons, readable by
+                                        administrators only
     /opt/flowctl/order.earlier.json     those to return to, while a change is incomplete
     /opt/flowctl/certificates/          copies of the files that the URLs name
     /opt/flowctl/home/                  state of daemons that do not run under systemd
@@ -41,7 +42,7 @@ VERSIONS = "versions.txt"
 SCHEDULERS = 2
 """A leading scheduler and a standby."""
 SECRET_KEYS = "secret.keys"
-"""The keys that decrypt secrets of functions, in the folder of a new release until it is activated."""
+"""The keys that decrypt secrets of functions; in a new release's folder until it is active."""
 EXTRAS = "api,postgres,s3,uv"
 """uv builds the environments of processors where Debian split `ensurepip` off."""
 
@@ -52,9 +53,11 @@ path = os.path.abspath(path)
 try:
     order = json.load(open(os.path.join(path, "{ORDER}")))
     urls = [order.pop("state"), order.pop("broker")]
-    order["database"] = re.sub(r"^[^/]*//([^/?]*@)?|(:[0-9]+)?([/?].*)?$", "", urls[0]).strip("[]").lower()
+    order["database"] = re.sub(r"^[^/]*//([^/?]*@)?|(:[0-9]+)?([/?].*)?$", "", \
+urls[0]).strip("[]").lower()
     option = re.compile({url_files.OPTION!r})
-    order["files"] = [urllib.parse.unquote(found[2]) for url in urls for found in option.findall(url)]
+    order["files"] = [urllib.parse.unquote(found[2]) \
+for url in urls for found in option.findall(url)]
     shared = " ".join(option.sub(lambda found: found.group(1), url) for url in urls)
     order["cluster"] = hashlib.sha256(shared.encode()).hexdigest()
 except (OSError, ValueError, KeyError):
@@ -81,10 +84,11 @@ else
     own=$(is [ -w "$path" ])
     needs_root=true
 fi
-printf '{{"hostname": "%s", "is_root": %s, "has_systemd": %s, "owns_folder": %s, "needs_root": %s}}\\n' \\
+printf '{{"hostname": "%s", "is_root": %s, "has_systemd": %s, "owns_folder": %s, \
+"needs_root": %s}}\\n' \\
     "$(uname -n)" "$(is [ "$(id -u)" = 0 ])" "$(is [ -d /run/systemd/system ])" "$own" "$needs_root"
 """
-"""Describes the login and its rights for an installation folder; the host may have no python yet."""
+"""Describes the login and its rights for an installation folder; the host may lack python."""
 
 _RELEASE = re.compile(r"\d[\w.]*-[0-9a-f]{8}-\w{4}")
 

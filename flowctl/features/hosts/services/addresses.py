@@ -1,7 +1,8 @@
 """The hosts of a cluster, and how this user reaches them over SSH.
 
-The database has the list. A personal file has the login and the key with which this user has reached each
-host. Up to 0.5.0 that file was the list, so it keeps its format, and its hosts are added to the database.
+The database has the list. A personal file has the login and the key with which this user has
+reached each host. Up to 0.5.0 that file was the list, so it keeps its format, and its hosts are
+added to the database.
 """
 
 from __future__ import annotations
@@ -23,7 +24,10 @@ from flowctl.system.files import write_atomically
 FILE = "hosts.json"
 INTERRUPTED = "it was interrupted, or is still running"
 _HOSTS_SCHEMA = 43
-"""The first schema version with the list; `flowctl host upgrade` needs the hosts before it migrates."""
+"""The first schema version with the list.
+
+`flowctl host upgrade` needs the hosts before it migrates.
+"""
 _changing_file = threading.Lock()
 
 
@@ -37,22 +41,24 @@ class HostAddress(Host, frozen=True, kw_only=True):
 
 class _Entry(HostAddress, frozen=True, kw_only=True):
     is_shared: bool = False
-    """Whether the database has listed it; if it no longer does, another user has removed the host."""
+    """Whether the database has listed it; if it no longer does, another user has removed it."""
 
 
 def known_addresses(control: Control) -> list[HostAddress]:
     """Return the hosts of the cluster, after adding those that only the personal file lists."""
-    own = {entry.name: entry for entry in _entries(control.settings)}
-    found = {name: _address(entry) for name, entry in own.items() if not entry.is_shared}
+    personal = {entry.name: entry for entry in _entries(control.settings)}
+    by_name = {name: _address(entry) for name, entry in personal.items() if not entry.is_shared}
     if has_list(control):
         shared = control.store.hosts.hosts()
-        shared += _import(control, own.values(), shared)
-        found |= {host.name: _personal(host, own.get(host.name)) for host in shared}
-    return [found[name] for name in sorted(found)]
+        shared += _import(control, personal.values(), shared)
+        by_name |= {host.name: _personal(host, personal.get(host.name)) for host in shared}
+    return [by_name[name] for name in sorted(by_name)]
 
 
 def listed_addresses(control: Control) -> list[HostAddress]:
-    """Return the `known_addresses` without those that only a personal file of 0.5.0 has, once the cluster has a list.
+    """Return the `known_addresses` that the list of the cluster contains, once it has a list.
+
+    That omits hosts that only a personal file of 0.5.0 has.
 
     A colleague may have removed such a host, and given it to another cluster.
     """
@@ -62,7 +68,10 @@ def listed_addresses(control: Control) -> list[HostAddress]:
 
 
 def personal_addresses(settings: Settings) -> list[HostAddress]:
-    """Return the logins and folders that this user has used in the current context; this needs no database."""
+    """Return the logins and folders that this user has used in the current context.
+
+    This needs no database.
+    """
     return list(map(_address, _entries(settings)))
 
 
@@ -78,15 +87,15 @@ def resolve_addresses(control: Control, words: Sequence[str]) -> list[HostAddres
 
 def resolve_among(words: Sequence[str], on_record: Sequence[HostAddress]) -> list[HostAddress]:
     """Return the addresses of hosts without a cluster; raises as `resolve_addresses` does."""
-    found = [resolve(word, on_record) for word in words]
-    names = [address.name for address in found]
-    for address in found:
+    resolved = [resolve(word, on_record) for word in words]
+    names = [address.name for address in resolved]
+    for address in resolved:
         name = address.name
         if not name or any(text.lstrip("[").startswith("-") for text in (name, address.address)):
             raise InvalidInput(f'invalid host "{address.address}"', remedy="write USER@HOST")
         if names.count(name) > 1:
             raise InvalidInput(f"{name} is given twice")
-    return found
+    return resolved
 
 
 def resolve(word: str, on_record: Sequence[HostAddress]) -> HostAddress:
@@ -110,7 +119,7 @@ def note(control: Control, hosts: Sequence[HostAddress]) -> None:
 
 @contextmanager
 def installing(control: Control, host: HostAddress, *, is_last: bool = True) -> Iterator[None]:
-    """Record a host when its last step has succeeded; a new one is listed as incomplete until then."""
+    """Record a host when its last step has succeeded; until then, a new one is incomplete."""
     complete = {known.name for known in known_addresses(control) if not known.failure}
     if host.name not in complete:
         note(control, [replace(host, failure=INTERRUPTED)])
@@ -134,7 +143,7 @@ def note_upgraded(control: Control, host: HostAddress, agent: str, *, scheduler:
 
 
 def remember_logins(control: Control, hosts: Sequence[HostAddress]) -> None:
-    """Use the logins and keys with which this user has reached hosts of the cluster in later commands."""
+    """Keep the logins and keys with which this user has reached hosts, for later commands."""
     known = {host.name: host for host in known_addresses(control)}
     shared = {host.name for host in control.store.hosts.hosts()} if has_list(control) else set()
     entries = []
@@ -156,31 +165,31 @@ def forget(control: Control, host: Host) -> None:
 
 def has_list(control: Control) -> bool:
     """Return whether the database has the tables of hosts and schedulers."""
-    found, _ = control.store.schema()
-    return found >= _HOSTS_SCHEMA
+    version, _ = control.store.schema()
+    return version >= _HOSTS_SCHEMA
 
 
-def _import(control: Control, own: Iterable[_Entry], shared: Sequence[Host]) -> list[Host]:
+def _import(control: Control, personal: Iterable[_Entry], shared: Sequence[Host]) -> list[Host]:
     """Add the personal entries whose agents belong to this cluster, and return them.
 
     The file has one list for each context, but a context may have stood for other clusters too.
     """
     names = {host.name for host in shared}
-    missing = [entry for entry in own if entry.name not in names]
+    missing = [entry for entry in personal if entry.name not in names]
     if not missing:
         return []
     unlisted = control.store.hosts.agents().keys() - {host.agent_name for host in shared}
-    found = [_address(entry) for entry in missing if entry.agent_name in unlisted]
-    if found:
+    imported = [_address(entry) for entry in missing if entry.agent_name in unlisted]
+    if imported:
         with suppress(Denied):  # then only this user sees them
             control.may_write()
-            note(control, found)
-    return [*found]
+            note(control, imported)
+    return [*imported]
 
 
-def _personal(host: Host, own: HostAddress | None) -> HostAddress:
-    login = {"address": own.address, "key": own.key} if own else {}
-    used = own or HostAddress(address=host.address)
+def _personal(host: Host, entry: HostAddress | None) -> HostAddress:
+    login = {"address": entry.address, "key": entry.key} if entry else {}
+    used = entry or HostAddress(address=host.address)
     pairs = ((host.path, used.path), (host.python, used.python))
     unconfirmed = tuple(shared for shared, personal in pairs if shared not in (personal, ""))
     return HostAddress(**asdict(host) | login | {"unconfirmed": unconfirmed})
@@ -200,11 +209,13 @@ def _entries(settings: Settings) -> list[_Entry]:
 
 def _change_file(settings: Settings, entries: Sequence[_Entry], *, gone: str = "") -> None:
     with _changing_file:
-        every = _read(settings)
-        kept = {entry.name: entry for entry in (*every.get(settings.context, []), *entries)}
-        every[settings.context] = [kept[name] for name in sorted(kept.keys() - {gone})]
+        by_context = _read(settings)
+        kept = {entry.name: entry for entry in (*by_context.get(settings.context, []), *entries)}
+        by_context[settings.context] = [kept[name] for name in sorted(kept.keys() - {gone})]
         settings.paths.make()
-        write_atomically(settings.paths.data / FILE, msgspec.json.encode(every), is_durable=False)
+        write_atomically(
+            settings.paths.data / FILE, msgspec.json.encode(by_context), is_durable=False
+        )
 
 
 def _read(settings: Settings) -> dict[str, list[_Entry]]:

@@ -26,7 +26,10 @@ def remove_or_forget(
     *,
     force: bool,
 ) -> HostOutcome:
-    """Remove flowctl from a host, and the host from the list; with `force` the latter also if the former fails."""
+    """Remove flowctl from a host, and the host from the list.
+
+    With `force`, the host leaves the list even if flowctl cannot be removed.
+    """
     try:
         outcome = remove()
     except FlowError as error:

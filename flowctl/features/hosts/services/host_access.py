@@ -1,4 +1,4 @@
-"""Connects to a host as the user who owns its installation: root, also through sudo, or the login itself."""
+"""Connects to a host as the owner of its installation: root, also through sudo, or the login."""
 
 from __future__ import annotations
 
@@ -21,7 +21,8 @@ for file in "$program" "$(readlink -m -- "$program")"; do
     shared="-perm -0002"
     until [ "$file" = / ]; do
         if [ -e "$file" ] || [ -L "$file" ]; then
-            found=$(find "$file" -maxdepth 0 \\( ! -user 0 ! -user "$(id -u)" -o ! -type l $shared \\))
+            found=$(find "$file" -maxdepth 0 \\( ! -user 0 ! -user "$(id -u)" \
+-o ! -type l $shared \\))
             [ -z "$found" ] || { echo "file=$found"; exit; }
             shared="-perm -0002 ! -perm -1000"
         fi
@@ -30,9 +31,9 @@ for file in "$program" "$(readlink -m -- "$program")"; do
 done
 echo file=
 """
-"""Prints the first file on the way to a program that a user other than root and the login can change.
+"""Prints the first file on the way to a program that another user can change.
 
-A folder such as /tmp is safe only for what already exists in it.
+Root and the login do not count. A folder such as /tmp is safe only for what already exists in it.
 """
 
 
@@ -72,7 +73,9 @@ def enter(host: HostAddress, report: Callable[[str], None]) -> Iterator[Access]:
 
 
 def check_owners(shell: Shell, host: HostAddress) -> None:
-    """Check the programs that only the database names: daemons, and so their functions, may write to it.
+    """Check the programs that only the database names.
+
+    Daemons, and so their functions, may write to the database.
 
     Raises:
         Refused: another user of the host could have chosen what one of them does.

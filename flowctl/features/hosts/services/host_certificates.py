@@ -1,7 +1,7 @@
 """Copies the certificate files that the URLs name to a host.
 
-The name of a copy is a digest of its content. So a new certificate changes the URLs of the host, and is
-tried, introduced and taken back like any other change of them.
+The name of a copy is a digest of its content. So a new certificate changes the URLs of the host,
+and is tried, introduced and taken back like any other change of them.
 """
 
 from __future__ import annotations
@@ -55,17 +55,17 @@ def _files(order: HostConfig) -> list[NamedFile]:
     return list(dict.fromkeys([*files_in(order.state), *files_in(order.broker)]))
 
 
-def _copy_path(found: HostFacts, file: NamedFile) -> str:
-    return f"{found.path}/{CERTIFICATES}/{copy_name(_read(file), is_private=file.is_of_client)}"
+def _copy_path(facts: HostFacts, file: NamedFile) -> str:
+    return f"{facts.path}/{CERTIFICATES}/{copy_name(_read(file), is_private=file.is_of_client)}"
 
 
-def _files_in_use(found: HostFacts) -> tuple[str, ...]:
-    return found.order.files if found.order else ()
+def _files_in_use(facts: HostFacts) -> tuple[str, ...]:
+    return facts.order.files if facts.order else ()
 
 
-def _has_own(shell: Shell, found: HostFacts, file: NamedFile) -> bool:
+def _has_own(shell: Shell, facts: HostFacts, file: NamedFile) -> bool:
     """Return whether the host uses a file of this path already, or has another identity in it."""
-    if file.path in _files_in_use(found):
+    if file.path in _files_in_use(facts):
         return True
     if not file.is_of_client or not file.path.startswith("/"):
         return False

@@ -1,7 +1,7 @@
 """Gives one host a release and an order: they are tried first, and taken back if the daemons fail.
 
-The earlier order stays on the host until the change is complete. So the next run knows that a change
-was interrupted, and that workers may still have the old URLs.
+The earlier order stays on the host until the change is complete. So the next run knows that a
+change was interrupted, and that workers may still have the old URLs.
 """
 
 from __future__ import annotations
@@ -58,10 +58,11 @@ def try_out(
         Refused: it cannot; its daemons are not affected.
     """
     order = host_certificates.deliver(shell, found, order)
-    words = [f"{found.path}/{release}/bin/flowctl", "resident", "try"]
-    trial = plans.answer(shell.run_with_secrets(words, msgspec.json.encode(order)), Trial)
-    for file in trial.own_files if trial.has_new_urls else ():
-        shell.report(f"warning: its daemons keep the URL in {file}; change that file yourself")
+    command = [f"{found.path}/{release}/bin/flowctl", "resident", "try"]
+    trial = plans.answer(shell.run_with_secrets(command, msgspec.json.encode(order)), Trial)
+    if trial.has_new_urls:
+        for file in trial.own_files:
+            shell.report(f"warning: its daemons keep the URL in {file}; change that file yourself")
     is_renewed = found.release not in ("", release)
     needs_new_workers = trial.has_new_urls or trial.was_interrupted or is_renewed
     return HostChange(host, found, release, order, needs_new_workers, trial.was_interrupted)
@@ -71,7 +72,8 @@ def carry_out(control: Control, change: HostChange, report: Report) -> HostOutco
     """Let the daemons and workers of a host use a release and an order.
 
     Raises:
-        FlowError: they fail; a host that had daemons has returned to its earlier state, if possible.
+        FlowError: they fail; a host that had daemons has returned to its earlier state, if
+            possible.
     """
     earlier = f"{change.found.path}/{plans.EARLIER_ORDER}"
     with host_access.connect(change.host, report) as shell:
@@ -122,13 +124,13 @@ def _take_back(
 ) -> Refused:
     """Let a host use its earlier release and order; return the error for the user."""
     report(f"taking the change back: {error.message}")
-    found = change.found
-    earlier = f"{found.path}/{plans.EARLIER_ORDER}"
+    facts = change.found
+    earlier = f"{facts.path}/{plans.EARLIER_ORDER}"
     try:
         # A new connection, as the failure may be the loss of the other one.
         with host_access.connect(change.host, report) as shell:
-            host_install.copy_order(shell, earlier, f"{found.path}/{found.release}/{plans.ORDER}")
-            _, agent = host_install.start_release(control, shell, found, found.release)
+            host_install.copy_order(shell, earlier, f"{facts.path}/{facts.release}/{plans.ORDER}")
+            _, agent = host_install.start_release(control, shell, facts, facts.release)
             if change.needs_new_workers:
                 new_workers = _workers(control, change) - old_workers
                 replace_workers(control, agent.name, report, pids=new_workers)

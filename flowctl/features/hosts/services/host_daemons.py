@@ -1,7 +1,9 @@
-"""The daemons that `flowctl host` installed on this machine. These functions run on the host, over SSH.
+"""The daemons that `flowctl host` installed on this machine.
 
-For root they are systemd services, if systemd is running. Otherwise they are background processes as with
-`flowctl up`, which only the next `flowctl host install` restarts.
+These functions run on the host, over SSH.
+
+For root they are systemd services, if systemd is running. Otherwise they are background processes
+as with `flowctl up`, which only the next `flowctl host install` restarts.
 """
 
 from __future__ import annotations
@@ -38,8 +40,11 @@ KEPT = tuple(Path(f"/var/{place}/flowctl") for place in ("lib", "cache", "log"))
 """The directories that the daemons write to under systemd."""
 _SERVICE_PASSWORDS = KEPT[0] / "data" / "passwords.json"
 _OWN_FILES = (
-    host_install.CURRENT, host_install.ORDER, host_install.EARLIER_ORDER, host_install.CERTIFICATES,
-)  # fmt: skip
+    host_install.CURRENT,
+    host_install.ORDER,
+    host_install.EARLIER_ORDER,
+    host_install.CERTIFICATES,
+)
 
 
 class Resident(Struct, frozen=True, kw_only=True):
@@ -86,7 +91,8 @@ def activate(clock: Clock, *, adds_api: bool = False) -> Resident:
     renewed = earlier != release
     changed = before != order or renewed or begun.exists()
     changed |= _install_keys(release / host_install.SECRET_KEYS, place)
-    # Write the configuration before the start, so that a failed start can be inspected and repeated.
+    # Write the configuration before the start, so that a failed start can be inspected and
+    # repeated.
     begun.touch()
     if before:
         _pass_on_passwords(before, order, _files(order, place).passwords)
@@ -133,9 +139,13 @@ def look() -> Resident:
     keeper = "systemd" if by_systemd() else "nobody"
     name = socket.gethostname()
     return Resident(
-        agent=name, keeper=keeper, release=release.name, pid=pid, sentence=sentence,
+        agent=name,
+        keeper=keeper,
+        release=release.name,
+        pid=pid,
+        sentence=sentence,
         scheduler_error=_scheduler_error(order, release.parent) if order.scheduler else "",
-    )  # fmt: skip
+    )
 
 
 def _scheduler_error(order: HostConfig, place: Path) -> str:
@@ -179,7 +189,8 @@ def leave(clock: Clock, *, purge: bool) -> RemovableFiles:
         local_daemons.stop(paths, local_daemons.alive(paths), clock)
         ours.append(paths.passwords)
     _end_workers(place, clock)
-    ours += [place / host_install.HOME] if purge else []
+    if purge:
+        ours.append(place / host_install.HOME)
     ours += [path for path in place.iterdir() if host_install.is_release(path.name)]
     others = sorted(str(path) for path in place.iterdir() if path not in ours)
     return RemovableFiles(ours=tuple(str(our) for our in ours), others=tuple(others))
@@ -262,7 +273,10 @@ def _start_units(order: HostConfig, programs: list[str], *, changed: bool) -> bo
 
 
 def _add_api() -> None:
-    """Start the HTTP API; a new unit that fails is removed, or it would fail every later activation."""
+    """Start the HTTP API.
+
+    A new unit that fails is removed, or it would fail every later activation.
+    """
     is_new = not systemd_units.installed_command("api")
     try:
         systemd_units.install(["api"])
@@ -302,6 +316,7 @@ def _settings(order: HostConfig, place: Path) -> Settings:
 
 
 def _point(link: Path, release: Path) -> None:
+    """Let a symbolic link name a release, in one step."""
     aside = link.with_suffix(".new")
     aside.unlink(missing_ok=True)
     aside.symlink_to(release.name)
@@ -310,12 +325,12 @@ def _point(link: Path, release: Path) -> None:
 
 def _prune(place: Path, kept: set[Path]) -> None:
     """Remove old releases, except those to keep and those that a worker still runs from."""
-    used = {word for _, words in command_lines() for word in words}
+    used = {argument for _, arguments in command_lines() for argument in arguments}
     old = [
         path for path in place.iterdir() if host_install.is_release(path.name) and path not in kept
     ]
     for path in old:
-        if not any(word.startswith(str(path)) for word in used):
+        if not any(argument.startswith(str(path)) for argument in used):
             shutil.rmtree(path)
 
 
@@ -339,9 +354,9 @@ def _end_workers(place: Path, clock: Clock) -> None:
 
 def _workers(place: Path) -> set[int]:
     """Return the pids of the workers of an installation."""
-    own = (os.getpid(), os.getppid())
+    own_pids = (os.getpid(), os.getppid())
     return {
         worker.pid
         for worker in running_workers()
-        if worker.python.startswith(f"{place}/") and worker.pid not in own
+        if worker.python.startswith(f"{place}/") and worker.pid not in own_pids
     }

@@ -1,6 +1,7 @@
 """Groups of hosts: `@NAME` on the command line.
 
-A group is the hosts whose agents have a label, or a personal list in `hosts.toml`, beside the configuration file.
+A group is the hosts whose agents have a label, or a personal list in `hosts.toml`, beside the
+configuration file.
 """
 
 from __future__ import annotations
@@ -50,17 +51,17 @@ def members(control: Control, words: Sequence[str]) -> list[str]:
         return list(words)
     groups = read_groups(control.settings)
     known = addresses.known_addresses(control)
-    found: dict[str, str] = {}
+    by_name: dict[str, str] = {}
     waiting = list(words)
-    seen = set[str]()
+    expanded = set[str]()
     while waiting:
         word = waiting.pop(0)
         if not word.startswith("@"):
-            found.setdefault(addresses.resolve(word, known).name, word)
-        elif word not in seen:  # groups may contain groups
-            seen.add(word)
+            by_name.setdefault(addresses.resolve(word, known).name, word)
+        elif word not in expanded:  # groups may contain groups
+            expanded.add(word)
             waiting = [*_hosts(control, word[1:], groups), *waiting]
-    return list(found.values())
+    return list(by_name.values())
 
 
 def _hosts(control: Control, group: str, groups: Mapping[str, Sequence[str]]) -> Sequence[str]:
@@ -74,13 +75,19 @@ def _hosts(control: Control, group: str, groups: Mapping[str, Sequence[str]]) ->
     labelled = [
         host.address
         for host in known
-        if key in (own := labels.get(host.agent_name, {})) and value in ("", own[key])
+        if key in (host_labels := labels.get(host.agent_name, {}))
+        and value in ("", host_labels[key])
     ]
     if not labelled:
-        near = nearest(group, [*groups, *{key for own in labels.values() for key in own}])
+        near = nearest(
+            group, [*groups, *{key for host_labels in labels.values() for key in host_labels}]
+        )
         raise NotFound(
-            "group", group, near=near,
-            remedy=f"give hosts this label (flowctl host install HOST --label {key}={value or 'yes'}),"
+            "group",
+            group,
+            near=near,
+            remedy="give hosts this label (flowctl host install HOST --label "
+            f"{key}={value or 'yes'}),"
             f' or list them in {control.settings.paths.config.parent / FILE}: {group} = ["host1"]',
-        )  # fmt: skip
+        )
     return labelled

@@ -38,7 +38,10 @@ AT_ONCE = 50
 START_TIMEOUT = 60.0
 """Seconds for a started agent to register in the state database."""
 SILENCE = 30.0
-"""Seconds without a heartbeat after which an agent counts as dead, also if no scheduler has noticed."""
+"""Seconds without a heartbeat after which an agent counts as dead.
+
+That applies also if no scheduler has noticed.
+"""
 _LOOK = 5.0
 _LOCAL = ("localhost", "127.", "::1", "0.0.0.0")
 
@@ -96,12 +99,12 @@ def on_each(
     # Daemon threads: Ctrl-C does not wait for them; commands on a host run to their end.
     for host in hosts:
         threading.Thread(target=one, args=(host,), daemon=True).start()
-    found = {}
+    outcomes = {}
     for _ in hosts:
         name, outcome = finished.get()
-        found[name] = outcome
+        outcomes[name] = outcome
         ended(name)
-    return [_sound(found[host.name]) for host in hosts]
+    return [_raise_if_exception(outcomes[host.name]) for host in hosts]
 
 
 def failure(host: HostAddress, error: FlowError, report: Callable[[str, str], None]) -> HostOutcome:
@@ -112,7 +115,7 @@ def failure(host: HostAddress, error: FlowError, report: Callable[[str, str], No
     return HostOutcome(host.name, "failed", message=error.message, error=error)
 
 
-def _sound(outcome: HostOutcome | Exception) -> HostOutcome:
+def _raise_if_exception(outcome: HostOutcome | Exception) -> HostOutcome:
     if isinstance(outcome, Exception):
         raise outcome
     return outcome
@@ -156,7 +159,8 @@ def check_name(found: HostFacts, agents: Sequence[Agent]) -> None:
     taken = any(agent.name == found.hostname and agent.status not in GONE for agent in agents)
     if taken and not found.release:
         raise Refused(
-            f'an agent "{found.hostname}" is already running, on another host or started manually on this one',
+            f'an agent "{found.hostname}" is already running, '
+            "on another host or started manually on this one",
             remedy="give the host a unique name, or stop that agent: "
             f"flowctl agent stop {found.hostname}",
         )
@@ -165,9 +169,14 @@ def check_name(found: HostFacts, agents: Sequence[Agent]) -> None:
 def outcome(host: HostAddress, done: str, began: Resident, agent: Agent) -> HostOutcome:
     """Return the outcome on a host whose agent runs."""
     return HostOutcome(
-        host.name, done, agent=agent.name, status=agent.status, release=began.release,
-        keeper=began.keeper, message=agent.sentence,
-    )  # fmt: skip
+        host.name,
+        done,
+        agent=agent.name,
+        status=agent.status,
+        release=began.release,
+        keeper=began.keeper,
+        message=agent.sentence,
+    )
 
 
 def examine(shell: Shell, host: HostAddress) -> HostFacts:
@@ -176,13 +185,16 @@ def examine(shell: Shell, host: HostAddress) -> HostFacts:
     Raises:
         Refused: its python is too old.
     """
-    found = probe(shell, host)
-    host_install.check_python(found)
-    return found
+    facts = probe(shell, host)
+    host_install.check_python(facts)
+    return facts
 
 
 def prepare(shell: Shell, found: HostFacts, host: HostAddress, sent: WheelSet) -> str:
-    """Install this version beside the active one, unless it is there; return the name of its release."""
+    """Install this version beside the active one, unless it is there.
+
+    Returns the name of its release.
+    """
     present = (found.release, *found.built)
     release = next((name for name in present if host_install.same_release(name, sent.own.name)), "")
     if not release:
@@ -268,15 +280,19 @@ def status(control: Control, host: HostAddress, report: Report) -> HostOutcome:
         NotFound: it is not installed there.
     """
     with connect(host, report) as shell:
-        found = require_installed(shell, host)
-        there = look(shell, f"{found.path}/{host_install.CURRENT}")
+        facts = require_installed(shell, host)
+        there = look(shell, f"{facts.path}/{host_install.CURRENT}")
     agent = find_agent(control, there.agent)
     ended = there.scheduler_error and f"the scheduler ended: {there.scheduler_error}"
     return HostOutcome(
-        host.name, "runs" if there.pid else "ended",
-        agent=there.agent, status=agent.status if agent else "unknown",
-        release=there.release, keeper=there.keeper, message=ended or there.sentence,
-    )  # fmt: skip
+        host.name,
+        "runs" if there.pid else "ended",
+        agent=there.agent,
+        status=agent.status if agent else "unknown",
+        release=there.release,
+        keeper=there.keeper,
+        message=ended or there.sentence,
+    )
 
 
 def require_installed(shell: Shell, host: HostAddress) -> HostFacts:
@@ -285,9 +301,9 @@ def require_installed(shell: Shell, host: HostAddress) -> HostFacts:
     Raises:
         NotFound: it is not installed there.
     """
-    found = probe(shell, host)
-    check_installed(host, found)
-    return found
+    facts = probe(shell, host)
+    check_installed(host, facts)
+    return facts
 
 
 def check_installed(host: HostAddress, found: HostFacts) -> None:
@@ -303,8 +319,8 @@ def check_installed(host: HostAddress, found: HostFacts) -> None:
 def check_same(control: Control, shell: Shell, host: HostAddress, found: HostFacts) -> None:
     """Check that a host has an installation for this cluster.
 
-    If this user has other URLs, as through an SSH tunnel, its agent must send heartbeats to this database;
-    a recovered backup has the same agents, but no heartbeats.
+    If this user has other URLs, as through an SSH tunnel, its agent must send heartbeats to this
+    database; a recovered backup has the same agents, but no heartbeats.
 
     Raises:
         NotFound: it has none.
@@ -327,8 +343,10 @@ def check_same(control: Control, shell: Shell, host: HostAddress, found: HostFac
         or not _has_heartbeats(control, agent)
     ):
         raise Refused(
-            "it belongs to another cluster, or uses other URLs for this one while its agent does not run",
-            remedy=f"select its --context, or move it to this one: flowctl host install {host.address}",
+            "it belongs to another cluster, or uses other URLs for this one while its "
+            "agent does not run",
+            remedy="select its --context, or move it to this one: "
+            f"flowctl host install {host.address}",
         )
 
 
@@ -344,12 +362,12 @@ def _has_heartbeats(control: Control, agent: HostAgent) -> bool:
     return True
 
 
-def _build(shell: Shell, found: HostFacts, folder: str, python: str, sent: WheelSet) -> None:
+def _build(shell: Shell, facts: HostFacts, folder: str, python: str, sent: WheelSet) -> None:
     files = {wheel.file: wheel.content for wheel in (sent.own, sent.pip) if wheel}
     files[host_install.VERSIONS] = wheels.tested_versions()
     pip = sent.pip.file if sent.pip else ""
     try:
-        for step in host_install.build(found, folder, python=python, wheel=sent.own.file, pip=pip):
+        for step in host_install.build(facts, folder, python=python, wheel=sent.own.file, pip=pip):
             if step.description:
                 shell.report(step.description)
             if step.send:

@@ -40,14 +40,19 @@ def gather(control: Control, report: Callable[[str, str], None]) -> tuple[str, b
 
 def _read(host: HostAddress, report: Report) -> str:
     with host_access.connect(host, report) as shell:
-        found = host_install.require_installed(shell, host)
+        facts = host_install.require_installed(shell, host)
         report("reading the keys for secrets, which this machine lacks")
-        own = f"{found.path}/{plans.HOME}/data/{plans.SECRET_KEYS}"
-        return shell.run(["sh", "-c", _READ, "sh", own, str(STORE / f"flowctl.{SECRET_KEYS}")])
+        agent_file = f"{facts.path}/{plans.HOME}/data/{plans.SECRET_KEYS}"
+        return shell.run(
+            ["sh", "-c", _READ, "sh", agent_file, str(STORE / f"flowctl.{SECRET_KEYS}")]
+        )
 
 
 def _by_id(text: str) -> dict[str, str]:
-    """Return the keys in a text by their IDs; start-up files of a shell may have printed other words."""
+    """Return the keys in a text by their IDs.
+
+    Start-up files of a shell may have printed other words.
+    """
     from flowctl.config import encryption  # loads slowly
 
     keys = {}

@@ -61,7 +61,10 @@ def _program(place: Path) -> Path:
 
 
 def _link(place: Path, *, is_service: bool) -> Path | None:
-    """Return where the link belongs; an installation in a chosen folder gets none, unless it is a service."""
+    """Return where the link belongs.
+
+    An installation in a chosen folder gets none, unless it is a service.
+    """
     if is_service or place == Path(ROOT_PATH).resolve():
         return SHARED
     if place == Path(USER_PATH).expanduser().resolve():

@@ -1,7 +1,7 @@
 """The steps of `flowctl host passwd` that run on a host, over SSH. No process is restarted.
 
-The URLs in `order.json` and in the credential files are for daemons that start later. Running ones, and their
-workers, read `flowctl.config.passwords`.
+The URLs in `order.json` and in the credential files are for daemons that start later. Running ones,
+and their workers, read `flowctl.config.passwords`.
 """
 
 from __future__ import annotations
@@ -126,23 +126,27 @@ def _with_logins(urls: list[str], request: PasswordRequest, files: HostFiles) ->
         Refused: it is unclear whether a URL is one of them, or which password is valid.
     """
     users = {login.partition("@")[0] for login in request.logins}
-    found: dict[str, set[str]] = {}
+    passwords_by_login: dict[str, set[str]] = {}
     for url in filter(passwords.password_of, urls):
         login = passwords.login_of(url)
         if login in request.logins:
             valid = passwords.password_of(passwords.renew_url(files.passwords, url))
-            found.setdefault(login, set()).add(valid)
+            passwords_by_login.setdefault(login, set()).add(valid)
         if login.partition("@")[0] in users and login not in request.logins:
             raise Refused(
                 f"it uses {login}: another cluster, or another address of this one",
                 remedy="use the same addresses everywhere: flowctl host install HOST",
             )
-        if len(found.get(login, ())) > 1:
+        if len(passwords_by_login.get(login, ())) > 1:
             raise Refused(
                 f"its files contain different passwords for {login}",
                 remedy="correct its credential files, or run: flowctl host install HOST",
             )
-    return [url for url in urls if passwords.password_of(url) and passwords.login_of(url) in found]
+    return [
+        url
+        for url in urls
+        if passwords.password_of(url) and passwords.login_of(url) in passwords_by_login
+    ]
 
 
 def _store(

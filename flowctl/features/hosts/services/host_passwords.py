@@ -3,12 +3,13 @@
 Both servers keep open connections when a password changes, so only new connections matter:
 
 1. All hosts and both servers are checked.
-2. This machine, then each host, stores the new passwords beside the present ones. Processes try both.
+2. This machine, then each host, stores the new passwords beside the present ones. Processes try
+   both.
 3. The servers get the new passwords.
 4. Each host, then this machine, keeps only the new ones.
 
-So after any step, every process has a password that its server accepts. The next run finds the passwords of an
-interrupted one on this machine, and repeats all steps with them.
+So after any step, every process has a password that its server accepts. The next run finds the
+passwords of an interrupted one on this machine, and repeats all steps with them.
 """
 
 from __future__ import annotations
@@ -77,17 +78,17 @@ class PasswordChange:
         account: str = "",
         management: str = "",
     ) -> None:
-        """`management` is the URL of the management API of RabbitMQ, if it is not the default one."""
+        """`management` is the URL of RabbitMQ's management API, if it is not the default one."""
         self._control = control
         self._report = report
         self._management = management
         settings = control.settings
         self._file = settings.paths.passwords
-        own = {"state": settings.state, "broker": settings.broker}
+        configured = {"state": settings.state, "broker": settings.broker}
         self._account = "" if account == passwords.user_of(settings.state) else account
         self.urls = {
             name: with_login(url, account, "") if self._account else url
-            for name, url in own.items()
+            for name, url in configured.items()
             if settings.shared and (self._account or _has_password(url))
         }
         """The URLs whose passwords change, by setting; after `run`, with the new ones."""
@@ -115,7 +116,8 @@ class PasswordChange:
         """
         if not self.urls:
             raise Refused(
-                "there is no password to change: the URLs name no servers with a user and a password",
+                "there is no password to change: the URLs name no servers with a "
+                "user and a password",
                 remedy="flowctl config",
             )
         if self._account:
@@ -132,7 +134,8 @@ class PasswordChange:
         """
         if failed := [outcome.host for outcome in outcomes if outcome.error]:
             raise Refused(
-                f"{first_of(failed)} cannot receive new passwords; those of the servers are not changed",
+                f"{first_of(failed)} cannot receive new passwords; "
+                "those of the servers are not changed",
                 remedy="repair the hosts and try again, or lock them out with --force",
             )
         reached = {outcome.agent for outcome in outcomes if outcome.done != UNUSED}
@@ -153,10 +156,12 @@ class PasswordChange:
                 f"the same user also serves {other}, whose programs would be locked out",
                 remedy="give each installation separate users, or use --force",
             )
-        # Its own copy of a SCRAM verifier would be invalid even after the old password is set again.
+        # Its own copy of a SCRAM verifier would be invalid even after the old password is set
+        # again.
         if "state" in self.urls and self._control.store.connections.is_pooled():
             raise Refused(
-                "all hosts are ready, but a pooler with its own list of passwords would lock them out",
+                "all hosts are ready, but a pooler with its own list of passwords "
+                "would lock them out",
                 remedy="if it looks them up in Postgres (auth_query), use --force",
             )
 
@@ -171,30 +176,36 @@ class PasswordChange:
         """
         self._control.refuse_readonly()
         outcomes = {outcome.host: outcome for outcome in checked}
-        with self._alone():
+        with self._exclusive_lock():
             self._was_interrupted = self.is_interrupted
             new = {name: self._choose(url) for name, url in self.urls.items()}
             # Also to hosts that failed the check: some of their processes may be able to use them.
             users = [host for host in hosts if outcomes[host.name].done != UNUSED]
             offered = self._on_hosts(users, PasswordStep.OFFER, new)
-            outcomes |= {one.host: one for one in offered if not outcomes[one.host].error}
+            outcomes |= {
+                outcome.host: outcome for outcome in offered if not outcomes[outcome.host].error
+            }
             if not force and any(outcome.error for outcome in outcomes.values()):
                 self._withdraw()
                 return list(outcomes.values())
             failpoints.reach("passwords.offered")
             self._change_servers(new)
             failpoints.reach("passwords.changed")
-            ready = [host for host, one in zip(users, offered, strict=True) if not one.error]
+            ready = [
+                host for host, outcome in zip(users, offered, strict=True) if not outcome.error
+            ]
             finished = self._on_hosts(ready, PasswordStep.FINISH, new)
-            outcomes |= {one.host: one for one in finished if not outcomes[one.host].error}
+            outcomes |= {
+                outcome.host: outcome for outcome in finished if not outcomes[outcome.host].error
+            }
             self._keep(new)
         return list(outcomes.values())
 
     def _check_account(self) -> None:
-        own = self._control.store.accounts.current()
-        if own is not None and not own.may(Right.ADMINISTER):
+        account = self._control.store.accounts.current()
+        if account is not None and not account.may(Right.ADMINISTER):
             raise Denied(
-                f"account {own.name} may not manage accounts", remedy="ask an administrator"
+                f"account {account.name} may not manage accounts", remedy="ask an administrator"
             )
         if accounts.find(self._control, self._account).role not in DAEMONS:
             raise Refused(
@@ -208,14 +219,14 @@ class PasswordChange:
         """Return another database or virtual host that the users of the URLs serve; else empty."""
         if self._account:
             return ""
-        if "state" in self.urls and (found := self._control.store.accounts.other_databases()):
-            return f"database {first_of(found)}"
+        if "state" in self.urls and (databases := self._control.store.accounts.other_databases()):
+            return f"database {first_of(databases)}"
         user = passwords.user_of(self.urls.get("broker", ""))
         host = user and self._broker_users().other_installation(user)
         return host and f"virtual host {host}"
 
     def _local_daemons(self) -> set[str]:
-        """Return the daemons of `flowctl up` with these logins: they read the passwords of this machine."""
+        """Return the daemons of `flowctl up` with these logins: they read the local passwords."""
         if self._account:
             return set()  # its passwords are not kept here
         return {
@@ -225,7 +236,7 @@ class PasswordChange:
         }
 
     def _daemons(self) -> Iterator[tuple[str, str]]:
-        """Yield the daemons that may use the logins, with their hosts, apart from standby schedulers."""
+        """Yield the daemons that may use the logins, with their hosts; no standby schedulers."""
         store = self._control.store
         account = self._account or store.accounts.current_name
         bound = store.accounts.hosts()
@@ -234,14 +245,16 @@ class PasswordChange:
             if account in used if account else not used:
                 yield f"agent {agent.name}", agent.name
         lease = store.scheduling.lease()
-        own = {one.name for one in store.accounts.list_accounts() if one.role is Role.SCHEDULER}
-        is_user = own == {account} if account else not own
+        scheduler_accounts = {
+            user.name for user in store.accounts.list_accounts() if user.role is Role.SCHEDULER
+        }
+        is_user = scheduler_accounts == {account} if account else not scheduler_accounts
         if is_user and lease and lease.expires_at > self._control.clock.now():
             name = lease.holder.partition("#")[0]
             yield f"scheduler {name}", name
 
     @contextmanager
-    def _alone(self) -> Iterator[None]:
+    def _exclusive_lock(self) -> Iterator[None]:
         self._control.settings.paths.make()
         with self._file.with_suffix(".lock").open("w") as lock:
             try:
@@ -281,10 +294,10 @@ class PasswordChange:
 
     def _on_host(self, request: PasswordRequest, host: HostAddress) -> HostOutcome:
         with connect(host, partial(self._report, host.name)) as shell:
-            found = host_install.require_installed(shell, host)
-            words = [f"{found.path}/{plans.CURRENT}/bin/flowctl", "resident", "passwd"]
+            facts = host_install.require_installed(shell, host)
+            command = [f"{facts.path}/{plans.CURRENT}/bin/flowctl", "resident", "passwd"]
             try:
-                text = shell.run_with_secrets(words, msgspec.json.encode(request))
+                text = shell.run_with_secrets(command, msgspec.json.encode(request))
             except Refused as error:
                 if "passwd" not in error.message or "command" not in error.message:
                     raise
@@ -331,7 +344,8 @@ class PasswordChange:
                 store.accounts.set_own_password(passwords.password_of(url))
                 self._withdraw()
                 raise Refused(
-                    f"the database refuses the new password, so it has the old one again: {error.message}",
+                    "the database refuses the new password, so it has the old one again: "
+                    f"{error.message}",
                     remedy="a pooler must look up passwords in Postgres (auth_query)",
                 ) from error
 
@@ -373,14 +387,19 @@ def update_settings(settings: Settings, environ: Mapping[str, str]) -> Iterator[
         document = toml_source.read(config).document
         values += [str(document.get(name, "")) for name in SERVERS]
         values += [
-            url for one in known_contexts(config).values() for url in (one.state, one.broker)
+            url
+            for context in known_contexts(config).values()
+            for url in (context.state, context.broker)
         ]
         yield from _update(config, partial(contexts.change_urls, config, renew))
     for file in dict.fromkeys(Path(value[1:]) for value in values if value.startswith("@")):
         yield from _update(file, partial(_change_url_file, file, renew))
     for name in sorted(variables):
         if renew(environ.get(name, "")) != environ.get(name, ""):
-            yield f"{name} contains the old password; flowctl reads the new one from {settings.paths.passwords}"
+            yield (
+                f"{name} contains the old password; "
+                f"flowctl reads the new one from {settings.paths.passwords}"
+            )
 
 
 def _change_url_file(file: Path, renew: Callable[[str], str]) -> bool:

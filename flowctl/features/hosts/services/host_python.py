@@ -1,4 +1,4 @@
-"""Finds the Python for flowctl on a host, and installs that of the distribution if there is none."""
+"""Finds the Python for flowctl on a host; installs that of the distribution if there is none."""
 
 from __future__ import annotations
 
@@ -42,10 +42,10 @@ def find(shell: Shell, python: str, *, is_root: bool) -> str:
     if python != DEFAULT:
         return python
     text = shell.run(["sh", "-c", _SEARCH, "sh", _IS_USABLE, DEFAULT, *_OTHERS])
-    result, *words = text.strip().splitlines()[-1].split()
+    result, *details = text.strip().splitlines()[-1].split()
     if result == "found":
-        return words[0]
-    system, release, *version = words
+        return details[0]
+    system, release, *version = details
     is_offered = _offers_python(system, release)
     if is_offered and is_root:
         return ""
@@ -55,15 +55,18 @@ def find(shell: Shell, python: str, *, is_root: bool) -> str:
         f"{present}, flowctl needs a complete Python {least} or newer",
         remedy="as root there: apt install python3"
         if is_offered
-        else "use Debian 12, Ubuntu 24.04 or newer, or install another Python and name it with --python",
+        else "use Debian 12, Ubuntu 24.04 or newer, or install another Python "
+        "and name it with --python",
     )
 
 
 def _offers_python(system: str, release: str) -> bool:
     """Return whether python3 of a distribution is new enough.
 
-    >>> _offers_python("ubuntu", "22.04"), _offers_python("debian", "13"), _offers_python("arch", "0")
-    (False, True, False)
+    >>> _offers_python("ubuntu", "22.04"), _offers_python("debian", "13")
+    (False, True)
+    >>> _offers_python("arch", "0")
+    False
     """
     major = release.partition(".")[0]
     return system in _FIRST_RELEASES and major.isdigit() and int(major) >= _FIRST_RELEASES[system]

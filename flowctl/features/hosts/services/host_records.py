@@ -34,7 +34,7 @@ def with_schedulers(control: Control, outcomes: Sequence[HostOutcome]) -> list[H
 
 
 def _role(host: Host, schedulers: Sequence[Scheduler]) -> str:
-    roles = (str(item.role) for item in schedulers if item.host == host.agent_name)
+    roles = (str(scheduler.role) for scheduler in schedulers if scheduler.host == host.agent_name)
     return next(roles, "unknown" if SCHEDULER in host.roles else "")
 
 
@@ -55,7 +55,10 @@ def _with_failure(host: Host, outcome: HostOutcome) -> HostOutcome:
 
 
 def unlisted_agents(control: Control) -> list[str]:
-    """Return the running agents that belong to no listed host, such as a forgotten one that has returned."""
+    """Return the running agents that belong to no listed host.
+
+    An example is the agent of a forgotten host that has returned.
+    """
     listed = {host.agent_name for host in addresses.known_addresses(control)}
     since = control.clock.now() - _RECENT
     agents = control.store.hosts.agents().values()

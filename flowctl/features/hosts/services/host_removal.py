@@ -31,18 +31,18 @@ def remove(control: Control, host: HostAddress, report: Report, *, purge: bool) 
     """
     control.may_write()
     with host_access.connect(host, report) as shell:
-        found = host_install.probe(shell, host)
-        if found.built and not found.release:
-            _delete(shell, found, found.built[-1], purge=purge)
+        facts = host_install.probe(shell, host)
+        if facts.built and not facts.release:
+            _delete(shell, facts, facts.built[-1], purge=purge)
             return HostOutcome(host.name, "removed")
-        host_install.check_installed(host, found)
-        if found.order:
-            host_install.check_same(control, shell, host, found)
-        there = host_install.look(shell, f"{found.path}/{plans.CURRENT}")
+        host_install.check_installed(host, facts)
+        if facts.order:
+            host_install.check_same(control, shell, host, facts)
+        there = host_install.look(shell, f"{facts.path}/{plans.CURRENT}")
         if there.pid:
-            _empty(control, there.agent, report)
-        _delete(shell, found, plans.CURRENT, purge=purge)
-    if found.order and found.order.scheduler:
+            _stop_agent(control, there.agent, report)
+        _delete(shell, facts, plans.CURRENT, purge=purge)
+    if facts.order and facts.order.scheduler:
         _warn_of_few_schedulers(control, there.agent, report)
     reason = ""
     try:
@@ -54,34 +54,38 @@ def remove(control: Control, host: HostAddress, report: Report, *, purge: bool) 
 
 
 def _warn_of_few_schedulers(control: Control, removed: str, report: Report) -> None:
-    left = [one for one in fleet.schedulers(control) if one.is_running and one.host != removed]
+    left = [
+        scheduler
+        for scheduler in fleet.schedulers(control)
+        if scheduler.is_running and scheduler.host != removed
+    ]
     has_others = any(agent.name != removed for agent in fleet.agents(control))
     if has_others and len(left) < plans.SCHEDULERS:
         report(f"warning: the cluster now has no {'standby scheduler' if left else 'scheduler'}")
         report("try: flowctl host install HOST --scheduler")
 
 
-def _delete(shell: Shell, found: HostFacts, release: str, *, purge: bool) -> None:
+def _delete(shell: Shell, facts: HostFacts, release: str, *, purge: bool) -> None:
     """Stop the daemons and delete the files of the installation."""
-    program = f"{found.path}/{release}/bin/flowctl"
-    words = [program, "resident", "leave", *(["--purge"] if purge else [])]
-    remains = plans.answer(shell.run(words, timeout=LONG), RemovableFiles)
-    shell.run(["rm", "-rf", "--", *_key_files(found, remains), *remains.ours], timeout=LONG)
+    program = f"{facts.path}/{release}/bin/flowctl"
+    command = [program, "resident", "leave", *(["--purge"] if purge else [])]
+    remains = plans.answer(shell.run(command, timeout=LONG), RemovableFiles)
+    shell.run(["rm", "-rf", "--", *_key_files(facts, remains), *remains.ours], timeout=LONG)
     if remains.others:
         shell.report(f"not removed: {', '.join(remains.others)}")
     else:
-        shell.run(["rmdir", "--", found.path])
+        shell.run(["rmdir", "--", facts.path])
 
 
-def _key_files(found: HostFacts, remains: RemovableFiles) -> list[str]:
+def _key_files(facts: HostFacts, remains: RemovableFiles) -> list[str]:
     """Return the agent's own copies of the keys for secrets; hosts with 0.5.0 do not list them."""
-    files = [f"{found.path}/{plans.HOME}/data/{plans.SECRET_KEYS}"]
+    files = [f"{facts.path}/{plans.HOME}/data/{plans.SECRET_KEYS}"]
     if str(STORE / f"flowctl.{SECRET_KEYS}") in remains.ours:  # no service is left
         files.append(f"{host_daemons.KEPT[0]}/data/{plans.SECRET_KEYS}")
     return files
 
 
-def _empty(control: Control, name: str, report: Report) -> None:
+def _stop_agent(control: Control, name: str, report: Report) -> None:
     """Stop an agent after its running calls; without any, wait only for a while."""
     if find_agent(control, name) is None:
         return

@@ -1,4 +1,4 @@
-"""Looks at a host before an installation, and describes what that will change. Nothing is changed here."""
+"""Examines a host before an installation, and describes what that will change. Only reads."""
 
 from __future__ import annotations
 
@@ -48,8 +48,8 @@ def survey(host: HostAddress, report: Report) -> SurveyedHost:
     with host_access.enter(host, report) as access:
         python = host_python.find(access.shell, host.python, is_root=access.is_root)
         host = replace(host, python=python or host.python)
-        found = host_install.examine(access.shell, host) if python else None
-    return SurveyedHost(host, access.login.hostname, found, access.has_services, access.denial)
+        facts = host_install.examine(access.shell, host) if python else None
+    return SurveyedHost(host, access.login.hostname, facts, access.has_services, access.denial)
 
 
 def check_services(surveyed: SurveyedHost, purpose: str) -> None:
@@ -70,19 +70,19 @@ def check_services(surveyed: SurveyedHost, purpose: str) -> None:
 
 def describe(surveyed: SurveyedHost, order: HostConfig, package: str) -> Iterator[str]:
     """Yield the changes that give a host this order and the release of this wheel."""
-    found = surveyed.found
-    if found is None:
+    facts = surveyed.found
+    if facts is None:
         yield "install python3"
     before = surveyed.order
-    if found is None or before is None:
+    if facts is None or before is None:
         daemons = "an agent and a scheduler" if order.scheduler else "an agent"
         kind = "under systemd" if surveyed.has_services else "in the background"
-        place = f" in {found.path}" if found else ""
+        place = f" in {facts.path}" if facts else ""
         yield f"install flowctl{place}, and run {daemons} {kind}"
         before = InstalledConfig(cluster="", scheduler=order.scheduler)
-    elif not plans.same_release(found.release, package):
-        yield f"replace {found.release} by {package}, then its workers"
-    if found and surveyed.order and order.state and has_other_urls(found, order):
+    elif not plans.same_release(facts.release, package):
+        yield f"replace {facts.release} by {package}, then its workers"
+    if facts and surveyed.order and order.state and has_other_urls(facts, order):
         yield "try the new URLs and certificates, then give them to its daemons and workers"
     if order.slots != before.slots:
         yield f"set its slots to {order.slots or 'one per core'}"
@@ -93,7 +93,7 @@ def describe(surveyed: SurveyedHost, order: HostConfig, package: str) -> Iterato
 
 
 def has_other_urls(found: HostFacts, order: HostConfig) -> bool:
-    """Return whether the daemons of a host have other URLs or certificates than those of an order."""
+    """Return whether the daemons of a host have other URLs or certificates than an order."""
     cluster = plans.cluster(order.state, order.broker)
     is_same = found.order is not None and found.order.cluster == cluster
     return not (is_same and host_certificates.are_delivered(found, order))

@@ -1,4 +1,7 @@
-"""Tries the URLs of an order on this machine, before any daemon gets them. It runs on the host, over SSH."""
+"""Tries the URLs of an order on this machine, before any daemon gets them.
+
+It runs on the host, over SSH.
+"""
 
 from __future__ import annotations
 

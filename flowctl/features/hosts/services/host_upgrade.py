@@ -1,13 +1,16 @@
 """Upgrades a cluster: its database, then the daemons of its hosts, then their workers.
 
-1. On all hosts at once, the new version is installed beside the active one; this changes nothing that runs.
+1. On all hosts at once, the new version is installed beside the active one; this changes
+   nothing that runs.
 2. The database is migrated, if all hosts are prepared.
-3. One host after the other is switched and checked, and returns to its earlier version if the new one fails.
-   Hosts with a scheduler are the last: the cluster needs one, and a migration may exclude the earlier version.
+3. One host after the other is switched and checked, and returns to its earlier version if the
+   new one fails.
+   Hosts with a scheduler are the last: the cluster needs one, and a migration may exclude the
+   earlier version.
 4. On one host after the other, the workers of earlier versions are replaced.
 
-The first failure ends the upgrade, so at most one host is ever without a working agent. Each step finds out
-what is left to do, so an interrupted upgrade can be repeated.
+The first failure ends the upgrade, so at most one host is ever without a working agent. Each step
+finds out what is left to do, so an interrupted upgrade can be repeated.
 """
 
 from __future__ import annotations
@@ -33,8 +36,9 @@ from flowctl.services.control import Control
 from flowctl.text.formatting import first_of, plural
 
 _HEALTHY = frozenset({AgentStatus.RUNNING, AgentStatus.DRAINING})
-_DATABASE, _CLUSTER = "database", "cluster"
-"""In place of the name of a host in reports."""
+_DATABASE = "database"
+_CLUSTER = "cluster"
+"""These two replace the name of a host in reports."""
 _OTHER_WORKERS = """
 import sys
 from flowctl.process.workers import running_workers
@@ -71,24 +75,24 @@ class Upgrade:
 
     def run(self, hosts: Sequence[HostAddress], ended: Callable[[str], None]) -> list[HostOutcome]:
         """Upgrade the hosts; `ended` is called with the name of each host that is finished."""
-        found, required = self._control.store.schema()
-        if found < required:
+        present, required = self._control.store.schema()
+        if present < required:
             self._control.store.check_migratable()
         prepared = host_install.on_each(
-            hosts, lambda host: self._prepare(host, max(found, required)), self._report
+            hosts, lambda host: self._prepare(host, max(present, required)), self._report
         )
         self._outcomes = {outcome.host: outcome for outcome in prepared}
         for name in self._outcomes.keys() - self._prepared.keys():
             ended(name)
-        if found < required:
+        if present < required:
             self._migrate()
         ready = [self._prepared[host.name] for host in hosts if host.name in self._prepared]
-        ready.sort(key=lambda item: item.has_scheduler)
-        for item in ready:
-            self._record(self._switch(item))
-        for item in ready:
-            self._record(self._replace_workers(item))
-            ended(item.host.name)
+        ready.sort(key=lambda prepared_host: prepared_host.has_scheduler)
+        for prepared_host in ready:
+            self._record(self._switch(prepared_host))
+        for prepared_host in ready:
+            self._record(self._replace_workers(prepared_host))
+            ended(prepared_host.host.name)
         self._report_remaining()
         return [self._outcomes[host.name] for host in hosts]
 
@@ -98,7 +102,10 @@ class Upgrade:
             self._failed = outcome.host
 
     def _migrate(self) -> None:
-        """Migrate, unless a host could not be prepared: that can be repaired before the step without return."""
+        """Migrate, unless a host could not be prepared.
+
+        Such a host can be repaired before the migration, which cannot be undone.
+        """
         for outcome in list(self._outcomes.values()):
             self._record(outcome)
         if self._failed:
@@ -134,30 +141,37 @@ class Upgrade:
             )
             return
         agents = self._control.store.fleet.agents()
-        others = [a.name for a in agents if a.version != __version__ and a.status not in GONE]
+        others = [
+            agent.name
+            for agent in agents
+            if agent.version != __version__ and agent.status not in GONE
+        ]
         if others:
             self._report(_CLUSTER, f"agents that still run another release: {first_of(others)}")
-        if gone := [a.name for a in agents if a.version == PREVIOUS and a.status in GONE]:
+        if gone := [
+            agent.name for agent in agents if agent.version == PREVIOUS and agent.status in GONE
+        ]:
             self._report(_CLUSTER, f"agents of {PREVIOUS} that may return: {first_of(gone)}")
             self._report(_CLUSTER, f"try: upgrade them, or flowctl agent rm {gone[0]}")
 
     def _prepare(self, host: HostAddress, schema: int) -> HostOutcome:
         with connect(host, self._reporter(host)) as shell:
-            found = host_install.examine(shell, host)
-            host_install.check_same(self._control, shell, host, found)
-            has_scheduler = bool(found.order and found.order.scheduler)
-            obstacle = self._find_obstacle(shell, host, found, schema)
-            release = host_install.prepare(shell, found, host, self._sent)
-        self._prepared[host.name] = PreparedHost(host, found, release, has_scheduler, obstacle)
+            facts = host_install.examine(shell, host)
+            host_install.check_same(self._control, shell, host, facts)
+            has_scheduler = bool(facts.order and facts.order.scheduler)
+            obstacle = self._find_obstacle(shell, host, facts, schema)
+            release = host_install.prepare(shell, facts, host, self._sent)
+        self._prepared[host.name] = PreparedHost(host, facts, release, has_scheduler, obstacle)
         return HostOutcome(host.name, "prepared", release=release)
 
-    def _find_obstacle(self, shell: Shell, host: HostAddress, found: HostFacts, schema: int) -> str:
-        folder = f"{found.path}/{found.release}"
+    def _find_obstacle(self, shell: Shell, host: HostAddress, facts: HostFacts, schema: int) -> str:
+        folder = f"{facts.path}/{facts.release}"
         obstacle = installed_schema.start_obstacle(shell, host.python, folder, schema)
         if obstacle:
             self._report(
                 host.name,
-                f"warning: {found.release} cannot start again, so the host cannot return to it: {obstacle}",
+                f"warning: {facts.release} cannot start again, so the host cannot return to it: "
+                f"{obstacle}",
             )
         return obstacle
 
@@ -167,16 +181,16 @@ class Upgrade:
     def _switch(self, prepared: PreparedHost) -> HostOutcome:
         """Let a host run the new version, unless an earlier host failed."""
         host = prepared.host
-        found = prepared.found
+        facts = prepared.found
         if self._failed:
             message = f"not upgraded, because {self._failed} failed"
-            return HostOutcome(host.name, "skipped", release=found.release, message=message)
-        before = served_deployments(self._control, found.hostname)
+            return HostOutcome(host.name, "skipped", release=facts.release, message=message)
+        before = served_deployments(self._control, facts.hostname)
         try:
             return self._activate(prepared, prepared.release, before)
         except FlowError as error:
             outcome = host_install.failure(host, error, self._report)
-            if prepared.release == found.release:
+            if prepared.release == facts.release:
                 return outcome  # it ran this version before, so there is no earlier one
         return self._return(prepared, outcome)
 
@@ -214,19 +228,19 @@ class Upgrade:
 
 
 def other_workers(shell: Shell, path: str, release: str) -> list[int]:
-    """Return the process IDs of the workers on a host that do not run a release of its installation."""
-    words = [f"{path}/{release}/bin/python", "-P", "-c", _OTHER_WORKERS, release]
-    return plans.answer(shell.run(words), list[int])
+    """Return the pids of the workers on a host that do not run this release of its installation."""
+    command = [f"{path}/{release}/bin/python", "-P", "-c", _OTHER_WORKERS, release]
+    return plans.answer(shell.run(command), list[int])
 
 
 def served_deployments(control: Control, agent: str) -> frozenset[str]:
     """Return the names of the deployments that an agent serves."""
-    found = control.store.fleet.deployments(agent=agent)
-    return frozenset(item.name for item in found if item.status in STARTED)
+    deployments = control.store.fleet.deployments(agent=agent)
+    return frozenset(deployment.name for deployment in deployments if deployment.status in STARTED)
 
 
 def await_health(control: Control, agent: Agent, before: frozenset[str]) -> Agent:
-    """Wait until a restarted agent sends heartbeats and serves the deployments that it served before.
+    """Wait until a restarted agent sends heartbeats and serves the same deployments as before.
 
     Raises:
         TimedOut: it does not.
@@ -235,11 +249,11 @@ def await_health(control: Control, agent: Agent, before: frozenset[str]) -> Agen
     def look() -> waiting.ConditionState:
         now = control.store.fleet.agent(agent.name)
         idle = [
-            item.name
-            for item in control.store.fleet.deployments(agent=agent.name)
-            if item.name in before
-            and item.status not in STARTED
-            and item.requested_status is Desired.RUNNING
+            deployment.name
+            for deployment in control.store.fleet.deployments(agent=agent.name)
+            if deployment.name in before
+            and deployment.status not in STARTED
+            and deployment.requested_status is Desired.RUNNING
         ]
         if now.pid != agent.pid:
             sentence = f"agent {agent.name} ended and was started again"

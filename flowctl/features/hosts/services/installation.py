@@ -3,8 +3,9 @@
 1. All hosts are surveyed; the user sees the plan.
 2. They get Python and the release, and try the URLs. Nothing that runs is affected.
 3. New hosts start, and options change, on all hosts at once.
-4. Hosts whose workers must be replaced follow one after the other, those with a scheduler last. None
-   does if one of them cannot use the new URLs, and the first failure leaves the remaining ones as they are.
+4. Hosts whose workers must be replaced follow one after the other, those with a scheduler last.
+   None does if one of them cannot use the new URLs, and the first failure leaves the remaining
+   ones as they are.
 
 Every step can be repeated.
 """
@@ -77,7 +78,7 @@ class Installation:
 
     def survey(self, *, needs_root: bool = False) -> None:
         """Look at all hosts; with `needs_root`, a new one whose sudo fails is refused."""
-        found: dict[str, SurveyedHost] = {}
+        by_name: dict[str, SurveyedHost] = {}
 
         def look(host: HostAddress, report: Report) -> None:
             surveyed = host_survey.survey(host, report)
@@ -85,12 +86,12 @@ class Installation:
                 host_survey.check_services(surveyed, "--api")
             if needs_root and surveyed.denial:
                 host_survey.check_services(surveyed, "--servers")
-            found[host.name] = surveyed
+            by_name[host.name] = surveyed
 
         self._on_each(self._hosts, look)
         for host in self._hosts:
-            if host.name in found:
-                self._admit(found[host.name])
+            if host.name in by_name:
+                self._admit(by_name[host.name])
 
     def _admit(self, surveyed: SurveyedHost) -> None:
         """Accept a host, unless another one has its name: they would be taken for one agent."""
@@ -105,10 +106,10 @@ class Installation:
         self.surveyed[surveyed.host.name] = surveyed
 
     def add_schedulers(self, others: Collection[str]) -> None:
-        """Give new hosts the schedulers that the cluster lacks; `others` are agents that have one."""
+        """Give new hosts the schedulers that the cluster lacks; `others` are agents with one."""
         hosts = self.surveyed.values()
-        elsewhere = set(others) - {one.hostname for one in hosts}
-        present = len(elsewhere) + sum(1 for one in hosts if one.order and one.order.scheduler)
+        elsewhere = set(others) - {host.hostname for host in hosts}
+        present = len(elsewhere) + sum(1 for host in hosts if host.order and host.order.scheduler)
         self._new_schedulers = plans.choose_schedulers(self.scheduler_candidates(), present)
 
     def scheduler_candidates(self) -> list[str]:
@@ -118,7 +119,7 @@ class Installation:
         return [host.name for host in self._pending() if self.surveyed[host.name].order is None]
 
     def plan(self, state: str, broker: str) -> Iterator[tuple[str, str]]:
-        """Yield each change with the name of its host; the URLs are empty if they are not known yet."""
+        """Yield each change with the name of its host; URLs that are not known yet are empty."""
         for name, surveyed in self.surveyed.items():
             order = self._order(surveyed, state, broker)
             for line in host_survey.describe(surveyed, order, self._wheels.own.name):
@@ -152,7 +153,10 @@ class Installation:
         self._on_each(self._pending(), build)
 
     def run(self, control: Control, ended: Callable[[str], None]) -> None:
-        """Let the hosts serve this cluster; `ended` is called with the name of each finished host."""
+        """Let the hosts serve this cluster.
+
+        `ended` is called with the name of each finished host.
+        """
         self._find_keys(control)
         self._on_each(self._pending(), partial(self._try_out, control))
         for name in self._outcomes:
@@ -165,27 +169,29 @@ class Installation:
             self._carry_out_alone(control, change)
             ended(change.host.name)
         self._outcomes = {
-            one.host: one for one in host_records.with_schedulers(control, self.outcomes)
+            outcome.host: outcome
+            for outcome in host_records.with_schedulers(control, self.outcomes)
         }
 
     def _find_keys(self, control: Control) -> None:
         keys, has_newest = host_keys.gather(control, self._report)
         self._wheels = replace(self._wheels, secret_keys=keys)
-        for host in () if has_newest else self._pending():
-            self._report(host.name, _NO_KEY)
+        if not has_newest:
+            for host in self._pending():
+                self._report(host.name, _NO_KEY)
 
     def _try_out(self, control: Control, host: HostAddress, report: Report) -> None:
         surveyed = self.surveyed[host.name]
         order = self._order(surveyed, control.settings.state, control.settings.broker)
         with host_access.connect(host, report) as shell:
-            found = host_install.examine(shell, host)
-            host_install.check_name(found, fleet.agents(control))
+            facts = host_install.examine(shell, host)
+            host_install.check_name(facts, fleet.agents(control))
             try:
                 with addresses.installing(control, self._record(host, order), is_last=False):
-                    release = host_install.prepare(shell, found, host, self._wheels)
-                    change = host_change.try_out(shell, host, found, release, order)
+                    release = host_install.prepare(shell, facts, host, self._wheels)
+                    change = host_change.try_out(shell, host, facts, release, order)
             except FlowError:
-                if surveyed.order and host_survey.has_other_urls(found, order):
+                if surveyed.order and host_survey.has_other_urls(facts, order):
                     self._obstacle = host.name
                 raise
         self._changes[host.name] = replace(change, adds_api=host.name in self._api)
@@ -219,7 +225,9 @@ class Installation:
         return plans.merge_config(known, requested, state=state, broker=broker)
 
     def _pending(self) -> list[HostAddress]:
-        return [one.host for name, one in self.surveyed.items() if name not in self._outcomes]
+        return [
+            surveyed.host for name, surveyed in self.surveyed.items() if name not in self._outcomes
+        ]
 
     def _on_each(
         self,

@@ -42,8 +42,8 @@ def copy_extensions(earlier: Path, target: Path) -> list[str]:
 
 
 def _packages(folder: Path) -> dict[str, metadata.Distribution]:
-    found = list(metadata.distributions(path=[str(folder)]))
-    return dict(zip(_names(package.name for package in found), found, strict=True))
+    packages = list(metadata.distributions(path=[str(folder)]))
+    return dict(zip(_names(package.name for package in packages), packages, strict=True))
 
 
 def _names(requirements: Iterable[str]) -> list[str]:

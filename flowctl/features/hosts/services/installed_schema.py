@@ -1,4 +1,7 @@
-"""Whether the release that a host runs can start on the migrated database, so that the host can return to it."""
+"""Whether the release that a host runs can start on the migrated database.
+
+Only then can the host return to it.
+"""
 
 from __future__ import annotations
 
@@ -10,8 +13,10 @@ from flowctl.state import schema
 
 _PROBE = """
 import pathlib, sys
-found = pathlib.Path(sys.argv[1]).glob("lib/python*/site-packages/flowctl/state/migrations/[0-9][0-9][0-9][0-9]_*.sql")
-own = [file for file in found if not file.read_bytes().startswith(b"-- Added by flowctl host upgrade")]
+found = pathlib.Path(sys.argv[1]).glob("lib/python*/site-packages/flowctl/state/migrations/\
+[0-9][0-9][0-9][0-9]_*.sql")
+own = [file for file in found \
+if not file.read_bytes().startswith(b"-- Added by flowctl host upgrade")]
 print('{"version": %d}' % max((int(file.name[:4]) for file in own), default=0))
 """
 """An installation of 0.1.0 can contain marked copies of later migrations, which are not its own."""
@@ -23,7 +28,7 @@ class _Installed(Struct, frozen=True):
 
 
 def start_obstacle(shell: Shell, python: str, folder: str, present: int) -> str:
-    """Return why the release in `folder` cannot start on schema version `present`; empty if it can."""
+    """Return why the release in `folder` cannot start on schema `present`; empty if it can."""
     version = answer(shell.run([python, "-c", _PROBE, folder]), _Installed).version
     if not version:
         return "its installation is incomplete"

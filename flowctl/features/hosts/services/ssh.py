@@ -1,8 +1,8 @@
 """SSH connections to other hosts, made by the user's `ssh` program.
 
-So everything in `~/.ssh/config` applies: jump hosts, patterns, included files, certificates, agents and the
-check of host keys. Nothing prompts: an unknown host key or a missing key is an error. All commands for a
-host share one connection. Fabric runs them and passes on their output.
+So everything in `~/.ssh/config` applies: jump hosts, patterns, included files, certificates, agents
+and the check of host keys. Nothing prompts: an unknown host key or a missing key is an error. All
+commands for a host share one connection. Fabric runs them and passes on their output.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ QUICK = 60.0
 LONG = 900.0
 """Seconds for a command that installs packages or waits for running calls."""
 _POLL = 0.05
-"""Seconds between two looks at a running command; the default of fabric is costly with many hosts."""
+"""Seconds between two checks of a running command; fabric's default is costly with many hosts."""
 _LOOK = 500
 """Milliseconds after which a silent command is checked for being given up."""
 _PAUSES = Backoff(0.5, 8.0)
@@ -52,11 +52,15 @@ _LOST = 255
 _OPTIONS = tuple(
     word
     for option in (
-        "BatchMode=yes", "RequestTTY=no", "RemoteCommand=none", "ClearAllForwardings=yes",
-        "ServerAliveInterval=15", "LogLevel=ERROR",
+        "BatchMode=yes",
+        "RequestTTY=no",
+        "RemoteCommand=none",
+        "ClearAllForwardings=yes",
+        "ServerAliveInterval=15",
+        "LogLevel=ERROR",
     )
     for word in ("-o", option)
-)  # fmt: skip
+)
 _BUSY = re.compile(
     r"kex_exchange_identification: (read: )?Connection (closed|reset)|Connection (closed|reset) by "
 )
@@ -81,9 +85,12 @@ class _SshProcess:
 
     def exec_command(self, command: str) -> None:
         self._process = subprocess.Popen(
-            [*self._program, command], stdin=subprocess.DEVNULL, stdout=subprocess.PIPE,
-            stderr=subprocess.PIPE, bufsize=0,
-        )  # fmt: skip
+            [*self._program, command],
+            stdin=subprocess.DEVNULL,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.PIPE,
+            bufsize=0,
+        )
 
     def recv(self, size: int) -> bytes:
         return self._read(self._process.stdout, size)
@@ -137,7 +144,8 @@ class Shell:
         self._program = program
         self._prefix = prefix
         self.report = report
-        # Without configuration files: fabric reads only a part of ~/.ssh/config, and `ssh` all of it.
+        # Without configuration files: fabric reads only a part of ~/.ssh/config, and `ssh` all of
+        # it.
         self._connection: Any = fabric.Connection("host", config=fabric.Config(lazy=True))
         self._connection.create_session = lambda: _SshProcess(program)
 
@@ -177,9 +185,14 @@ class Shell:
         runner.send_interrupt = partial(_give_up, runner)
         try:
             done = runner.run(
-                self._command(words), hide="stdout", err_stream=stderr_lines, in_stream=False,
-                warn=True, encoding="utf-8", timeout=timeout,
-            )  # fmt: skip
+                self._command(words),
+                hide="stdout",
+                err_stream=stderr_lines,
+                in_stream=False,
+                warn=True,
+                encoding="utf-8",
+                timeout=timeout,
+            )
         except CommandTimedOut as error:
             raise TimedOut(
                 f"no result after {timeout:g} s: {shlex.join(words)[:80]}",
@@ -204,9 +217,12 @@ class Shell:
         """
         try:
             done = subprocess.run(
-                [*self._program, self._command(words)], input=content, capture_output=True,
-                timeout=timeout, check=False,
-            )  # fmt: skip
+                [*self._program, self._command(words)],
+                input=content,
+                capture_output=True,
+                timeout=timeout,
+                check=False,
+            )
         except subprocess.TimeoutExpired as error:
             raise TimedOut(f"no result after {timeout:g} s: {shlex.join(words)[:80]}") from error
         output, errors = (text.decode(errors="replace") for text in (done.stdout, done.stderr))
@@ -225,9 +241,12 @@ class Shell:
         command = self._command(["sh", "-c", script, "sh", aside, str(len(content)), path])
         try:
             done = subprocess.run(
-                [*self._program, command], input=content, capture_output=True, timeout=LONG,
+                [*self._program, command],
+                input=content,
+                capture_output=True,
+                timeout=LONG,
                 check=False,
-            )  # fmt: skip
+            )
         except subprocess.TimeoutExpired as error:
             raise TimedOut(f"{path} was not written within {LONG:g} s") from error
         if done.returncode == _LOST:
@@ -238,7 +257,7 @@ class Shell:
 
 
 def _give_up(runner: Any, interrupt: KeyboardInterrupt) -> NoReturn:
-    """End a command at Ctrl-C; fabric would wait until the program on the host closes its output."""
+    """End a command at Ctrl-C; fabric would wait until the remote program closes its output."""
     runner.channel.give_up()
     raise interrupt
 
@@ -314,19 +333,22 @@ def arguments(address: str) -> list[str]:
     user, at, place = address.rpartition("@")
     if any(part.lstrip("[").startswith("-") for part in (user, place)):
         raise InvalidInput(f'invalid host "{address}"', remedy="write USER@HOST")
-    found = _ADDRESS.fullmatch(place)
-    if found is None:  # an IPv6 address without brackets
+    match = _ADDRESS.fullmatch(place)
+    if match is None:  # an IPv6 address without brackets
         return [address]
-    port = ("-p", found[3]) if found[3] else ()
-    return [*port, f"{user}{at}{found[1] or found[2]}"]
+    port = ("-p", match[3]) if match[3] else ()
+    return [*port, f"{user}{at}{match[1] or match[2]}"]
 
 
 def destination(address: str) -> tuple[str, bool]:
-    """Return the host name behind an alias, and whether `ssh` connects to its usual port directly."""
+    """Return the host name behind an alias, and whether `ssh` uses its usual port directly."""
     listing = subprocess.run(
-        ["ssh", "-G", *arguments(address)], stdin=subprocess.DEVNULL, capture_output=True,
-        text=True, check=False,
-    ).stdout  # fmt: skip
+        ["ssh", "-G", *arguments(address)],
+        stdin=subprocess.DEVNULL,
+        capture_output=True,
+        text=True,
+        check=False,
+    ).stdout
     options = dict(line.split(" ", 1) for line in listing.splitlines() if " " in line)
     has_proxy = "proxyjump" in options or "proxycommand" in options
     return options.get("hostname", ""), options.get("port") == "22" and not has_proxy
@@ -334,7 +356,9 @@ def destination(address: str) -> tuple[str, bool]:
 
 @contextmanager
 def reach(address: str, *, key: str = "", report: Callable[[str], None]) -> Iterator[Shell]:
-    """Connect to a host for a `with` block; `key` is a private key file to use instead of the others.
+    """Connect to a host for a `with` block.
+
+    `key` is a private key file to use instead of the others.
 
     Raises:
         Unavailable: the host does not respond.
@@ -345,7 +369,8 @@ def reach(address: str, *, key: str = "", report: Callable[[str], None]) -> Iter
     if _is_connected(place):  # ControlMaster in ~/.ssh/config: the user logged in before
         yield Shell(["ssh", *_OPTIONS, *place], report)
         return
-    # Not in TMPDIR, which may be long: the system limits the names of sockets to about 100 characters.
+    # Not in TMPDIR, which may be long: the system limits the names of sockets to about 100
+    # characters.
     with TemporaryDirectory(prefix="flowctl-ssh-", dir="/tmp") as folder:
         shared = ["-o", f"ControlPath={folder}/s", "-o", "ControlPersist=no"]
         connection = _connect(
@@ -392,10 +417,13 @@ def _connect(command: Sequence[str], address: str) -> subprocess.Popen[bytes]:
     for _ in poll(_PAUSES, attempts=8, jitter=0.5):
         connection = subprocess.Popen(
             [*command, shlex.join(["sh", "-c", f"echo {_READY.decode()}; exec cat >/dev/null"])],
-            stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE,
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.PIPE,
             # Without a terminal, jump hosts cannot prompt either.
-            start_new_session=True, env=os.environ | {"SSH_ASKPASS_REQUIRE": "never"},
-        )  # fmt: skip
+            start_new_session=True,
+            env=os.environ | {"SSH_ASKPASS_REQUIRE": "never"},
+        )
         complaint = _await_login(connection)
         if complaint is None:
             return connection
@@ -457,7 +485,8 @@ def explain(stderr: str, address: str) -> FlowError:
     if "Permission denied" in stderr or "Too many authentication failures" in stderr:
         return Denied(
             f"{address} accepts none of the SSH keys",
-            remedy=f"{command.replace('ssh', 'ssh-copy-id', 1)}; if your key has a passphrase: ssh-add",
+            remedy=f"{command.replace('ssh', 'ssh-copy-id', 1)}; if your key has a passphrase: "
+            "ssh-add",
         )
     cause = _CAUSE.search(stderr)
     last = cause[1] if cause else "".join(stderr.strip().splitlines()[-1:])

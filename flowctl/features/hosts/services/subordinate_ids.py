@@ -42,7 +42,7 @@ def allocate(user: str, run: Callable[[Sequence[str]], None]) -> None:
     """Allocate IDs to a user who has none; `run` executes a command as root."""
     options = []
     # Both get the same numbers, which makes the owners of files easier to read.
-    first = max((item.first + item.size for file in FILES for item in _read(file)), default=0)
+    first = max((ids.first + ids.size for file in FILES for ids in _read(file)), default=0)
     first = max(first, FIRST)
     for file, option in zip(FILES, ("--add-subuids", "--add-subgids"), strict=True):
         if not ranges_of(user, file):
@@ -56,15 +56,15 @@ def ranges_of(user: str, file: Path) -> list[IdRange]:
     owners = {user}
     with suppress(KeyError):  # there is no such user
         owners.add(str(pwd.getpwnam(user).pw_uid))
-    return [item for item in _read(file) if item.owner in owners]
+    return [ids for ids in _read(file) if ids.owner in owners]
 
 
 def describe(user: str) -> list[str]:
     """Return one line for each range of a user."""
     return [
-        f"user {user} has the IDs {item.first}-{item.first + item.size - 1} in {file}"
+        f"user {user} has the IDs {ids.first}-{ids.first + ids.size - 1} in {file}"
         for file in FILES
-        for item in ranges_of(user, file)
+        for ids in ranges_of(user, file)
     ]
 
 

@@ -69,7 +69,7 @@ def unit_name(program: str) -> str:
 
 
 def files_of(program: str) -> dict[str, str]:
-    """Return the path of each file of a daemon below `TARGET`, with its name in this installation."""
+    """Return the path of each file of a daemon below `TARGET`, with its name in the package."""
     unit = unit_name(program)
     return _PODMAN_FILES if program == PODMAN else {unit: unit}
 
@@ -110,8 +110,8 @@ def texts_of(
 def _adapt_line(program: str, line: str, options: Sequence[str] | None, root: Path) -> str:
     key, equals, value = line.partition("=")
     if key == "ExecStart" and equals:
-        command, *words = value.split()
-        arguments = " ".join([*words, *(options or ())])
+        command, *unit_arguments = value.split()
+        arguments = " ".join([*unit_arguments, *(options or ())])
         if options is None and program != PODMAN:
             arguments = installed_command(program, root).partition(" ")[2] or arguments
         return f"ExecStart={_program(Path(command).name)} {arguments}".rstrip()
@@ -154,11 +154,11 @@ def configured_servers(program: str, root: Path) -> tuple[str, ...]:
 
 def _program(program: str) -> str:
     beside = Path(sys.executable).parent / program
-    found = str(beside) if beside.exists() else shutil.which(program)
-    if not found:
+    path = str(beside) if beside.exists() else shutil.which(program)
+    if not path:
         remedy = "install it with the packages of this host" if program == PODMAN else REINSTALL
         raise Refused(f"{program} is not installed", remedy=remedy)
-    return found
+    return path
 
 
 def install(
@@ -176,7 +176,8 @@ def install(
 
     Raises:
         Denied: only root may do this.
-        Refused: systemd does not run here, or would not find the programs; or a daemon does not start.
+        Refused: systemd does not run here, or would not find the programs; or a daemon does
+            not start.
     """
     texts: dict[str, str] = {}
     for program in programs:
@@ -214,10 +215,10 @@ def _start(programs: Sequence[str], *, restarts: bool) -> None:
     _start_with(["restart" if restarts else "start"], programs)
 
 
-def _start_with(words: Sequence[str], programs: Sequence[str]) -> None:
+def _start_with(arguments: Sequence[str], programs: Sequence[str]) -> None:
     """Run a command of systemctl that starts daemons; systemctl does not tell why one failed."""
     try:
-        _systemctl(*words, *map(unit_name, programs))
+        _systemctl(*arguments, *map(unit_name, programs))
     except Refused as error:
         for program in programs:
             unit = unit_name(program)
@@ -289,13 +290,13 @@ def status() -> list[Unit]:
 def _unit(name: str) -> Unit:
     shown = {}
     if shutil.which("systemctl"):
-        found = subprocess.run(
+        completed = subprocess.run(
             ["systemctl", "show", name, "--property=UnitFileState,ActiveState,StatusText,MainPID"],
             capture_output=True,
             text=True,
             check=False,
         )
-        shown = dict(line.split("=", 1) for line in found.stdout.splitlines() if "=" in line)
+        shown = dict(line.split("=", 1) for line in completed.stdout.splitlines() if "=" in line)
     return Unit(
         name=name,
         installed=(TARGET / name).exists(),
@@ -309,12 +310,19 @@ def _unit(name: str) -> Unit:
 def last_words(program: str) -> str:
     """Return the last lines of a daemon in the systemd journal."""
     identifier = "flowctl" if program == "api" else program
-    found = subprocess.run(
-        ["journalctl", "--quiet", "--all", "--output=json", "--lines=2", f"SYSLOG_IDENTIFIER={identifier}"],
+    completed = subprocess.run(
+        [
+            "journalctl",
+            "--quiet",
+            "--all",
+            "--output=json",
+            "--lines=2",
+            f"SYSLOG_IDENTIFIER={identifier}",
+        ],
         capture_output=True,
         check=False,
-    )  # fmt: skip
-    return last_words_in(found.stdout)
+    )
+    return last_words_in(completed.stdout)
 
 
 def last_words_in(journal: bytes) -> str:
@@ -340,9 +348,9 @@ def _check_systemd() -> None:
         raise Refused("systemd does not run on this machine", remedy="use flowctl up -d")
 
 
-def _systemctl(*words: str) -> None:
+def _systemctl(*arguments: str) -> None:
     _check_systemd()
-    run_as_root(["systemctl", *words])
+    run_as_root(["systemctl", *arguments])
 
 
 def run_as_root(command: Sequence[str]) -> None:

@@ -39,50 +39,50 @@ def own() -> Wheel:
     Raises:
         Refused: it runs without being installed.
     """
-    found = distribution.find_installed()
-    if found is None:
+    installed = distribution.find_installed()
+    if installed is None:
         raise Refused("this flowctl is not installed", remedy=distribution.REINSTALL)
     root = Path(flowctl.__file__).parents[1]
-    data = f"{_escape_name(found)}-{flowctl.__version__}.data/data/share/flowctl/systemd"
-    files = {name: text for room in _OWN for name, text in _tree(root, room)}
+    data = f"{_escape_name(installed)}-{flowctl.__version__}.data/data/share/flowctl/systemd"
+    files = {name: text for package in _OWN for name, text in _tree(root, package)}
     for program in systemd_units.SERVICES:
         for name in systemd_units.files_of(program).values():
             files[f"{data}/{name}"] = systemd_units.find_file(name).read_bytes()
-    return _pack(found, flowctl.__version__, files)
+    return _pack(installed, flowctl.__version__, files)
 
 
 def pip() -> Wheel | None:
     """Return a wheel of the pip that is installed here, if one is."""
-    found = distribution.find_installed("pip")
-    if found is None:
+    installed = distribution.find_installed("pip")
+    if installed is None:
         return None
-    root = Path(str(found.locate_file("")))
-    return _pack(found, found.version, dict(_tree(root, "pip")))
+    root = Path(str(installed.locate_file("")))
+    return _pack(installed, installed.version, dict(_tree(root, "pip")))
 
 
 def tested_versions() -> bytes:
-    """Return the versions of the dependencies with which this release was tested, as constraints."""
+    """Return the dependency versions that this release was tested with, as constraints."""
     return (Path(flowctl.__file__).parent / VERSIONS).read_bytes()
 
 
-def _escape_name(found: Distribution) -> str:
+def _escape_name(installed: Distribution) -> str:
     """Return the name of a distribution as it is written in the names of files."""
-    return found.metadata["Name"].replace("-", "_")
+    return installed.metadata["Name"].replace("-", "_")
 
 
-def _tree(root: Path, room: str) -> Iterator[tuple[str, bytes]]:
-    for path in sorted((root / room).rglob("*")):
+def _tree(root: Path, package: str) -> Iterator[tuple[str, bytes]]:
+    for path in sorted((root / package).rglob("*")):
         if path.is_file() and "__pycache__" not in path.parts:
             yield path.relative_to(root).as_posix(), path.read_bytes()
 
 
-def _pack(found: Distribution, version: str, files: dict[str, bytes]) -> Wheel:
-    name = _escape_name(found)
+def _pack(installed: Distribution, version: str, files: dict[str, bytes]) -> Wheel:
+    name = _escape_name(installed)
     info = f"{name}-{version}.dist-info"
     # Editable installations have the older metadata file with the same content.
-    about = found.read_text("METADATA") or found.read_text("PKG-INFO") or ""
+    about = installed.read_text("METADATA") or installed.read_text("PKG-INFO") or ""
     files[f"{info}/METADATA"] = about.encode()
-    files[f"{info}/entry_points.txt"] = (found.read_text("entry_points.txt") or "").encode()
+    files[f"{info}/entry_points.txt"] = (installed.read_text("entry_points.txt") or "").encode()
     files[f"{info}/WHEEL"] = _WHEEL.encode()
     files[f"{info}/RECORD"] = "".join(f"{path},,\n" for path in (*files, f"{info}/RECORD")).encode()
     stream = io.BytesIO()

@@ -1,7 +1,8 @@
 """Replaces the workers of one agent, so that they get its release and its URLs.
 
-The agent builds the environment while the old worker serves, lets that finish its calls, and starts the new one.
-The request is in the database, so the agent completes it if the command is interrupted.
+The agent builds the environment while the old worker serves, lets that finish its calls, and starts
+the new one. The request is in the database, so the agent completes it if the command is
+interrupted.
 """
 
 from __future__ import annotations
@@ -28,12 +29,13 @@ def replace_workers(
     *,
     pids: Container[int] | None = None,
 ) -> int:
-    """Replace all workers of an agent, or those with these `pids`, and return their number when the new ones serve.
+    """Replace all workers of an agent, or those with these `pids`, and return their number.
 
-    It waits for running calls, however long they take.
+    It returns when the new ones serve, and waits for running calls, however long they take.
 
     Raises:
-        Refused: the agent has ended, a deployment that had no error has one, or a new worker reaches no server.
+        Refused: the agent has ended, a deployment that had no error has one, or a new worker
+            reaches no server.
     """
     fleet = control.store.fleet
     old = [
@@ -44,9 +46,9 @@ def replace_workers(
     if not old:
         return 0
     broken = {
-        (item.network, item.name)
-        for item in fleet.deployments(agent=agent)
-        if item.status is DeploymentStatus.ERROR
+        (deployment.network, deployment.name)
+        for deployment in fleet.deployments(agent=agent)
+        if deployment.status is DeploymentStatus.ERROR
     }
     report(f"replacing {plural(len(old), 'worker')}")
     control.store.upgrades.supersede(old)
@@ -64,8 +66,10 @@ def _progress(
     if status in GONE:
         sentence = f"agent {agent} is {status}"
         return waiting.ConditionState(False, sentence, "flowctl logs agentd", ERROR_GRACE)
-    workers = {(item.network, item.deployment): item for item in fleet.workers()}
-    deployments = {(item.network, item.name): item for item in fleet.deployments(agent=agent)}
+    workers = {(worker.network, worker.deployment): worker for worker in fleet.workers()}
+    deployments = {
+        (served.network, served.name): served for served in fleet.deployments(agent=agent)
+    }
     pending = []
     for before in old:
         key = before.network, before.deployment

@@ -123,12 +123,12 @@ def _check_intact(facts: ServersFacts) -> None:
 
 def _foreign_servers(facts: ServersFacts) -> Iterator[str]:
     """Yield the signs of servers that flowctl did not install."""
-    own = (NAME, NODE) if facts.is_begun else ()
+    installed = (NAME, NODE) if facts.is_begun else ()
     for cluster in facts.clusters:
-        if cluster not in own:
+        if cluster not in installed:
             yield f'it already has the Postgres cluster "{cluster}"'
     for node in facts.nodes:
-        if node not in own:
+        if node not in installed:
             yield f'it already has the RabbitMQ node "{node}"'
     if not facts.is_begun:
         yield from _obstacles_to_beginning(facts)

@@ -56,9 +56,9 @@ def read_facts(output: str) -> ServersFacts:
     """Return the facts in lines of the form `flowctl-fact KEY VALUE`."""
     values: dict[str, list[str]] = defaultdict(list)
     for line in output.splitlines():
-        words = line.split(maxsplit=2)
-        if len(words) == 3 and words[0] == _PREFIX:
-            values[words[1]].append(words[2].strip())
+        fields = line.split(maxsplit=2)
+        if len(fields) == 3 and fields[0] == _PREFIX:
+            values[fields[1]].append(fields[2].strip())
     return ServersFacts(
         system="".join(values["system"]),
         version="".join(values["version"]),

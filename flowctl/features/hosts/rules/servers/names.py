@@ -1,4 +1,4 @@
-"""Chooses the name of the servers' host for the URLs: one that every machine resolves and reaches."""
+"""Chooses the name of the servers' host for the URLs: one that every machine can reach."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ def candidates(facts: ServersFacts, ssh_name: str) -> list[str]:
 
 
 def certified_names(facts: ServersFacts, name: str) -> frozenset[str]:
-    """Return the names for the certificate; those of earlier URLs stay, as someone may still use them."""
+    """Return the names for the certificate; those of earlier URLs stay, as they may be in use."""
     return frozenset((*candidates(facts, name), *facts.url_names, *_TUNNEL_NAMES))
 
 
@@ -53,7 +53,7 @@ def choose(
     others: Mapping[str, Machine],
     public_addresses: Iterable[str] = (),
 ) -> str:
-    """Return the first name that leads to the host from the host itself and from all other machines.
+    """Return the first name that leads to the host from itself and from all other machines.
 
     `public_addresses` are those that a router translates to the host. No other address is tried.
 

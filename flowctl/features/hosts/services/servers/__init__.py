@@ -1,4 +1,4 @@
-"""Installing Postgres and RabbitMQ on a host over SSH, with generated passwords and verified TLS."""
+"""Installs Postgres and RabbitMQ over SSH, with generated passwords and verified TLS."""
 
 from flowctl.lazy_modules import load_on_first_use
 

@@ -28,10 +28,10 @@ class ThisMachine:
     def resolve(self, name: str) -> list[str]:
         """Return the addresses of a name."""
         try:
-            found = socket.getaddrinfo(name, None, type=socket.SOCK_STREAM)
+            records = socket.getaddrinfo(name, None, type=socket.SOCK_STREAM)
         except (OSError, UnicodeError):
             return []
-        return [str(place[0]) for *_, place in found]
+        return [str(place[0]) for *_, place in records]
 
     def try_port(self, address: str, port: int) -> PortState:
         """Open a connection, and close it."""

@@ -1,4 +1,4 @@
-"""`flowctl host install --servers`: the servers, their context on this machine, and then the hosts."""
+"""`flowctl host install --servers`: the servers, their local context, and then the hosts."""
 
 from __future__ import annotations
 
@@ -25,8 +25,8 @@ _HERE = "here"
 
 def create_tables(control: Control) -> None:
     """Migrate an empty database; any other is left to `flowctl host upgrade`."""
-    found, _ = control.store.schema()
-    if found == 0:
+    version, _ = control.store.schema()
+    if version == 0:
         control.store.migrate()
 
 
@@ -79,7 +79,10 @@ class NewCluster:
             yield _HERE, f"select the context {known.name}"
 
     def install_servers(self) -> str:
-        """Install the servers while the hosts build their release; return the name of their context."""
+        """Install the servers while the hosts build their release.
+
+        Returns the name of their context.
+        """
         self._installation.install_python()  # first, as apt cannot run twice on a host
         self._builder.start()
         with self._connect() as shell:
@@ -88,9 +91,14 @@ class NewCluster:
         return server_context.store(self._settings, self._plan.name, servers)
 
     def install_hosts(self, control: Control, ended: Callable[[str], None]) -> None:
-        """Let the hosts serve the cluster; `ended` is called with the name of each finished host."""
+        """Let the hosts serve the cluster.
+
+        `ended` is called with the name of each finished host.
+        """
         self._builder.join()
-        running = [one.host for one in fleet.schedulers(control) if one.is_running]
+        running = [
+            scheduler.host for scheduler in fleet.schedulers(control) if scheduler.is_running
+        ]
         self._installation.add_schedulers(running)
         self._installation.run(control, ended)
 
@@ -105,7 +113,7 @@ class NewCluster:
                 raise
 
     def _make_plan(self, shell: Shell) -> ServersPlan:
-        others = [one.host for one in self._installation.surveyed.values()]
+        others = [surveyed.host for surveyed in self._installation.surveyed.values()]
         with ExitStack() as stack:
             clients = {
                 host.name: stack.enter_context(

@@ -1,4 +1,6 @@
-"""The shell scripts that run as root on the servers' host. Each can be repeated after an interruption.
+"""The shell scripts that run as root on the servers' host.
+
+Each can be repeated after an interruption.
 
 Secrets reach them on stdin, never as arguments.
 """
@@ -90,7 +92,10 @@ install -d -m 700 {FOLDER}
 [ -e {SECRETS} ] || given | put {SECRETS} root 600
 sync {FOLDER}
 """
-"""Stores the secrets on stdin, unless the host has some. From then on, its servers count as ours."""
+"""Stores the secrets on stdin, unless the host has some.
+
+From then on, its servers count as ours.
+"""
 
 READ_SECRETS = f"echo; cat {SECRETS}"
 READ_DAEMON_URLS = f"echo; awk 1 {STORE}/flowctl.state {STORE}/flowctl.broker 2>/dev/null || true"

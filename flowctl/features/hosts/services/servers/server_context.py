@@ -20,14 +20,14 @@ from flowctl.system.files import write_atomically
 
 def find(settings: Settings, host: str) -> Context | None:
     """Return the context of the owner of the servers on a host; of several, the current one."""
-    found = [
+    candidates = [
         context
         for context in contexts.list_contexts(settings)
         if urlsplit(context.state).hostname == host.lower()
         and passwords.user_of(context.state) == NAME
         and not context.readonly
     ]
-    return min(found, key=lambda context: context.name != settings.context, default=None)
+    return min(candidates, key=lambda context: context.name != settings.context, default=None)
 
 
 def free_name(settings: Settings, host: str) -> str:

@@ -1,7 +1,8 @@
 """Plans and installs Postgres and RabbitMQ on a host.
 
-The host itself keeps the passwords, the authority and the progress. So a run from any machine continues an
-interrupted one, and returns the same URLs. The configuration is written only until the first run is complete.
+The host itself keeps the passwords, the authority and the progress. So a run from any machine
+continues an interrupted one, and returns the same URLs. The configuration is written only until the
+first run is complete.
 """
 
 from __future__ import annotations
@@ -39,10 +40,12 @@ class _Secrets(Struct, frozen=True, kw_only=True):
 def plan(shell: Shell, address: str, clients: Mapping[str, Shell]) -> ServersPlan:
     """Return what `install` would do; nothing is changed.
 
-    `shell` is root on the host with the SSH address `address`, and `clients` are the other hosts by name.
+    `shell` is root on the host with the SSH address `address`, and `clients` are the other hosts by
+    name.
 
     Raises:
-        Refused: the host cannot carry the servers, has others, or is not reachable for all machines.
+        Refused: the host cannot carry the servers, has others, or is not reachable for all
+            machines.
     """
     facts = read_facts(shell.run(["sh", "-c", scripts.FACTS]))
     changes.check_host(facts)
@@ -163,8 +166,8 @@ def _passwords_of_daemons(shell: Shell, facts: ServersFacts) -> dict[int, str]:
 
 
 def _run(shell: Shell, script: str, *arguments: str, stdin: str = "") -> str:
-    words = ["sh", "-ec", script, "sh", *arguments]
-    return shell.run_with_secrets(words, (stdin + scripts.END_OF_INPUT).encode(), timeout=LONG)
+    command = ["sh", "-ec", script, "sh", *arguments]
+    return shell.run_with_secrets(command, (stdin + scripts.END_OF_INPUT).encode(), timeout=LONG)
 
 
 def _now() -> datetime:
