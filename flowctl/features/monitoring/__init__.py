@@ -1,1 +1,4 @@
-"""Measures the cluster and explains its state: status, doctor, charts, metrics and the export of events."""
+"""Measures the cluster and explains its state.
+
+It has status, doctor, charts, metrics and the export of events.
+"""

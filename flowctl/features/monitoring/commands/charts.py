@@ -42,8 +42,10 @@ def show_charts(control: Control, address: str, since: str, flags: Flags, *, fol
         width = shutil.get_terminal_size().columns
         is_plain = not is_utf8(sys.stdout)
         lines = stats.printed(_read(control, address, minutes), width, minutes, ascii_only=is_plain)
-        found = "".join(f"{harmless(line.text).rstrip()}\n" for line in lines) or "no metrics yet\n"
-        return found.translate(_FRAMES) if is_plain else found
+        output = (
+            "".join(f"{harmless(line.text).rstrip()}\n" for line in lines) or "no metrics yet\n"
+        )
+        return output.translate(_FRAMES) if is_plain else output
 
     if follow and not is_screen(flags):
         raise InvalidInput("charts can be watched only on a terminal", remedy="omit --watch")
@@ -55,21 +57,25 @@ def show_charts(control: Control, address: str, since: str, flags: Flags, *, fol
         show = show_lines if flags.output is OutputFormat.JSONL else show_rows
         show([*_points(_read(control, address, minutes))], flags)
     else:
-        found = _read(control, address, minutes)
-        items = [{"title": one.text, **builtin(one.chart)} for one in found if one.chart]
-        show_object("charts", {"items": items}, flags, [one.text for one in found])
+        titled_charts = _read(control, address, minutes)
+        items = [
+            {"title": titled.text, **builtin(titled.chart)}
+            for titled in titled_charts
+            if titled.chart
+        ]
+        show_object("charts", {"items": items}, flags, [titled.text for titled in titled_charts])
 
 
 def _read(control: Control, address: str, minutes: float) -> list[stats.Titled]:
-    word, _, name = address.partition("/")
-    if word == "page":
+    prefix, _, name = address.partition("/")
+    if prefix == "page":
         network, page = split_name(name)
         if not (network := network or control.settings.network):
             raise InvalidInput(
                 f'page "{page}" needs its network', remedy=f"write page/NETWORK/{page}"
             )
         pins = pages.charts_on(pages.of(control, network), page)
-    elif (kind := kind_of(word)) == "network":
+    elif (kind := kind_of(prefix)) == "network":
         network = chart_pages.address_of(control, kind, name)
         pins = chart_pages.of_network(control, network)
     elif kind in CHARTS:
@@ -77,18 +83,23 @@ def _read(control: Control, address: str, minutes: float) -> list[stats.Titled]:
         return [*map(stats.titled, chart_pages.of_object(control, kind, name, minutes))]
     else:
         known = ", ".join(sorted({*CHARTS, "page"} - {"cluster"}))
-        raise InvalidInput(f'the kind "{word}" has no charts', remedy=f"use one of {known}")
-    found = chart_pages.read(control, network, pins, minutes)
-    return [stats.pinned(pin, network, chart) for pin, chart in found.items()]
+        raise InvalidInput(f'the kind "{prefix}" has no charts', remedy=f"use one of {known}")
+    by_pin = chart_pages.read(control, network, pins, minutes)
+    return [stats.pinned(pin, network, chart) for pin, chart in by_pin.items()]
 
 
 def _points(charts: Sequence[stats.Titled]) -> Iterator[Document]:
     """Yield each known value with the end of its step."""
-    for one in charts:
-        if chart := one.chart:
+    for titled in charts:
+        if chart := titled.chart:
             for series in chart.series:
                 step = (chart.end - chart.begin) / len(series.values)
                 for number, value in enumerate(series.values, 1):
                     if value is not None:
                         at = builtin(chart.begin + step * number)
-                        yield {"at": at, "chart": one.text, "series": series.name, "value": value}
+                        yield {
+                            "at": at,
+                            "chart": titled.text,
+                            "series": series.name,
+                            "value": value,
+                        }

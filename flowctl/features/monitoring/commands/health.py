@@ -34,63 +34,67 @@ _MOST_WAITS = 3
 
 @status_app.command(name="status", epilog="flowctl status")
 def show_status(ctx: typer.Context, management: Management = "") -> None:
-    """Show an overview of the cluster; exit with code 8 if it has problems other than failed calls."""
+    """Show an overview of the cluster; exit with code 8 if it has problems other than failed calls."""  # noqa: E501
     session = session_of(ctx)
     with session.control() as control:
         refuse_unknown(control)
-        found = status.read(control, management=management_address(management))
+        summary = status.read(control, management=management_address(management))
         if session.flags.output in (OutputFormat.TABLE, OutputFormat.WIDE):
-            emit_styled(_page(session, found, control.clock.now()))
+            emit_styled(_page(session, summary, control.clock.now()))
         else:
-            document = {"healthy": not found.problems, **to_document(found)}
-            names = [f"agent/{agent.name}" for agent in found.agents]
+            document = {"healthy": not summary.problems, **to_document(summary)}
+            names = [f"agent/{agent.name}" for agent in summary.agents]
             names += [
-                f"processor/{address_of(item.network, item.name)}" for item in found.processors
+                f"processor/{address_of(processor.network, processor.name)}"
+                for processor in summary.processors
             ]
             show_object("status", document, session.flags, names)
-    if found.problems:
+    if summary.problems:
         raise typer.Exit(exit_codes.UNHEALTHY)
 
 
-def _page(session: Session, found: Status, now: datetime) -> str:
-    leader = f"{found.leader.holder} is leader" if found.leader else "no leader"
-    delayed = f" ({found.delayed:,} delayed)" if found.delayed else ""
+def _page(session: Session, summary: Status, now: datetime) -> str:
+    leader = f"{summary.leader.holder} is leader" if summary.leader else "no leader"
+    delayed = f" ({summary.delayed:,} delayed)" if summary.delayed else ""
     lines = [
         f"scheduler  {leader}",
-        f"agents     {_agents(found)}",
-        f"workers    {found.workers:,}",
-        f"queues     {_count(found.ready)} waiting{delayed}, {_dead(found.dead)}",
-        f"calls      {found.failed:,} failed on record",
+        f"agents     {_agents(summary)}",
+        f"workers    {summary.workers:,}",
+        f"queues     {_count(summary.ready)} waiting{delayed}, {_dead(summary.dead)}",
+        f"calls      {summary.failed:,} failed on record",
     ]
-    waits = sorted(found.waits, key=lambda wait: -wait.count)
+    waits = sorted(summary.waits, key=lambda wait: -wait.count)
     texts = [harmless(wait.sentence(now)) for wait in waits[:_MOST_WAITS]]
     if more := waits[_MOST_WAITS:]:
         texts.append(f"{sum(wait.count for wait in more):,} more: flowctl ls waits")
     lines += [f"{'' if number else 'waits':<11}{text}" for number, text in enumerate(texts)]
     parts = ["\n".join(lines) + "\n"]
-    parts.append(grid(fleet_views.agents(found.agents, now), session.flags))
-    parts.append(grid(flow_views.processors(found.processors, now), session.flags))
-    parts.append("".join(f"- {harmless(note)}\n" for note in found.notes))
+    parts.append(grid(fleet_views.agents(summary.agents, now), session.flags))
+    parts.append(grid(flow_views.processors(summary.processors, now), session.flags))
+    parts.append("".join(f"- {harmless(note)}\n" for note in summary.notes))
     parts.append(
-        "".join(f"! {harmless(problem)}\n" for problem in found.problems) or _verdict(found)
+        "".join(f"! {harmless(problem)}\n" for problem in summary.problems) or _verdict(summary)
     )
     return "\n".join(part for part in parts if part)
 
 
-def _verdict(found: Status) -> str:
+def _verdict(summary: Status) -> str:
     """Return the last line for a cluster that is in its desired state."""
-    if found.dead or found.has_stuck_joins:
+    if summary.dead or summary.has_stuck_joins:
         return "! the cluster works, but calls have failed\n"
-    if found.needs_attention:
+    if summary.needs_attention:
         return "! the cluster works, but see the notes above\n"
     return "no problems\n"
 
 
-def _agents(found: Status) -> str:
-    running = sum(agent.status == "running" for agent in found.agents)
-    slots = sum(agent.slots for agent in found.agents if agent.status == "running")
-    used = sum(item.spec.executors_for(item.deployed_concurrency) for item in found.processors)
-    return f"{running} of {len(found.agents)} running, {used} of {plural(slots, 'slot')} in use"
+def _agents(summary: Status) -> str:
+    running = sum(agent.status == "running" for agent in summary.agents)
+    slots = sum(agent.slots for agent in summary.agents if agent.status == "running")
+    used = sum(
+        processor.spec.executors_for(processor.deployed_concurrency)
+        for processor in summary.processors
+    )
+    return f"{running} of {len(summary.agents)} running, {used} of {plural(slots, 'slot')} in use"
 
 
 def _dead(number: int | None) -> str:
@@ -114,9 +118,9 @@ def why(
     """Explain the state of a processor, the most likely cause first."""
     session = session_of(ctx)
     with session.control() as control:
-        found, causes = find_why(control, name.removeprefix("processor/").removeprefix("proc/"))
+        processor, causes = find_why(control, name.removeprefix("processor/").removeprefix("proc/"))
         if session.flags.output in (OutputFormat.TABLE, OutputFormat.WIDE):
-            emit(f"{found.name} is {found.status}\n")
+            emit(f"{processor.name} is {processor.status}\n")
             for cause in causes:
                 remedy = f"\n    try: {cause.remedy}" if cause.remedy else ""
                 emit(f"  - {_indent(harmless(cause.text + cause.details))}{remedy}\n")
@@ -137,7 +141,7 @@ def examine(ctx: typer.Context, management: Management = "") -> None:
     with open_control(
         session.settings, name="flowctl doctor", connect_timeout=CONNECT_TIMEOUT
     ) as control:
-        found = doctor.examine(control, management_address(management))
-        show_table(findings(found, control.clock.now()), session.flags)
-    if any(item.grade == "fail" for item in found):
+        results = doctor.examine(control, management_address(management))
+        show_table(findings(results, control.clock.now()), session.flags)
+    if any(finding.grade == "fail" for finding in results):
         raise typer.Exit(exit_codes.UNHEALTHY)

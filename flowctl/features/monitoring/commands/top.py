@@ -51,7 +51,8 @@ def top(
         str,
         typer.Argument(
             metavar="[hosts|processors|queues|tasks|KIND/NAME]",
-            help="Table to show (default: all but tasks), or the object or page/NETWORK/NAME to show charts of.",
+            help="Table to show (default: all but tasks), "
+            "or the object or page/NETWORK/NAME to show charts of.",
         ),
     ] = "",
     follow: Watch = False,
@@ -82,13 +83,13 @@ def top(
         )
     with session_of(ctx).control() as control:
         refuse_unknown(control)
-        look = _reader(control, what)
+        read_tables = _reader(control, what)
         if follow:
-            watch_all(control, look, flags)
+            watch_all(control, read_tables, flags)
         elif what:
-            show_table(look()[0], flags)
+            show_table(read_tables()[0], flags)
         else:
-            _show([shape_table(table, flags) for table in look()], flags)
+            _show([shape_table(table, flags) for table in read_tables()], flags)
 
 
 def _tables(control: Control, names: Iterable[str]) -> list[Table]:
@@ -120,9 +121,9 @@ def _show(tables: Sequence[Table], flags: Flags) -> None:
         emit_styled(text(tables, flags))
     elif flags.output in (OutputFormat.JSONL, OutputFormat.CSV):
         show = show_lines if flags.output is OutputFormat.JSONL else show_rows
-        show([{"table": table.kind, **item} for table in tables for item in table.items], flags)
+        show([{"table": table.kind, **row} for table in tables for row in table.items], flags)
     elif flags.output is OutputFormat.NAME:
         emit("".join(f"{name}\n" for table in tables for name in table.names))
     else:
-        found = {table.kind: list(table.items) for table in tables}
-        show_object("top", found, flags)
+        rows_by_kind = {table.kind: list(table.items) for table in tables}
+        show_object("top", rows_by_kind, flags)

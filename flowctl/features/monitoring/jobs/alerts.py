@@ -1,6 +1,7 @@
 """Alerts: measures what the rules watch, and raises and clears each alert once.
 
-The sentence of an active alert follows the finding about its object, which `flowctl status` shows too.
+The sentence of an active alert follows the finding about its object, which `flowctl status` shows
+too.
 """
 
 from __future__ import annotations
@@ -82,35 +83,39 @@ class AlertMonitor:
         rules = {rule.name: rule for rule in alerts.rules(self._control)}
         raised = {_key(alert): alert for alert in self._control.store.alerts.list()}
         moment = self._control.clock.monotonic()
-        seen = self._snapshots.current()
+        snapshot = self._snapshots.current()
         failures = checks.recent_failures(self._control)
         report = self._control.store.scheduling.extensions()
         described = {
-            **dict(self._canaries(seen, now)),
-            **extension_readings(report, seen.fleet.agents),
-            **self._stalls.read(seen, raised.values(), now),
+            **dict(self._canaries(snapshot, now)),
+            **extension_readings(report, snapshot.fleet.agents),
+            **self._stalls.read(snapshot, raised.values(), now),
         }
-        readings = self._readings(seen, failures, now, moment)
+        readings = self._readings(snapshot, failures, now, moment)
         readings |= {subject: value for subject, (value, _) in described.items()}
         self._began = min(self._began, moment)
         readings |= _continued(rules, raised.values(), readings, moment - self._began)
         verdict = judge(rules.values(), readings, frozenset(raised), self._since, moment)
         self._since = verdict.since
-        texts = self._texts(seen, failures, now) if raised or verdict.raised else {}
+        texts = self._texts(snapshot, failures, now) if raised or verdict.raised else {}
         texts = {**texts, **{subject: text for subject, (_, text) in described.items()}}
         new = [_alert(rules[key[0]], key, value, now, texts) for key, value in verdict.raised]
-        over = [raised.pop(key) for key in verdict.cleared]
-        if new or over:
-            self._control.store.alerts.change(new, over, term=self._term)
+        cleared = [raised.pop(key) for key in verdict.cleared]
+        if new or cleared:
+            self._control.store.alerts.change(new, cleared, term=self._term)
             for alert in new:
                 log.warning("alert %s: %s", alert.rule, alert.sentence)
         self._update(rules, list(raised.values()), readings, texts, now)
-        return len(new) + len(over)
+        return len(new) + len(cleared)
 
     def _update(
-        self, rules: Mapping[str, Rule], active: Sequence[Alert], readings: Readings, texts: Texts,
+        self,
+        rules: Mapping[str, Rule],
+        active: Sequence[Alert],
+        readings: Readings,
+        texts: Texts,
         now: datetime,
-    ) -> None:  # fmt: skip
+    ) -> None:
         """Store the present text of active alerts, and the reminders that are due."""
         present = [_with_present_sentence(rules[alert.rule], alert, texts) for alert in active]
         present, due = self._reminders.check(rules, present, readings, now)
@@ -119,36 +124,41 @@ class AlertMonitor:
             self._control.store.alerts.reword(changed, due, term=self._term)
 
     def _readings(
-        self, seen: Snapshot, failures: Failures, now: datetime, moment: float
+        self, snapshot: Snapshot, failures: Failures, now: datetime, moment: float
     ) -> Readings:
         failed = {(finding.network, finding.processor): count for finding, count in failures}
         adaptors = self._adaptors.statuses()
         return {
-            **self._queues(seen.model, seen.depths),
-            **processor_readings(seen.fleet.processors, failed),
-            **agent_readings(seen.fleet.agents, now),
-            **self._schedules(seen.model, seen.fleet.processors, now),
-            BLOCKED: self._seconds_blocked(bool(seen.blocked), moment),
+            **self._queues(snapshot.model, snapshot.depths),
+            **processor_readings(snapshot.fleet.processors, failed),
+            **agent_readings(snapshot.fleet.agents, now),
+            **self._schedules(snapshot.model, snapshot.fleet.processors, now),
+            BLOCKED: self._seconds_blocked(bool(snapshot.blocked), moment),
             **{("adaptor", "", place, "failing"): time for place, time, _ in adaptors},
             **self._expiries(now, moment),
         }
 
-    def _texts(self, seen: Snapshot, failures: Failures, now: datetime) -> Texts:
+    def _texts(self, snapshot: Snapshot, failures: Failures, now: datetime) -> Texts:
         """Return the text of the finding, or the cause, that belongs to each reading."""
-        found: dict[Subject, Finding | None] = {BLOCKED: seen.blocked, **queue_findings(seen)}
-        for processor in seen.fleet.processors:
+        by_subject: dict[Subject, Finding | None] = {
+            BLOCKED: snapshot.blocked,
+            **queue_findings(snapshot),
+        }
+        for processor in snapshot.fleet.processors:
             if fault := socket_state.main_obstacle(processor, among=socket_state.FAULTS):
-                found["processor", processor.network, processor.name, "running"] = fault.finding
+                by_subject["processor", processor.network, processor.name, "running"] = (
+                    fault.finding
+                )
         for failure, _ in failures:
-            found["processor", failure.network, failure.processor, "failures"] = failure
-        for agent in seen.fleet.agents:
+            by_subject["processor", failure.network, failure.processor, "failures"] = failure
+        for agent in snapshot.fleet.agents:
             silence = findings.silent_agent(agent, now, has_scheduler=True)
-            found["agent", "", agent.name, "silent"] = silence
+            by_subject["agent", "", agent.name, "silent"] = silence
         for name, certificate in self._certificates.items():
             expiry = findings.certificate(name, certificate.expires_at, now)
-            found["certificate", "", name, "expires"] = expiry
+            by_subject["certificate", "", name, "expires"] = expiry
         return {
-            **{subject: finding.text for subject, finding in found.items() if finding},
+            **{subject: finding.text for subject, finding in by_subject.items() if finding},
             **{
                 ("adaptor", "", place, "failing"): why
                 for place, _, why in self._adaptors.statuses()
@@ -156,11 +166,15 @@ class AlertMonitor:
         }
 
     def _canaries(
-        self, seen: Snapshot, now: datetime
+        self, snapshot: Snapshot, now: datetime
     ) -> Iterator[tuple[Subject, tuple[float, str]]]:
         """Yield the age and the text of each verdict that people should know."""
         rollouts = self._control.store.rollouts
-        active = rollouts.active() if any(item.rollout for item in seen.fleet.processors) else []
+        active = (
+            rollouts.active()
+            if any(processor.rollout for processor in snapshot.fleet.processors)
+            else []
+        )
         for rollout, seconds in rollout_reports.needing_attention(active + rollouts.latest(), now):
             text = rollout_reports.findings(rollout)[0].sentence
             yield ("rollout", rollout.network, rollout.name, rollout.state), (seconds, text)
@@ -179,12 +193,12 @@ class AlertMonitor:
             self._certificates_read_at = moment
             # Those of a server that does not respond now stay known.
             read = certificates.in_use(self._control.settings)
-            self._certificates |= {found.name: found for found in read}
+            self._certificates |= {certificate.name: certificate for certificate in read}
         return {
-            ("certificate", "", found.name, "expires"): max(
-                0.0, (found.expires_at - now).total_seconds()
+            ("certificate", "", certificate.name, "expires"): max(
+                0.0, (certificate.expires_at - now).total_seconds()
             )
-            for found in self._certificates.values()
+            for certificate in self._certificates.values()
         }
 
     def _queues(self, model: CachedFlows, depths: Mapping[str, Depth]) -> Readings:
@@ -221,7 +235,10 @@ class AlertMonitor:
 def _continued(
     rules: Mapping[str, Rule], active: Iterable[Alert], readings: Readings, term_age: float
 ) -> Iterator[tuple[Subject, float]]:
-    """Yield the least durations of conditions that have lasted since an earlier leader raised their alerts."""
+    """Yield the least durations of conditions whose alerts an earlier leader has raised.
+
+    Only conditions that have lasted since then are included.
+    """
     for alert in sorted(active, key=lambda alert: alert.value):
         if (rule := rules.get(alert.rule)) and rule.metric in _TIMED_HERE:
             subject = alert.kind, alert.network, alert.object, rule.metric
@@ -256,8 +273,10 @@ def queue_readings(
 
 def queue_findings(seen: Snapshot) -> dict[Subject, Finding | None]:
     """Return the dead letters of queues, and why others are not consumed."""
-    processors = {(item.network, item.name): item for item in seen.fleet.processors}
-    found: dict[Subject, Finding | None] = {}
+    processors = {
+        (processor.network, processor.name): processor for processor in seen.fleet.processors
+    }
+    by_subject: dict[Subject, Finding | None] = {}
     for queue, owner in seen.model.owners.items():
         depth = seen.depths.get(queue)
         network = network_of(QueueName(queue))
@@ -266,61 +285,68 @@ def queue_findings(seen: Snapshot) -> dict[Subject, Finding | None]:
         if queue in seen.model.consumers:
             obstacle = socket_state.main_obstacle(processors[owner], seen.model.targets[queue])
             cause = obstacle.finding if obstacle else None
-            found |= {("queue", network, queue, key): cause for key in METRICS["queue"]}
+            by_subject |= {("queue", network, queue, key): cause for key in METRICS["queue"]}
         else:
             letters = findings.dead_letters(queue, owner[1], depth.total)
-            found["queue", network, queue, "dead"] = letters
-    return found
+            by_subject["queue", network, queue, "dead"] = letters
+    return by_subject
 
 
 def processor_readings(
     processors: Iterable[Processor], failed: Mapping[tuple[str, str], int]
 ) -> Readings:
     """Return the missing concurrency and the failures of processors."""
-    found: Readings = {}
+    readings: Readings = {}
     for processor in processors:
         if processor.spec.concurrency and socket_state.should_run(processor):
-            found["processor", processor.network, processor.name, "running"] = float(
+            readings["processor", processor.network, processor.name, "running"] = float(
                 processor.running_concurrency
             )
         failures = float(failed.get((processor.network, processor.name), 0))
-        found["processor", processor.network, processor.name, "failures"] = failures
-    return found
+        readings["processor", processor.network, processor.name, "failures"] = failures
+    return readings
 
 
 def agent_readings(agents: Iterable[Agent], now: datetime) -> Readings:
     """Return the usage of hosts, and the seconds of silence of suspect ones."""
-    found: Readings = {}
+    readings: Readings = {}
     for agent in agents:
         if agent.requested_status is Desired.STOPPED or agent.status is AgentStatus.STOPPED:
             continue
         silent = agent.status in _GONE
         values = agent_values(agent)
         for metric in ("cpu", "memory", "disk"):
-            found["agent", "", agent.name, metric] = None if silent else values[metric]
+            readings["agent", "", agent.name, metric] = None if silent else values[metric]
         seconds = max(1.0, (now - agent.heartbeat_at).total_seconds()) if silent else 0.0
-        found["agent", "", agent.name, "silent"] = seconds
-    return found
+        readings["agent", "", agent.name, "silent"] = seconds
+    return readings
 
 
 def extension_readings(
     report: SchedulerExtensions, agents: Iterable[Agent]
 ) -> dict[Subject, tuple[float, str]]:
     """Return 1 and the text for faulty extensions and unhealthy hosts, and 0 for the others."""
-    found: dict[Subject, Finding | None] = {
+    by_subject: dict[Subject, Finding | None] = {
         ("extension", "", f"{kind}.{name}", "faulty"): None
         for kind, names in (report.installed or {}).items()
         for name in names
     }
     for fault in report.faults:
         finding = extension_findings.scheduler_fault(fault, fault.processors)
-        found["extension", "", f"{fault.kind}.{fault.name}", "faulty"] = finding
+        by_subject["extension", "", f"{fault.kind}.{fault.name}", "faulty"] = finding
     for agent in agents:
-        for item in agent.resources.extensions if agent.status is AgentStatus.RUNNING else ():
-            subject = "extension", "", f"{agent.name}.{item.kind}.{item.name}", "faulty"
-            found[subject] = extension_findings.host_fault(agent.name, item) if item.fault else None
-            found["agent", "", agent.name, "unhealthy"] = extension_findings.unhealthy(agent)
-    return {subject: (1.0, item.text) if item else (0.0, "") for subject, item in found.items()}
+        if agent.status is not AgentStatus.RUNNING:
+            continue
+        for extension in agent.resources.extensions:
+            subject = "extension", "", f"{agent.name}.{extension.kind}.{extension.name}", "faulty"
+            by_subject[subject] = (
+                extension_findings.host_fault(agent.name, extension) if extension.fault else None
+            )
+            by_subject["agent", "", agent.name, "unhealthy"] = extension_findings.unhealthy(agent)
+    return {
+        subject: (1.0, problem.text) if problem else (0.0, "")
+        for subject, problem in by_subject.items()
+    }
 
 
 def seconds_overdue(socket: Socket, last: datetime | None, now: datetime) -> float | None:
@@ -347,9 +373,15 @@ def _alert(rule: Rule, key: Key, value: float, now: datetime, texts: Texts) -> A
     _, kind, network, name = key
     text = texts.get((kind, network, name, rule.metric), "")
     return Alert(
-        rule=rule.name, kind=kind, network=network, object=name, severity=rule.severity, at=now,
-        value=min(value, 1e12), sentence=sentence(rule, network, name, value, text),
-    )  # fmt: skip
+        rule=rule.name,
+        kind=kind,
+        network=network,
+        object=name,
+        severity=rule.severity,
+        at=now,
+        value=min(value, 1e12),
+        sentence=sentence(rule, network, name, value, text),
+    )
 
 
 def _with_present_sentence(rule: Rule, alert: Alert, texts: Texts) -> Alert:

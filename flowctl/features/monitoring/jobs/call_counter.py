@@ -1,7 +1,7 @@
-"""Counts the calls of each processor and task from the events of the workers, for `/metrics` and charts.
+"""Counts the calls of each processor and task from workers' events, for `/metrics` and charts.
 
-The totals and the position in the events are stored in one transaction, so that the next leader continues
-without missing a call or counting one twice.
+The totals and the position in the events are stored in one transaction, so that the next leader
+continues without missing a call or counting one twice.
 """
 
 from __future__ import annotations
@@ -86,8 +86,8 @@ class CallCounter:
         by_socket: dict[str, list[Attempt]] = defaultdict(list)
         for attempt in attempts:
             by_socket[attempt.socket].append(attempt)
-        for socket, own in by_socket.items():
-            added = totals_of(own)
+        for socket, socket_attempts in by_socket.items():
+            added = totals_of(socket_attempts)
             for place in {(network, processor), (network, socket)}:
                 self._totals.setdefault(place, Counter()).update(added)
                 self._changed.add(place)

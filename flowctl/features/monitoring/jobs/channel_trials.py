@@ -19,11 +19,11 @@ log = logging.getLogger(__name__)
 
 def accept(control: Control, adaptors: Adaptors, term: int) -> int:
     """Start the requested tests in separate threads; return their number."""
-    found = control.store.requests.accept(control.clock.now(), term, RequestKind.CHANNEL_TEST)
-    for request in found:
+    requests = control.store.requests.accept(control.clock.now(), term, RequestKind.CHANNEL_TEST)
+    for request in requests:
         arguments = (control, adaptors.channels(), request)
         threading.Thread(target=_answer, args=arguments, name="channel test", daemon=True).start()
-    return len(found)
+    return len(requests)
 
 
 def _answer(control: Control, channels: list[AlertAdaptor], request: Request) -> None:
@@ -47,7 +47,7 @@ def _send_all(
         errors[channel] = channel.send_test(requester)
 
     # Not a pool: the scheduler would wait for a hanging channel when it exits.
-    threads = [threading.Thread(target=send, args=(item,), daemon=True) for item in channels]
+    threads = [threading.Thread(target=send, args=(channel,), daemon=True) for channel in channels]
     deadline = control.clock.monotonic() + TEST_TIMEOUT
     for thread in threads:
         thread.start()

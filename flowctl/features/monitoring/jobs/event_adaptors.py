@@ -35,7 +35,10 @@ if TYPE_CHECKING:
 log = logging.getLogger(__name__)
 
 GROUP = "flowctl.adaptors"
-"""Entry point group of adaptors: a function that takes a URL and returns one that delivers documents."""
+"""Entry point group of adaptors.
+
+Each is a function that takes a URL and returns one that delivers documents.
+"""
 BUILT_IN = {"file": event_sinks.to_file, "otlp": otlp.export, "webhook": event_sinks.to_webhook}
 BATCH = 100
 """Events read at once; one event covers all calls of a commit."""
@@ -123,7 +126,7 @@ class Adaptor:
         return self.place, seconds, why
 
     def finish(self, timeout: float) -> None:
-        """Wait for a running delivery, unless the adaptor fails: the next leader would repeat it."""
+        """Wait for a running delivery, which the next leader would repeat; not if it is failing."""
         if self._thread is not None and not self.error:
             self._thread.join(timeout)
 
@@ -132,11 +135,11 @@ class Adaptor:
             self._deliver = adaptor_for(self._url)
         mark = self._begin()
         while True:
-            found, after = stream.read(self._control, mark, self._filter, limit=BATCH)
+            batch, after = stream.read(self._control, mark, self._filter, limit=BATCH)
             if after == mark:
                 return
-            if found:
-                self._deliver([document for _, document in found])
+            if batch:
+                self._deliver([document for _, document in batch])
             self._advance(after)
             mark = after
 
@@ -170,8 +173,8 @@ class Adaptor:
 class AlertAdaptor(Adaptor):
     """Sends the begins and ends of alerts to a channel, in groups.
 
-    The end of a group is stored before it is sent. So a message that may have arrived is repeated unchanged
-    and with the same key, also by another leader.
+    The end of a group is stored before it is sent. So a message that may have arrived is repeated
+    unchanged and with the same key, also by another leader.
     """
 
     _PAUSES = Backoff(2.0, 60.0)
@@ -223,11 +226,12 @@ class AlertAdaptor(Adaptor):
         if changes and not is_repeated and self._control.clock.monotonic() < self._due:
             return
         end = sending if is_repeated or not changes else changes[-1].id
-        group = [item for item in changes if item.id <= end and channel.accepts(item.alert)]
+        group = [change for change in changes if change.id <= end and channel.accepts(change.alert)]
         if group:
             alerts.advance(name, sent, end, term=term)
             self._send(channel, group, None if is_repeated else sent)
-            self._delivered, self._sent_at = end, self._control.clock.monotonic()
+            self._delivered = end
+            self._sent_at = self._control.clock.monotonic()
             reach("scheduler.alerted")
         if len(changes) < MOST_CHANGES:  # otherwise the rest of a storm follows at once
             now = self._control.clock.monotonic()
@@ -236,7 +240,10 @@ class AlertAdaptor(Adaptor):
             alerts.advance(name, end, end, term=term)
 
     def _send(self, channel: Channel, group: Sequence[AlertChange], start: int | None) -> None:
-        """Send a group; one that is new and has not arrived is reopened from `start`, to take later changes."""
+        """Send a group.
+
+        A new one that has not arrived is reopened from `start`, to take later changes.
+        """
         from flowctl.features.alerts.services.alert_messages import compose
 
         message = compose(group, channel.options.name)
@@ -290,7 +297,7 @@ class Adaptors:
             adaptor.finish(max(0.0, deadline - self._clock.monotonic()))
 
     def statuses(self) -> list[tuple[str, float, str]]:
-        """Return for each adaptor its URL, for how many seconds it has accepted nothing, and why."""
+        """Return for each adaptor its URL, for how many seconds it has been failing, and why."""
         return sorted(adaptor.status() for adaptor in self._all)
 
 
@@ -315,5 +322,5 @@ def adaptor_for(url: str) -> Deliver:
     name = _name_of(url)
     if name in BUILT_IN:
         return partial(BUILT_IN[name], url)
-    found: Deliver = entry_points.load(GROUP, name, "adaptor", {*BUILT_IN, *FOR_ALERTS})(url)
-    return found
+    deliver: Deliver = entry_points.load(GROUP, name, "adaptor", {*BUILT_IN, *FOR_ALERTS})(url)
+    return deliver

@@ -16,7 +16,8 @@ from flowctl.system.polling import poll
 
 _TIMEOUT = (3.05, 10.0)
 """Seconds to connect, and between two bytes of the answer."""
-_ATTEMPTS, _PAUSES = 4, Backoff(0.6, 5.0)
+_ATTEMPTS = 4
+_PAUSES = Backoff(0.6, 5.0)
 
 
 def to_file(url: str, documents: Sequence[dict[str, Any]]) -> None:
@@ -68,6 +69,9 @@ def to_webhook(url: str, documents: Sequence[dict[str, Any]]) -> None:
 
 
 def reason_of(error: Exception) -> str:
-    """Return why a request failed. Most messages of `requests` contain the address with its secret."""
+    """Return why a request failed.
+
+    Most messages of `requests` contain the address with its secret.
+    """
     reason = getattr(next(iter(error.args), None), "reason", None)
     return str(reason or type(error).__name__)

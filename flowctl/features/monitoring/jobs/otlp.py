@@ -1,10 +1,10 @@
 """Exports calls as OpenTelemetry spans, as OTLP over HTTP in JSON.
 
-This is an adaptor of the event stream: workers do not take part in it, and what the collector does not accept
-in time is sent later, or counted as dropped.
+This is an adaptor of the event stream: workers do not take part in it, and what the collector does
+not accept in time is sent later, or counted as dropped.
 
-The ID of a span follows from that of its call, so a span that is sent twice is the same one, and the parent of
-each call is known without asking for it.
+The ID of a span follows from that of its call, so a span that is sent twice is the same one, and
+the parent of each call is known without asking for it.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ Span = dict[str, Any]
 
 
 def adaptors(variables: Mapping[str, str]) -> tuple[str, ...]:
-    """Return the URL of the adaptor that the variables of OpenTelemetry demand; none without an endpoint.
+    """Return the adaptor URL that OpenTelemetry's variables demand; none without an endpoint.
 
     They are often set for all programs of a host. So the scheduler also runs if it cannot use them.
     """
@@ -56,7 +56,7 @@ def adaptors(variables: Mapping[str, str]) -> tuple[str, ...]:
 
 
 def _obstacle(place: str, variables: Mapping[str, str]) -> str:
-    """Return the end of the name of an unusable variable, with the reason; empty if there is none."""
+    """Return the end of an unusable variable's name, with the reason; empty if there is none."""
     if urlsplit(place).scheme not in ("http", "https"):
         shown = place.rpartition("@")[2]  # without a password
         return f'ENDPOINT: "{shown}" is not a URL such as http://localhost:4318'

@@ -25,7 +25,10 @@ class SendLearner:
         self._store = control.store.learned_sends
         self._stored: dict[tuple[str, str], int] | None = None
         self._senders: dict[str, Place] = {}
-        """Network and socket of the calls with outputs since the last run, which saves most look-ups."""
+        """Network and socket of the calls with outputs since the last run.
+
+        This saves most look-ups.
+        """
         self._sent: set[tuple[str, str, str]] = set()
         """Parent, network and socket of the calls since the last run."""
         self._unresolved: set[tuple[str, str, str]] = set()
@@ -58,15 +61,15 @@ class SendLearner:
         noted = self._resolve() | self._linked
         self._linked = set()
         pairs = {(ids[a], ids[b]) for a, b in noted if a in ids and b in ids}
-        seen = {pair: at for pair in pairs if abs(at - stored.get(pair, 0)) >= _REFRESHED}
+        refreshed = {pair: at for pair in pairs if abs(at - stored.get(pair, 0)) >= _REFRESHED}
         forgotten = [
             pair
-            for pair, last in (stored | seen).items()
+            for pair, last in (stored | refreshed).items()
             if at - last > REMEMBERED or not present.issuperset(pair)
         ]
-        if seen or forgotten:
+        if refreshed or forgotten:
             self._stored = None  # only the database knows what was written
-            self._store.record(seen, forgotten)
+            self._store.record(refreshed, forgotten)
 
     def _resolve(self) -> set[tuple[Place, Place]]:
         """Remove the noted calls, and return the sockets of their senders and their own."""

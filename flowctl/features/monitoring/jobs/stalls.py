@@ -1,4 +1,7 @@
-"""Measures for how long the work of each processor has not moved; `features/monitoring/rules/stalls.py` and `queue_waits.py` judge it."""
+"""Measures for how long the work of each processor has not moved.
+
+`features/monitoring/rules/stalls.py` and `queue_waits.py` judge it.
+"""
 
 from __future__ import annotations
 
@@ -42,7 +45,10 @@ from flowctl.services.waits import waits
 Key = tuple[str, str]
 """Network and name of a processor."""
 _LONGEST_GAP = 60.0
-"""Seconds without a measurement after which earlier ones prove nothing, as after an outage of the database."""
+"""Seconds without a measurement after which earlier ones prove nothing.
+
+Such a gap follows an outage of the database.
+"""
 _KEPT = 30.0
 """Seconds for which the durations of tasks are kept."""
 
@@ -71,7 +77,10 @@ class StallMeter:
     def read(
         self, seen: Snapshot, active: Iterable[Alert], now: datetime
     ) -> dict[Subject, tuple[float | None, str]]:
-        """Return the seconds and the text of the stall of each processor; 0 without one, None if unknown."""
+        """Return the seconds and the text of the stall of each processor.
+
+        The seconds are 0 without a stall, and None if unknown.
+        """
         if seen.blocked:
             return {_subject(_key(processor)): (None, "") for processor in seen.fleet.processors}
         of_calls = self._call_stalls(seen, active, now)
@@ -80,14 +89,14 @@ class StallMeter:
         return {_subject(key): (stall.seconds, stall.text) for key, stall in stalls.items()}
 
     def _call_stalls(
-        self, seen: Snapshot, active: Iterable[Alert], now: datetime
+        self, snapshot: Snapshot, active: Iterable[Alert], now: datetime
     ) -> dict[Key, Stall]:
         moment = self._control.clock.monotonic()
         before = self._looks if moment - self._measured_at < _LONGEST_GAP else {}
         stalled = _stalled_for(active, now)
         looks = {}
         stalls = {}
-        for work in self._due_work(seen):
+        for work in self._due_work(snapshot):
             key = _key(work.processor)
             still = 0.0
             if work.waiting or work.limited:
@@ -111,16 +120,19 @@ class StallMeter:
 
     def _oldest_running(self, processor: Processor) -> Call | None:
         running = CallFilter(
-            network=processor.network, processor=processor.name, status=(CallStatus.RUNNING,),
-            ascending=True, limit=1,
-        )  # fmt: skip
+            network=processor.network,
+            processor=processor.name,
+            status=(CallStatus.RUNNING,),
+            ascending=True,
+            limit=1,
+        )
         return next(iter(self._control.store.traffic.calls.page(running)[0]), None)
 
-    def _due_work(self, seen: Snapshot) -> Iterator[DueWork]:
+    def _due_work(self, snapshot: Snapshot) -> Iterator[DueWork]:
         """Yield the work of the processors that have some, and should do it."""
-        workers = _reporting_workers(seen)
-        depths = _depths(seen)
-        for processor in seen.fleet.processors:
+        workers = _reporting_workers(snapshot)
+        depths = _depths(snapshot)
+        for processor in snapshot.fleet.processors:
             key = _key(processor)
             has_calls = bool(long_calls(workers[key]))
             if not (has_calls or depths[key]) or socket_state.is_held(processor):
@@ -129,7 +141,7 @@ class StallMeter:
             if faults and not processor.running_concurrency and not has_calls:
                 continue  # its state is the problem, and has another alert
             has_held = any(depth.held for depth in depths[key])
-            held = self._held_calls(seen, key) if has_held else Counter()
+            held = self._held_calls(snapshot, key) if has_held else Counter()
             yield DueWork(
                 processor=processor,
                 workers=workers[key],
@@ -138,13 +150,13 @@ class StallMeter:
                 limited=held[HoldReason.LIMIT],
             )
 
-    def _held_calls(self, seen: Snapshot, key: Key) -> Counter[str]:
+    def _held_calls(self, snapshot: Snapshot, key: Key) -> Counter[str]:
         """Count the held calls of a processor by reason."""
         sockets = [
             socket
-            for socket in seen.model.sockets
+            for socket in snapshot.model.sockets
             if (socket.network, socket.processor) == key and socket.spec.has_partitions
-            if socket.queue not in seen.model.held
+            if socket.queue not in snapshot.model.held
         ]
         held: Counter[str] = Counter()
         for wait in waits.of_sockets(self._control, sockets, (), groups=0):
@@ -164,12 +176,15 @@ class StallMeter:
         return self._longest[key]
 
     def _read_longest(self, name: QueueName, batch_size: int) -> float | None:
-        """Return the seconds of the longest successful call or batch of a socket, also under its former names."""
+        """Return the seconds of the longest successful call or batch of a socket.
+
+        Calls under its former names count too.
+        """
         store = self._control.store
         samples = store.call_samples
         read = partial(samples.longest_batch, size=batch_size) if batch_size else samples.longest
         names = {span.name for span in store.renaming.history().spans(QueueName(name))}
-        durations = (read(*split_queue(own)) for own in names)
+        durations = (read(*split_queue(queue)) for queue in names)
         return max((seconds for seconds in durations if seconds is not None), default=None)
 
 
@@ -182,7 +197,10 @@ def _subject(key: Key) -> Subject:
 
 
 def _look(work: DueWork, before: _Look | None, now: float, stalled_for: float) -> _Look:
-    """Return the state of a processor with waiting calls; `stalled_for` is from its active alert."""
+    """Return the state of a processor with waiting calls.
+
+    `stalled_for` is from its active alert.
+    """
     ended = frozenset(
         (worker.name, worker.pid, worker.call_report.ended)
         for worker in work.workers
@@ -199,20 +217,20 @@ def _look(work: DueWork, before: _Look | None, now: float, stalled_for: float) -
 
 
 def _queue_stalls(
-    seen: Snapshot, stalled: Collection[Key], now: datetime
+    snapshot: Snapshot, stalled: Collection[Key], now: datetime
 ) -> Iterator[tuple[Key, Stall]]:
     """Yield the processors that wait for queues whose consumers do not move."""
-    workers = _reporting_workers(seen)
-    processors = {_key(processor): processor for processor in seen.fleet.processors}
+    workers = _reporting_workers(snapshot)
+    processors = {_key(processor): processor for processor in snapshot.fleet.processors}
 
     @cache
     def consumer_of(queue: str) -> QueueConsumer | None:
-        key = seen.model.consumers.get(queue)
+        key = snapshot.model.consumers.get(queue)
         if key is None or key not in processors:
             return None
         return QueueConsumer(
             processor=processors[key],
-            socket=seen.model.targets[queue],
+            socket=snapshot.model.targets[queue],
             workers=workers[key],
             is_stalled=key in stalled,
         )
@@ -233,26 +251,26 @@ def _stalled_for(active: Iterable[Alert], now: datetime) -> dict[Key, float]:
 
 def _count_waiting(processor: Processor, workers: Sequence[Worker], depths: Sequence[Depth]) -> int:
     """Return the messages of a processor whose calls have not started."""
-    batch = max((own.batch.size for own in processor.spec.sockets if own.batch), default=1)
+    batch = max((socket.batch.size for socket in processor.spec.sockets if socket.batch), default=1)
     running = batch * sum(worker.busy for worker in workers)
     delivered = sum(depth.unacked for depth in depths)
     return sum(depth.ready for depth in depths) + max(0, delivered - running)
 
 
-def _reporting_workers(seen: Snapshot) -> defaultdict[Key, list[Worker]]:
+def _reporting_workers(snapshot: Snapshot) -> defaultdict[Key, list[Worker]]:
     """Return the workers of each processor whose reports are up to date."""
-    agents = {agent.name for agent in seen.fleet.agents if agent.status in REPORTING}
-    found: defaultdict[Key, list[Worker]] = defaultdict(list)
-    for worker in seen.fleet.workers:
+    agents = {agent.name for agent in snapshot.fleet.agents if agent.status in REPORTING}
+    by_processor: defaultdict[Key, list[Worker]] = defaultdict(list)
+    for worker in snapshot.fleet.workers:
         if worker.agent in agents:
-            found[worker.network, worker.processor].append(worker)
-    return found
+            by_processor[worker.network, worker.processor].append(worker)
+    return by_processor
 
 
-def _depths(seen: Snapshot) -> defaultdict[Key, list[Depth]]:
-    """Return the depths of the queues of each processor that are neither empty nor held by a user."""
-    found: defaultdict[Key, list[Depth]] = defaultdict(list)
-    for queue, depth in seen.depths.items():
-        if depth.total and queue in seen.model.consumers and queue not in seen.model.held:
-            found[seen.model.consumers[queue]].append(depth)
-    return found
+def _depths(snapshot: Snapshot) -> defaultdict[Key, list[Depth]]:
+    """Return the depths of each processor's queues that are neither empty nor held by a user."""
+    by_processor: defaultdict[Key, list[Depth]] = defaultdict(list)
+    for queue, depth in snapshot.depths.items():
+        if depth.total and queue in snapshot.model.consumers and queue not in snapshot.model.held:
+            by_processor[snapshot.model.consumers[queue]].append(depth)
+    return by_processor

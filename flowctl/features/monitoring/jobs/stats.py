@@ -45,21 +45,21 @@ class Sampler:
 
     def run(self, now: datetime) -> int:
         """Measure everything and store what changed; return the number of stored values."""
-        seen = self._snapshots.current()
+        snapshot = self._snapshots.current()
         self._call_counter.run()
-        measured = fleet_values(seen.fleet) | queue_values(seen.depths)
-        measured |= network_values(seen.model.owners, seen.depths)
+        measured = fleet_values(snapshot.fleet) | queue_values(snapshot.depths)
+        measured |= network_values(snapshot.model.owners, snapshot.depths)
         moment = self._control.clock.monotonic()
         fresh = {key: value for key, value in measured.items() if self._is_news(key, value, moment)}
         samples = [
             Sample(at=now, kind=kind, object=name, metric=metric, value=value)
             for (kind, name, metric), value in fresh.items()
-        ] + self._meter.samples(now, seen.model, seen.depths)
+        ] + self._meter.samples(now, snapshot.model, snapshot.depths)
         if samples:
             self._control.store.scheduling.sample(samples)
         kept = {key: self._last[key] for key in measured if key in self._last}
         self._last = kept | {key: (value, moment) for key, value in fresh.items()}
-        self._learner.run(now, seen.model.sockets)
+        self._learner.run(now, snapshot.model.sockets)
         return len(samples)
 
     def _is_news(self, key: Series, value: float, moment: float) -> bool:
@@ -91,10 +91,14 @@ def fleet_values(fleet: Fleet) -> dict[Series, float]:
     """Return the measurements of agents, workers, processors, networks and the whole cluster."""
     values: dict[Series, float] = defaultdict(float)
     values.update(_series("agent", ((agent.name, agent_values(agent)) for agent in fleet.agents)))
-    values.update(_series("worker", ((item.name, _of_worker(item)) for item in fleet.workers)))
+    values.update(
+        _series("worker", ((worker.name, _of_worker(worker)) for worker in fleet.workers))
+    )
     values.update(_series("cluster", [("all", _of_all(fleet))]))
-    shares = [(item.network, item.name, _of_processor(item)) for item in fleet.processors]
-    shares += [(item.network, item.processor, {"busy": item.busy}) for item in fleet.workers]
+    shares = [(record.network, record.name, _of_processor(record)) for record in fleet.processors]
+    shares += [
+        (worker.network, worker.processor, {"busy": worker.busy}) for worker in fleet.workers
+    ]
     for network, processor, share in shares:
         for metric, value in share.items():
             values["processor", address_of(network, processor), metric] += value
@@ -141,10 +145,10 @@ def _of_processor(processor: Processor) -> dict[str, float]:
 
 
 def _of_all(fleet: Fleet) -> dict[str, float]:
-    well = [agent for agent in fleet.agents if agent.status is AgentStatus.RUNNING]
+    running_agents = [agent for agent in fleet.agents if agent.status is AgentStatus.RUNNING]
     counts: dict[str, float] = {
-        "agents": len(well),
-        "cpus_total": sum(agent.slots for agent in well),
+        "agents": len(running_agents),
+        "cpus_total": sum(agent.slots for agent in running_agents),
         "cpus_running": sum(processor.running_concurrency for processor in fleet.processors),
         "deployments": len(fleet.deployments),
         "processors": len(fleet.processors),

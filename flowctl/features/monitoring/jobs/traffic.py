@@ -67,7 +67,7 @@ class TrafficMeter:
         if since is None or (seconds := (now - since).total_seconds()) <= 0:
             return []
         empty = partial(Traffic, round(seconds, 3))
-        found: dict[tuple[str, str], Traffic] = defaultdict(empty)
+        by_object: dict[tuple[str, str], Traffic] = defaultdict(empty)
         grown = [
             (name, Traffic(growth=lengths[name] - before[name])) for name in lengths.keys() & before
         ]
@@ -79,20 +79,34 @@ class TrafficMeter:
                 )
         for queue, traffic in [*self._of_queues(since, now, model), *grown]:
             if traffic.taken or traffic.growth:
-                found["queue", queue].add(traffic)
-                found["network", network_of(QueueName(queue))].add(traffic)
+                by_object["queue", queue].add(traffic)
+                by_object["network", network_of(QueueName(queue))].add(traffic)
         return [
-            Sample(at=now, kind=kind, object=name, metric="traffic", value=traffic.taken, traffic=traffic)
-            for (kind, name), traffic in found.items()
+            Sample(
+                at=now,
+                kind=kind,
+                object=name,
+                metric="traffic",
+                value=traffic.taken,
+                traffic=traffic,
+            )
+            for (kind, name), traffic in by_object.items()
         ] + [
-            Sample(at=now, kind="processor", object=name, metric=BY_VERSION, value=version, traffic=traffic)
+            Sample(
+                at=now,
+                kind="processor",
+                object=name,
+                metric=BY_VERSION,
+                value=version,
+                traffic=traffic,
+            )
             for (name, version), traffic in versions.items()
-        ]  # fmt: skip
+        ]
 
     def _of_queues(
         self, since: datetime, now: datetime, model: CachedFlows
     ) -> list[tuple[str, Traffic]]:
-        """Remove and return what was counted, with the values that went into joins without a call."""
+        """Remove and return what was counted, with values that entered joins without a call."""
         if any(plug.spec.argument or plug.spec.gather for plug in model.plugs):
             calls = self._control.store.traffic.calls
             for network, socket, plug, number in calls.count_joined(since - _COMMIT, now - _COMMIT):

@@ -24,7 +24,10 @@ _READ_TIMEOUT = 8.0
 
 
 class MetricsHandler:
-    """Answers requests. One reads at a time, so that scrapes never load the database more than once."""
+    """Answers requests.
+
+    One reads at a time, so that scrapes never load the database more than once.
+    """
 
     def __init__(self, session: ClientSession) -> None:
         self._session = session

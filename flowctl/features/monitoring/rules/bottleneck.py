@@ -16,7 +16,7 @@ SPARE = 0.95
 """Minimum free part of the recommended concurrency, so that a queue can shrink again."""
 
 HELD = 30.0
-"""Seconds of waiting work, despite idle executors, from which something else must delay the calls."""
+"""Seconds of waiting work, despite idle executors, from which something else delays the calls."""
 
 _NOTHING = 0.02
 """Lower rates, in calls per second, are remainders of a measurement."""
@@ -43,7 +43,7 @@ class ProcessorLoad(Struct, frozen=True, kw_only=True):
     serves: bool = True
     """False if it is stopped, paused or failed."""
     has_changed: bool = False
-    """Whether it was changed within the period: executors that are new then only seem to be idle."""
+    """Whether it was changed within the period: its new executors then only seem to be idle."""
 
 
 class PlugRate(Struct, frozen=True, kw_only=True):
@@ -162,9 +162,13 @@ def _load_limit(stage: ProcessorLoad, offered: float, load: float) -> Limit:
     gets = f"gets {rate(offered)}/s" if offered >= _NOTHING else "gets nothing new"
     reason = f"{busy} busy, {gets}, can do {able}{held}"
     return Limit(
-        processor=stage.name, reason=reason, concurrency=needed,
-        enough=needed == stage.concurrency, has_backlog=stage.depth > 0, is_measured=stage.done > 0,
-    )  # fmt: skip
+        processor=stage.name,
+        reason=reason,
+        concurrency=needed,
+        enough=needed == stage.concurrency,
+        has_backlog=stage.depth > 0,
+        is_measured=stage.done > 0,
+    )
 
 
 def service_time(stage: ProcessorLoad) -> float | None:

@@ -1,10 +1,10 @@
 """Builds the graph of a topology: vertices and edges, without layout.
 
 A vertex is a processor or a socket; an edge is a plug, or leads from a canvas to a socket that it
-calls, or from a task to one that it sends to. Another network, or a socket of it, is a vertex too if something is
-connected with it. A plug back into its own vertex becomes a row of its card instead of an edge, as do a join by a field
-and the socket of an approval. The card of a
-processor that stands for a network shows the name of that network.
+calls, or from a task to one that it sends to. Another network, or a socket of it, is a vertex too
+if something is connected with it. A plug back into its own vertex becomes a row of its card instead
+of an edge, as do a join by a field and the socket of an approval. The card of a processor that
+stands for a network shows the name of that network.
 """
 
 from __future__ import annotations
@@ -80,7 +80,7 @@ class Edge(Struct, frozen=True, kw_only=True):
     calls: bool = False
     """Not a plug: a canvas calls its target as a step, and receives the result."""
     sends: tuple[tuple[str, str], ...] = ()
-    """Not a plug: the sockets whose functions have sent calls, each with the socket that received them."""
+    """Not a plug: the sockets whose functions have sent calls, each with the receiving socket."""
     title: str = ""
     """Its label without measurements."""
 
@@ -152,12 +152,19 @@ def build(
 
 
 def _inner_rows(topology: Topology, edges: list[Edge], grain: VertexKind) -> dict[str, list[str]]:
-    """Return the rows of each card for what stays within it; `edges` begin with those of the plugs."""
+    """Return the rows of each card for what stays within it.
+
+    `edges` begin with those of the plugs.
+    """
     rows: dict[str, list[str]] = {}
     for plug, edge in zip(topology.plugs, edges, strict=False):
         if edge.source == edge.target:
             rows.setdefault(edge.source, []).append(f"{_loop(plug)}{_delay(plug)}")
-    approvals = {own.name for own in topology.processors if own.spec.type is ProcessorType.APPROVAL}
+    approvals = {
+        processor.name
+        for processor in topology.processors
+        if processor.spec.type is ProcessorType.APPROVAL
+    }
     for socket in topology.sockets:
         card = socket.name if grain is VertexKind.SOCKET else socket.processor
         rows.setdefault(card, []).extend(_join(socket.spec.join))
@@ -165,10 +172,10 @@ def _inner_rows(topology: Topology, edges: list[Edge], grain: VertexKind) -> dic
             rows[card].append(f"approve {socket.spec.name}" if card != socket.name else "approve")
     for edge in edges:
         if edge.sends and edge.source == edge.target:
-            found = [_send_row(*pair, grain) for pair in edge.sends]
-            if len(found) > _MOST_SENDS or max(map(len, found)) > _WIDEST_SEND:
-                found = [f"{plural(len(found), 'send')} within"]
-            rows.setdefault(edge.source, []).extend(found)
+            send_rows = [_send_row(*pair, grain) for pair in edge.sends]
+            if len(send_rows) > _MOST_SENDS or max(map(len, send_rows)) > _WIDEST_SEND:
+                send_rows = [f"{plural(len(send_rows), 'send')} within"]
+            rows.setdefault(edge.source, []).extend(send_rows)
     return rows
 
 
@@ -181,24 +188,27 @@ def _send_row(source: str, target: str, grain: VertexKind) -> str:
 
 def _send_edges(topology: Topology, grain: VertexKind) -> list[Edge]:
     """Return one edge for all sends from a vertex to another one, or to itself."""
-    found: dict[tuple[str, str], list[tuple[str, str]]] = {}
+    pairs_by_ends: dict[tuple[str, str], list[tuple[str, str]]] = {}
     # Not those of folded copies, or of processors that a draft renames.
     for one, two in filter({s.name for s in topology.sockets}.issuperset, topology.sends):
         ends = (one, two) if grain is VertexKind.SOCKET else (_card(one), _card(two))
-        found.setdefault(ends, []).append((one, two))
+        pairs_by_ends.setdefault(ends, []).append((one, two))
     return [
         Edge(
-            name=f"{source} sends {target}", source=source, target=target, sends=tuple(pairs),
+            name=f"{source} sends {target}",
+            source=source,
+            target=target,
+            sends=tuple(pairs),
             title="sends" if len(pairs) == 1 else f"{len(pairs)} sends",
         )
-        for (source, target), pairs in found.items()
-    ]  # fmt: skip
+        for (source, target), pairs in pairs_by_ends.items()
+    ]
 
 
 def _call_edges(
     calls: Mapping[str, Iterable[str]], grain: VertexKind, known: Set[str]
 ) -> list[Edge]:
-    """Return an edge from each canvas to each vertex that it calls, also to those of other networks."""
+    """Return an edge from each canvas to each vertex that it calls, also in other networks."""
     pairs = [(source, target) for source, targets in calls.items() for target in targets]
     if grain is VertexKind.PROCESSOR:
         pairs = [(_card(one), _card(two)) for one, two in pairs]
@@ -273,10 +283,10 @@ def _join(join: Join) -> list[str]:
 
 
 def _sockets(topology: Topology) -> dict[str, list[str]]:
-    found: dict[str, list[str]] = {}
+    rows: dict[str, list[str]] = {}
     for socket in topology.sockets:
-        found.setdefault(socket.processor, []).append(f". {socket.spec.name}")
-    return found
+        rows.setdefault(socket.processor, []).append(f". {socket.spec.name}")
+    return rows
 
 
 def around(graph: Graph, names: Iterable[str], hops: int) -> Graph:

@@ -20,7 +20,8 @@ RELEASES = "versions"
 def missing_standbys(schedulers: Sequence[Scheduler], hosts: Sequence[Host]) -> Iterator[Finding]:
     """Yield the schedulers that should run beside the leader, but do not.
 
-    These are those of the hosts that were installed with one, and without a standby all that have ended.
+    These are those of the hosts that were installed with one, and without a standby all that have
+    ended.
     """
     roles = {scheduler.role for scheduler in schedulers}
     if SchedulerRole.LEADER not in roles:
@@ -69,12 +70,12 @@ def outdated_workers(
     for worker in workers:
         if is_older(worker.release, versions.get(worker.agent, "")):
             outdated[worker.network].append(worker)
-    for network, found in outdated.items():
-        releases = ", ".join(sorted({worker.release for worker in found}))
-        names = first_of([worker.name for worker in found])
-        count = plural(len(found), "worker")
+    for network, network_workers in outdated.items():
+        releases = ", ".join(sorted({worker.release for worker in network_workers}))
+        names = first_of([worker.name for worker in network_workers])
+        count = plural(len(network_workers), "worker")
         text = f"{count} with an older release ({releases}) than the agent: {names}"
         remedy = f"flowctl restart network {network}"
-        if all(worker.agent in installed for worker in found):
+        if all(worker.agent in installed for worker in network_workers):
             remedy = "flowctl host upgrade @all"
         yield Finding(RELEASES, Severity.NOTICE, text, remedy, network=network)

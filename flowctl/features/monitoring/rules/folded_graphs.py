@@ -14,7 +14,10 @@ from flowctl.model.networks.naming import plug_name
 
 
 def fold_copies(topology: Topology) -> Topology:
-    """Return a network without the copies of others: their plugs end at the processors that users declared."""
+    """Return a network without the copies of others.
+
+    Their plugs end at the processors that users declared.
+    """
     users = {
         processor.name: processor.spec.original.user
         for processor in topology.processors
@@ -25,15 +28,15 @@ def fold_copies(topology: Topology) -> Topology:
     declared = {
         plug_name(plug): plug for processor in topology.processors for plug in processor.spec.wiring
     }
-    found = []
+    plugs = []
     for plug in topology.plugs:
         source, target = (
             users.get(processor_of(end)) for end in (plug.spec.source, plug.spec.target)
         )
         if source is None and target is None:
-            found.append(plug)
+            plugs.append(plug)
         elif source != target:
-            found.append(structs.replace(plug, spec=_declared_plug(plug, declared, users)))
+            plugs.append(structs.replace(plug, spec=_declared_plug(plug, declared, users)))
     return structs.replace(
         topology,
         processors=tuple(
@@ -42,7 +45,7 @@ def fold_copies(topology: Topology) -> Topology:
             if processor.name not in users
         ),
         sockets=tuple(socket for socket in topology.sockets if socket.processor not in users),
-        plugs=tuple(found),
+        plugs=tuple(plugs),
     )
 
 
@@ -65,26 +68,30 @@ def _declared_plug(
 
 
 def shown_names(declared: NetworkSpec, whole: NetworkSpec) -> dict[str, str]:
-    """Return what the picture of a network shows in place of each copied processor, socket and plug.
+    """Return what a picture shows in place of each copied processor, socket and plug.
 
-    `whole` is the network with its copies. Sockets and plugs within a copied network are not in the picture.
+    `whole` is the network with its copies. Sockets and plugs within a copied network are not in the
+    picture.
     """
-    own = {processor.name for processor in declared.processors}
+    declared_names = {processor.name for processor in declared.processors}
     plugs = {plug_name(plug): plug for plug in declared.plugs}
-    found = {copy.name: copy.group for copy in whole.processors if copy.name not in own}
+    shown = {copy.name: copy.group for copy in whole.processors if copy.name not in declared_names}
     for carrier in whole.plugs:
         name = plug_name(carrier)
         if name not in plugs:  # its results leave the network in several places
             name = name.removesuffix(f"-{carrier.source}")
         if plug := plugs.get(name):
-            found[plug_name(carrier)] = name
-            found |= {carrier.source: plug.source, carrier.target: plug.target}
-    return found
+            shown[plug_name(carrier)] = name
+            shown |= {carrier.source: plug.source, carrier.target: plug.target}
+    return shown
 
 
 def totals(topology: Topology, found: Mapping[str, ProcessorLive]) -> dict[str, ProcessorLive]:
-    """Return the measurements of the processors that stand for networks: those of all their copies together."""
-    made = {}
+    """Return the measurements of the processors that stand for networks.
+
+    Each has those of all their copies together.
+    """
+    by_user = {}
     for user in with_totals(topology.processors):
         parts = (
             [found[copy.name] for copy in copies_of(topology.processors, user)]
@@ -102,5 +109,5 @@ def totals(topology: Topology, found: Mapping[str, ProcessorLive]) -> dict[str, 
             limiting=next((part.limiting for part in parts if part.limiting), ""),
             lock=found[user.name].lock,
         )
-        made[user.name] = with_sum(whole, parts)
-    return made
+        by_user[user.name] = with_sum(whole, parts)
+    return by_user

@@ -80,7 +80,10 @@ class ProcessorLive(Struct, frozen=True, kw_only=True):
     closed: bool = False
     """Whether it is a closed gate."""
     hold_labels: tuple[str, ...] = ()
-    """The words for a request that holds its calls although its processor runs, the longest first."""
+    """The words for a request that holds its calls although its processor runs.
+
+    The longest comes first.
+    """
     paused_sockets: int = 0
     """For a processor, the number of its sockets that a user holds back."""
     rate: float | None = None
@@ -109,7 +112,10 @@ class ProcessorLive(Struct, frozen=True, kw_only=True):
     sides: Sides | None = None
     """Its two versions, during a rollout."""
     is_task: bool = False
-    """Whether it is a task, whose `utilisation` is its share of the time of its processor's executors."""
+    """Whether it is a task.
+
+    Then `utilisation` is its share of the time of its processor's executors.
+    """
     has_long_call: bool = False
     """Whether a call of the task has been running for some seconds."""
 
@@ -120,7 +126,10 @@ class ProcessorLive(Struct, frozen=True, kw_only=True):
 
 
 def with_state(task: ProcessorLive, processor: ProcessorLive) -> ProcessorLive:
-    """Return the measurements of a task with the state of its processor, as far as that concerns the task."""
+    """Return the measurements of a task with the state of its processor.
+
+    The state applies only as far as it concerns the task.
+    """
     is_spared = processor.status == STALLED and not (task.has_long_call or task.waiting)
     return structs.replace(
         task,

@@ -1,4 +1,6 @@
-"""Decides whether a wait for a full queue is a stall: its consumer cannot make room until a person acts.
+"""Decides whether a wait for a full queue is a stall.
+
+It is one if its consumer cannot make room until a person acts.
 
 A consumer that is only slow is healthy, however long its senders wait.
 """
@@ -40,7 +42,10 @@ ConsumerOf = Callable[[str], QueueConsumer | None]
 def find_stall(
     processor: Processor, workers: Sequence[Worker], consumer_of: ConsumerOf, now: datetime
 ) -> Stall | None:
-    """Return the oldest wait of a processor that will not end by itself; its text ends with the remedy."""
+    """Return the oldest wait of a processor that will not end by itself.
+
+    Its text ends with the remedy.
+    """
     for wait in _waits(workers):
         is_held = all(socket_state.is_held(processor, socket) for socket in wait.sockets or [""])
         if not is_held and (cause := _cause([wait], consumer_of, now)):
@@ -54,7 +59,10 @@ def find_stall(
 
 
 def _cause(chain: Sequence[QueueWait], consumer_of: ConsumerOf, now: datetime) -> str:
-    """Return why the last queue of a chain of waits gets no room, and the remedy; empty if it may."""
+    """Return why the last queue of a chain of waits gets no room, and the remedy.
+
+    The text is empty if it may get room.
+    """
     wait = chain[-1]
     seconds = (now - wait.since).total_seconds()
     consumer = consumer_of(wait.queue)
@@ -88,7 +96,10 @@ def _obstacle(consumer: QueueConsumer, seconds: float) -> str:
 
 
 def _blocking_waits(consumer: QueueConsumer) -> Iterator[QueueWait]:
-    """Yield the waits that keep a socket from its next call; none while a call that may end does so."""
+    """Yield the waits that keep a socket from its next call.
+
+    There are none while a call that may end occupies it.
+    """
     waits = _waits(consumer.workers)
     senders = {socket for wait in waits for socket in wait.sockets}
     calls = long_calls(consumer.workers)
@@ -112,7 +123,10 @@ def _deadlock(queues: Sequence[str]) -> str:
 
 
 def _waits(workers: Sequence[Worker]) -> list[QueueWait]:
-    """Return one wait for each queue, oldest first; the queue has had no room for any worker since then."""
+    """Return one wait for each queue, oldest first.
+
+    The queue has had no room for any worker since then.
+    """
     by_queue: dict[str, QueueWait] = {}
     for report in filter(None, (worker.call_report for worker in workers)):
         for wait in report.queue_waits:

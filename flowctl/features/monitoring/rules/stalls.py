@@ -1,4 +1,7 @@
-"""Decides whether the work of a processor has stalled: it is due, and does not complete in its usual time."""
+"""Decides whether the work of a processor has stalled.
+
+That is so if it is due, and does not complete in its usual time.
+"""
 
 from __future__ import annotations
 
@@ -21,7 +24,10 @@ BLOCKING = 60.0
 ALONE = 900.0
 """Least seconds for a call that delays no other."""
 UNKNOWN = 600.0
-"""Seconds for a call that blocks others, if its task has neither a successful call on record nor a timeout."""
+"""Seconds for a call that blocks others.
+
+This applies if its task has neither a successful call on record nor a timeout.
+"""
 NO_CALL = 300.0
 """Seconds for which calls may wait while none runs."""
 SHORT_ID = 12
@@ -29,7 +35,10 @@ REPORTING = frozenset({AgentStatus.STARTING, AgentStatus.RUNNING, AgentStatus.DR
 """The states of agents whose reports about workers are up to date."""
 
 Longest = Callable[[LongCall], float | None]
-"""Returns the seconds of the longest successful call or batch of the same task; None if there is none."""
+"""Returns the seconds of the longest successful call or batch of the same task.
+
+The result is None if there is none.
+"""
 
 
 class DueWork(Struct, frozen=True, kw_only=True):
@@ -44,7 +53,10 @@ class DueWork(Struct, frozen=True, kw_only=True):
     still: float = 0.0
     """Seconds for which calls have waited and none has ended."""
     recorded: Sequence[LongCall] = ()
-    """Running calls that only their records show: they began before a renaming or a move, in a former worker."""
+    """Running calls that only their records show.
+
+    They began before a renaming or a move, in a former worker.
+    """
 
 
 class Stall(Struct, frozen=True):
@@ -62,7 +74,7 @@ def long_calls(workers: Sequence[Worker]) -> list[LongCall]:
 
 
 def find_stall(work: DueWork, longest: Longest, now: datetime) -> Stall | None:
-    """Return the stall of a processor that should run; None if its work moves, or may still do so."""
+    """Return the stall of a processor that should run; None if its work moves, or still may."""
     processor = work.processor
     calls = long_calls(work.workers) or work.recorded
     title = f"{processor.address} is stalled"
@@ -79,7 +91,10 @@ def find_stall(work: DueWork, longest: Longest, now: datetime) -> Stall | None:
             return Stall(seconds, f"{title} ({', '.join(notes)}): {describe(call, now)}")
     if calls or not work.waiting or work.still < NO_CALL + longest_pause(processor):
         return None
-    text = f"{title}: none of {plural(work.waiting, 'waiting call')} has ended for {duration(work.still)}"
+    text = (
+        f"{title}: none of {plural(work.waiting, 'waiting call')} has ended for "
+        f"{duration(work.still)}"
+    )
     reason = next((worker.reason for worker in work.workers if worker.reason), "")
     return Stall(work.still, f"{text}: {reason.splitlines()[0]}" if reason else text)
 
@@ -113,7 +128,7 @@ def _usual_text(usual: float | None) -> str:
 
 
 def _timeout(processor: Processor, call: LongCall) -> float:
-    """Return the time limit of a call; a record, or a worker of the previous release, reports none."""
+    """Return the time limit of a call; records, and workers one release older, report none."""
     socket = socket_of(processor, call)
     declared = (
         processor.spec.timeout if socket is None or socket.timeout is None else socket.timeout
@@ -138,6 +153,6 @@ def longest_pause(processor: Processor) -> float:
 
 
 def is_excused(worker: Worker) -> bool:
-    """Return whether a worker only waits for a full queue, or is busy and has not named its calls."""
+    """Return whether a worker only waits for a full queue, or is busy and has named no calls."""
     report = worker.call_report
     return report.waits_for_queue and not report.long_calls if report else worker.busy > 0

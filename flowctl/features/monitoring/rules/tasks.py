@@ -17,11 +17,17 @@ _LONGEST = 32
 
 def is_application(topology: Topology) -> bool:
     """Return whether the functions of a network are tasks of an App, of Celery or of Django."""
-    return any(item.spec.typed or item.spec.source.application for item in topology.processors)
+    return any(
+        processor.spec.typed or processor.spec.source.application
+        for processor in topology.processors
+    )
 
 
 def as_tasks(graph: Graph, topology: Topology) -> Graph:
-    """Return a graph of sockets with their triggers, and without their processors in unambiguous names."""
+    """Return a graph of sockets with their triggers.
+
+    Names that are unambiguous are shown without their processors.
+    """
     specs = {socket.name: socket.spec for socket in topology.sockets}
     uses = Counter(spec.name for spec in specs.values())
 
@@ -41,19 +47,22 @@ def as_tasks(graph: Graph, topology: Topology) -> Graph:
 
 
 def _triggers(spec: SocketSpec) -> list[str]:
-    found = ["webhook"] if spec.webhook else []
+    webhook = ["webhook"] if spec.webhook else []
     if (schedule := spec.schedule) is None:
-        return found
+        return webhook
     if schedule.paused:
-        return [*found, "schedule paused"]
+        return [*webhook, "schedule paused"]
     if schedule.cron:
-        return [*found, f"cron {schedule.cron}"]
-    return [*found, f"every {duration(schedule.every)}" if schedule.every else "scheduled once"]
+        return [*webhook, f"cron {schedule.cron}"]
+    return [*webhook, f"every {duration(schedule.every)}" if schedule.every else "scheduled once"]
 
 
 def title_widths(graph: Graph) -> dict[str, int]:
-    """Return the columns for the name on each card of one line; tasks without edges align like a table."""
-    found = {vertex.name: len(vertex.title) for vertex in graph.vertices}
+    """Return the columns for the name on each card of one line.
+
+    Tasks without edges align like a table.
+    """
+    widths = {vertex.name: len(vertex.title) for vertex in graph.vertices}
     connected = {end for edge in graph.edges for end in (edge.source, edge.target)}
-    alone = found.keys() - connected if graph.of_tasks else set()
-    return found | dict.fromkeys(alone, max((found[name] for name in alone), default=0))
+    alone = widths.keys() - connected if graph.of_tasks else set()
+    return widths | dict.fromkeys(alone, max((widths[name] for name in alone), default=0))

@@ -1,4 +1,7 @@
-"""The numbers on the cards of a live graph: to those of `flow_graphs`, it adds recent traffic and all held work."""
+"""The numbers on the cards of a live graph.
+
+To those of `flow_graphs`, this adds recent traffic and all held work.
+"""
 
 from __future__ import annotations
 
@@ -39,7 +42,10 @@ STEP = 5.0
 """Seconds per value of a history."""
 _STEPS = 28
 _REST, _LONGEST_REST = 100, 30.0
-"""Stored numbers are kept for a multiple of the time to read them, up to some seconds, so that large tables cost little."""
+"""Stored numbers are kept for a multiple of the time to read them, up to some seconds.
+
+Thus large tables cost little.
+"""
 
 
 @dataclass(frozen=True)
@@ -122,18 +128,20 @@ def _read_stored(control: Control, topology: Topology) -> _Stored:
     timers = stored_calls.count_delayed(control, delaying)
     by_field = [socket.queue for socket in topology.sockets if socket.spec.join.field]
     joins = control.store.traffic.joins.incomplete(network.name, now - BRIEF_JOIN, without=by_field)
-    found = waits.of_sockets(control, topology.sockets, topology.plugs)
+    socket_waits = waits.of_sockets(control, topology.sockets, topology.plugs)
     has_scheduler = fleet.leader(control) is not None
-    silent = [silent_agent(a, now, has_scheduler=has_scheduler) for a in fleet.agents(control)]
+    silent = [
+        silent_agent(agent, now, has_scheduler=has_scheduler) for agent in fleet.agents(control)
+    ]
     keep = min(max(STEP, _REST * (control.clock.monotonic() - began)), _LONGEST_REST)
     return _Stored(
         network=(network.name, network.revision),
         expires_at=now + timedelta(seconds=keep),
         depths=depths,
         history=history,
-        waits=group_by(found, lambda wait: wait.socket),
+        waits=group_by(socket_waits, lambda wait: wait.socket),
         timers=timers,
-        incomplete={found.socket: found.count for found in joins},
+        incomplete={join.socket: join.count for join in joins},
         silent={finding.name: finding for finding in silent if finding},
         stalls={
             alert.object: alert.sentence for alert in alerts.list_stalls(control, network.name)
@@ -142,20 +150,23 @@ def _read_stored(control: Control, topology: Topology) -> _Stored:
 
 
 def _history(control: Control, queues: Sequence[str], now: datetime) -> dict[str, list[float]]:
-    """Return the messages per second of each queue with traffic, in steps that the scheduler has sampled."""
+    """Return the messages per second of each queue with traffic.
+
+    Only steps that the scheduler has sampled are included.
+    """
     end = int(now.timestamp() / STEP) - 1
     since = now - timedelta(seconds=STEP * (_STEPS + 2))
-    found: dict[str, list[float]] = {}
+    rates: dict[str, list[float]] = {}
     for sample in control.store.scheduling.samples_of("queue", queues, ["traffic"], since):
         if sample.traffic and sample.traffic.seconds:
-            values = found.setdefault(sample.object, [0.0] * _STEPS)
+            values = rates.setdefault(sample.object, [0.0] * _STEPS)
             last = sample.at.timestamp()
             seconds = sample.traffic.seconds
             for step in range(int((last - seconds) / STEP), int(last / STEP) + 1):
                 if 0 <= (index := step - end + _STEPS) < _STEPS:
                     shared = min(last, (step + 1) * STEP) - max(last - seconds, step * STEP)
                     values[index] += sample.value * shared / seconds / STEP
-    return found
+    return rates
 
 
 def _overlay(meter: FlowMeter, reading: Reading, stored: _Stored, canaries: list[Sides]) -> Overlay:
@@ -171,9 +182,12 @@ def _overlay(meter: FlowMeter, reading: Reading, stored: _Stored, canaries: list
         if name in processors and all(worker.agent in stored.silent for worker in workers):
             why = stored.silent[workers[0].agent]
             processors[name] = structs.replace(
-                processors[name], status=SILENT, running=None, utilisation=None,
+                processors[name],
+                status=SILENT,
+                running=None,
+                utilisation=None,
                 finding=f"{why.text}; {why.remedy}",
-            )  # fmt: skip
+            )
     for name in stored.stalls.keys() & processors:
         processors[name] = structs.replace(
             processors[name], status=STALLED, finding=stored.stalls[name]
@@ -181,19 +195,26 @@ def _overlay(meter: FlowMeter, reading: Reading, stored: _Stored, canaries: list
     inbound = group_by(topology.plugs, lambda plug: plug.spec.target)
     sockets: dict[str, ProcessorLive] = {
         socket.name: _socket(
-            meter, stored, socket, known.sockets[socket.name],
+            meter,
+            stored,
+            socket,
+            known.sockets[socket.name],
             dict[str, PlugLive]({socket.queue: reading.sockets[socket.name]})
             | {plug.queue: known.plugs[plug.name] for plug in inbound.get(socket.name, ())},
         )
         for socket in topology.sockets
-    }  # fmt: skip
-    for name, own in group_by(topology.sockets, lambda socket: socket.processor).items():
+    }
+    for name, processor_sockets in group_by(
+        topology.sockets, lambda socket: socket.processor
+    ).items():
         # The figures of a rollout are those of the whole processor.
-        own_sides = sides.get(name) if len(own) == 1 else None
-        for socket in own:
+        own_sides = sides.get(name) if len(processor_sockets) == 1 else None
+        for socket in processor_sockets:
             task = with_state(sockets[socket.name], processors[name])
             sockets[socket.name] = structs.replace(task, sides=own_sides)
-        processors[name] = with_sum(processors[name], [sockets[socket.name] for socket in own])
+        processors[name] = with_sum(
+            processors[name], [sockets[socket.name] for socket in processor_sockets]
+        )
     return Overlay(
         plugs=_plugs(topology, known.plugs, stored),
         processors=processors | totals(topology, processors),
@@ -204,7 +225,7 @@ def _overlay(meter: FlowMeter, reading: Reading, stored: _Stored, canaries: list
 def _plugs(
     topology: Topology, known: Mapping[str, PlugLive], stored: _Stored
 ) -> dict[str, PlugLive]:
-    """Return the numbers of the plugs with their delays, and with the values that they put into joins."""
+    """Return the numbers of the plugs, with their delays and the values they put into joins."""
     plugs = dict(known)
     for plug in topology.plugs:
         if plug.spec.delay:

@@ -1,7 +1,7 @@
 """When the certificates of the connections to the database and the broker expire.
 
-Only certificates that are verified count: an expired one ends the connection. Those of the servers are read
-with a TLS handshake, those of this client from their files.
+Only certificates that are verified count: an expired one ends the connection. Those of the servers
+are read with a TLS handshake, those of this client from their files.
 """
 
 from __future__ import annotations
@@ -36,32 +36,40 @@ class Certificate(Struct, frozen=True):
 
 
 def in_use(settings: Settings) -> list[Certificate]:
-    """Return the certificates of this host's connections; those of unreachable servers are omitted."""
-    found: list[Certificate] = []
+    """Return the certificates of this host's connections.
+
+    Those of unreachable servers are omitted.
+    """
+    certificates: list[Certificate] = []
     if settings.state.startswith("postgres"):
-        found += chain.from_iterable(map(_of_database, nodes_of(settings.state)))
+        certificates += chain.from_iterable(map(_of_database, nodes_of(settings.state)))
     if settings.broker.startswith("amqps:"):
-        found += chain.from_iterable(map(_of_broker, nodes_of(settings.broker)))
+        certificates += chain.from_iterable(map(_of_broker, nodes_of(settings.broker)))
     # Of several nodes, the certificate that expires first.
-    first = {item.name: item for item in sorted(found, key=lambda item: item.expires_at)[::-1]}
-    return [first[name] for name in dict.fromkeys(item.name for item in found)]
+    first = {
+        certificate.name: certificate
+        for certificate in sorted(certificates, key=lambda certificate: certificate.expires_at)[
+            ::-1
+        ]
+    }
+    return [first[name] for name in dict.fromkeys(certificate.name for certificate in certificates)]
 
 
 def _of_database(url: str) -> Iterator[Certificate]:
     parts = urlsplit(url)
     options = dict(parse_qsl(parts.query))
-    own = options.get("sslcert", "")
+    client_certificate = options.get("sslcert", "")
     key = options.get("sslkey")
-    if own:
-        yield from _of_file("database", own)
+    if client_certificate:
+        yield from _of_file("database", client_certificate)
     host = options.get("host", unquote(parts.hostname or ""))
     mode = options.get("sslmode", "")
     is_verified = mode in _VERIFIED or (mode == "require" and "sslrootcert" in options)
     is_one = "," not in host + options.get("port", "")  # the options may list several servers
     if is_verified and is_one and host and not host.startswith("/"):
         context = ssl.create_default_context()
-        if own:
-            _load(context, own, key)
+        if client_certificate:
+            _load(context, client_certificate, key)
         port = int(options.get("port") or parts.port or 5432)
         yield from _of_server("database", host, port, context, first=_REQUEST_TLS)
 
@@ -69,9 +77,9 @@ def _of_database(url: str) -> Iterator[Certificate]:
 def _of_broker(url: str) -> Iterator[Certificate]:
     from flowctl.broker.rabbit.address import parameters_of, tls_files
 
-    is_verified, own = tls_files(url)
-    if own:
-        yield from _of_file("broker", own[0])
+    is_verified, client_files = tls_files(url)
+    if client_files:
+        yield from _of_file("broker", client_files[0])
     parameters = parameters_of(url, "flowctl doctor")
     if is_verified and parameters.ssl_options is not None:
         tls = parameters.ssl_options
@@ -92,10 +100,10 @@ def _of_file(owner: str, file: str) -> Iterator[Certificate]:
     from cryptography.x509 import load_pem_x509_certificate
 
     try:
-        found = load_pem_x509_certificate(Path(file).read_bytes())
+        certificate = load_pem_x509_certificate(Path(file).read_bytes())
     except (OSError, ValueError):
         return  # the connection reports it
-    yield Certificate(f"client certificate for the {owner}", found.not_valid_after_utc)
+    yield Certificate(f"client certificate for the {owner}", certificate.not_valid_after_utc)
 
 
 def _of_server(
@@ -107,7 +115,10 @@ def _of_server(
     first: bytes = b"",
     name: str | None = None,
 ) -> Iterator[Certificate]:
-    """Read the certificate of a server; `name` is the one to request, if it is not that of the host."""
+    """Read the certificate of a server.
+
+    `name` is the one to request, if it is not that of the host.
+    """
     from cryptography.x509 import load_der_x509_certificate
 
     # The certificate is only read: an expired one must not end the handshake.
@@ -122,7 +133,7 @@ def _of_server(
             with context.wrap_socket(plain, server_hostname=name or host) as encrypted:
                 content = encrypted.getpeercert(binary_form=True)
         if content:
-            found = load_der_x509_certificate(content)
-            yield Certificate(f"certificate of the {owner}", found.not_valid_after_utc)
+            certificate = load_der_x509_certificate(content)
+            yield Certificate(f"certificate of the {owner}", certificate.not_valid_after_utc)
     except (OSError, ValueError):
         return  # the connection reports it

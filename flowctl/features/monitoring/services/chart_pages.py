@@ -1,4 +1,4 @@
-"""The charts that belong together on a screen: those of an object, of a whole network, or of a page."""
+"""The charts that belong together on a screen: those of an object, a network, or a page."""
 
 from __future__ import annotations
 
@@ -34,8 +34,7 @@ def address_of(control: Control, kind: str, name: str) -> str:
     if kind == "network":
         return control.store.flows.network(name).name
     if kind in _FINDERS:
-        found = _FINDERS[kind](control, name)
-        return found.address
+        return _FINDERS[kind](control, name).address
     return name
 
 
@@ -53,11 +52,15 @@ def of_object(control: Control, kind: str, address: str, minutes: float) -> list
 
 
 def of_network(control: Control, network: str, chart: str = "messages") -> tuple[Pin, ...]:
-    """Return the pins for all charts of a network as a whole, and for one chart of each processor."""
-    own = (item.name for item in control.store.flows.processors(network) if not item.spec.original)
+    """Return the pins for all charts of a whole network, and for one chart of each processor."""
+    declared = (
+        processor.name
+        for processor in control.store.flows.processors(network)
+        if not processor.spec.original
+    )
     return (
         *(Pin(chart=name) for name in CHARTS["network"]),
-        *(Pin(chart=chart, processor=name) for name in own),
+        *(Pin(chart=chart, processor=name) for name in declared),
     )
 
 
@@ -87,7 +90,7 @@ def read(
 
 
 def pin_of(control: Control, kind: str, address: str) -> tuple[str, Pin] | None:
-    """Return the network of an object, and a pin that names it; None if its charts cannot be pinned.
+    """Return the network of an object and a pin that names it; None if it cannot be pinned.
 
     A host has no network. A queue stands for its plug or socket.
     """

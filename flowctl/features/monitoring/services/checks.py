@@ -65,7 +65,10 @@ class Observation:
 def observe(
     control: Control, network: str = "", *, with_broker: bool = True, may_write: bool = True
 ) -> Observation:
-    """Read a network, or all. Only with `may_write` is the database probed by a write without effect."""
+    """Read a network, or all.
+
+    Only with `may_write` is the database probed by a write without effect.
+    """
     network = scope(control, network)
     workers = control.store.fleet.workers(network=network)
     processors = health.with_live_status(control, network, workers)
@@ -90,18 +93,17 @@ def _read_queues(
         rows = queues.list_with_orphans(control, network)
     except BrokerUnavailable as error:
         return None, findings.blocked_broker(error.message, error.remedy)
-    return blocked_messages.explain_queues(control, rows, network, processors), obstacles.broker(
-        control
-    )
+    explained = blocked_messages.explain_queues(control, rows, network, processors)
+    return explained, obstacles.broker(control)
 
 
 def run(seen: Observation) -> list[Finding]:
-    """Return the findings of all checks that the user has the rights for, causes before their effects."""
-    found = list(seen.servers)
+    """Return the findings of all checks that the user may run, causes before their effects."""
+    all_findings = list(seen.servers)
     for check in CHECKS:
         with suppress(Denied):
-            found += check(seen)
-    return distinct(found)
+            all_findings += check(seen)
+    return distinct(all_findings)
 
 
 def distinct(found: Iterable[Finding]) -> list[Finding]:
@@ -112,101 +114,118 @@ def distinct(found: Iterable[Finding]) -> list[Finding]:
     return list(first.values())
 
 
-def _network(seen: Observation) -> Iterator[Finding]:
-    if error := unknown_network_error(seen.control, seen.network):
+def _network(observation: Observation) -> Iterator[Finding]:
+    if error := unknown_network_error(observation.control, observation.network):
         yield Finding("network", Severity.ERROR, error.message, error.remedy)
 
 
-def _daemons(seen: Observation) -> Iterator[Finding]:
-    yield from findings.missing_daemons(seen.leader, seen.agents)
-    now, has_scheduler = seen.control.clock.now(), seen.leader is not None
-    for agent in seen.agents:
-        yield from findings.of_agent(agent, seen.workers, now, has_scheduler=has_scheduler)
+def _daemons(observation: Observation) -> Iterator[Finding]:
+    yield from findings.missing_daemons(observation.leader, observation.agents)
+    now = observation.control.clock.now()
+    has_scheduler = observation.leader is not None
+    for agent in observation.agents:
+        yield from findings.of_agent(agent, observation.workers, now, has_scheduler=has_scheduler)
 
 
-def _hosts(seen: Observation) -> Iterator[Finding]:
-    hosts = fleet.hosts(seen.control)
-    yield from daemon_findings.missing_standbys(fleet.schedulers(seen.control), hosts)
+def _hosts(observation: Observation) -> Iterator[Finding]:
+    hosts = fleet.hosts(observation.control)
+    yield from daemon_findings.missing_standbys(fleet.schedulers(observation.control), hosts)
     yield from daemon_findings.incomplete_hosts(hosts)
-    workers = fleet.with_releases(seen.control, seen.workers)
-    yield from daemon_findings.outdated_workers(workers, seen.agents, hosts)
+    workers = fleet.with_releases(observation.control, observation.workers)
+    yield from daemon_findings.outdated_workers(workers, observation.agents, hosts)
 
 
-def _extensions(seen: Observation) -> Iterator[Finding]:
-    return extensions.find_problems(seen.control, seen.leader, seen.processors)
+def _extensions(observation: Observation) -> Iterator[Finding]:
+    return extensions.find_problems(observation.control, observation.leader, observation.processors)
 
 
-def _processors(seen: Observation) -> Iterator[Finding]:
+def _processors(observation: Observation) -> Iterator[Finding]:
     """Yield the faults of processors, and then the requests that their statuses do not show."""
-    for processor in seen.processors:
+    for processor in observation.processors:
         if fault := socket_state.main_obstacle(processor, among=socket_state.FAULTS):
             yield fault.finding
         elif error := findings.in_error(processor):
             yield error  # its previous version serves all calls
-    for processor in seen.processors:
+    for processor in observation.processors:
         for request in socket_state.find_obstacles(processor, among=socket_state.BESIDE_STATUS):
             yield request.finding
-    for processor in seen.processors:
+    for processor in observation.processors:
         for request in socket_state.held_sockets(processor).values():
             yield request.finding
 
 
-def _progress(seen: Observation) -> Iterator[Finding]:
+def _progress(observation: Observation) -> Iterator[Finding]:
     """Yield the stalled processors; only the scheduler watches them for long enough."""
-    for alert in alerts.list_stalls(seen.control, seen.network):
+    for alert in alerts.list_stalls(observation.control, observation.network):
         yield findings.stalled(alert, stalls.named_call(alert.sentence))
 
 
-def _deployments(seen: Observation) -> Iterator[Finding]:
-    for deployment in fleet.deployments(seen.control, seen.network):
+def _deployments(observation: Observation) -> Iterator[Finding]:
+    for deployment in fleet.deployments(observation.control, observation.network):
         if deployment.status is DeploymentStatus.LOST:
             yield findings.failed_deployment(deployment)
 
 
-def _rollouts(seen: Observation) -> Iterator[Finding]:
-    if any(processor.rollout for processor in seen.processors):
-        for rollout in seen.control.store.rollouts.active(seen.network):
+def _rollouts(observation: Observation) -> Iterator[Finding]:
+    if any(processor.rollout for processor in observation.processors):
+        for rollout in observation.control.store.rollouts.active(observation.network):
             yield from rollout_reports.findings(rollout)
 
 
-def _queues(seen: Observation) -> Iterator[Finding]:
-    return filter(None, map(blocked_messages.finding, seen.queues or ()))
+def _queues(observation: Observation) -> Iterator[Finding]:
+    return filter(None, map(blocked_messages.finding, observation.queues or ()))
 
 
-def _queue_limits(seen: Observation) -> Iterator[Finding]:
-    outdated = outdated_queues.names(seen.control, seen.network) if seen.queues else set()
-    for row in seen.queues or ():
+def _queue_limits(observation: Observation) -> Iterator[Finding]:
+    outdated = (
+        outdated_queues.names(observation.control, observation.network)
+        if observation.queues
+        else set()
+    )
+    for row in observation.queues or ():
         if row.name in outdated:
             yield Finding(
-                "queue limits", Severity.WARNING,
+                "queue limits",
+                Severity.WARNING,
                 f"queue {row.name} keeps its former `max_length` or `ttl`",
                 outdated_queues.remedy(row.network, row.reader),
-                kind="queue", name=row.name, network=row.network, processor=row.reader,
-            )  # fmt: skip
+                kind="queue",
+                name=row.name,
+                network=row.network,
+                processor=row.reader,
+            )
 
 
-def _joins(seen: Observation) -> Iterator[Finding]:
-    """Yield the joins that their runs cannot complete, and those that have waited long without being meant to."""
-    now, incomplete = seen.control.clock.now(), seen.control.store.traffic.joins.incomplete
+def _joins(observation: Observation) -> Iterator[Finding]:
+    """Yield the joins that their runs cannot complete, and those that wait too long.
+
+    A join waits too long if it has waited long without being meant to.
+    """
+    now = observation.control.clock.now()
+    incomplete = observation.control.store.traffic.joins.incomplete
     expected = [
         socket_queue(processor.network, processor.name, socket.name)
-        for processor in seen.processors
+        for processor in observation.processors
         for socket in processor.spec.sockets
         if socket.join.field or socket.join.timeout
     ]
     explained: dict[str, IncompleteJoins] = {}
     for runs in findings.JOIN_CAUSES:
         before = now - (findings.BRIEF_JOIN if runs else findings.LONG_JOIN)
-        for joins in incomplete(seen.network, before, runs=runs, without=() if runs else expected):
+        for joins in incomplete(
+            observation.network, before, runs=runs, without=() if runs else expected
+        ):
             known = explained.get(joins.socket)
             if known is None or joins.count > known.count or joins.oldest_at < known.oldest_at:
                 explained[joins.socket] = joins
                 yield findings.incomplete_joins(joins, now, runs)
 
 
-def _webhooks(seen: Observation) -> Iterator[Finding]:
-    if any(own.webhook for processor in seen.processors for own in processor.spec.sockets):
-        yield from refused_deliveries(seen.control, seen.network)
+def _webhooks(observation: Observation) -> Iterator[Finding]:
+    if any(
+        socket.webhook for processor in observation.processors for socket in processor.spec.sockets
+    ):
+        yield from refused_deliveries(observation.control, observation.network)
 
 
 def refused_deliveries(control: Control, network: str) -> list[Finding]:
@@ -217,105 +236,126 @@ def refused_deliveries(control: Control, network: str) -> list[Finding]:
     )
     return distinct(
         Finding(
-            "webhooks", Severity.WARNING, f"webhook {event.object} refused deliveries: {event.note}",
-            details=f" ({age(event.at, now)} ago)", kind="socket", name=event.object,
-            network=event.network, processor=processor_of(SocketName(event.object)),
+            "webhooks",
+            Severity.WARNING,
+            f"webhook {event.object} refused deliveries: {event.note}",
+            details=f" ({age(event.at, now)} ago)",
+            kind="socket",
+            name=event.object,
+            network=event.network,
+            processor=processor_of(SocketName(event.object)),
         )
         for event in reversed(events)
-    )  # fmt: skip
+    )
 
 
-def _schedules(seen: Observation) -> Iterator[Finding]:
+def _schedules(observation: Observation) -> Iterator[Finding]:
     """Yield the times of a calendar that the default of `catchup` has recently left out."""
-    store = seen.control.store
-    since = seen.control.clock.now() - _RECENT_SKIP
+    store = observation.control.store
+    since = observation.control.clock.now() - _RECENT_SKIP
     events = store.events.list(
         "schedule",
-        network=seen.network,
+        network=observation.network,
         action="missed",
         since=since,
         newest=True,
         limit=_MOST_SKIPS,
     )
     skips = [event for event in events if f"catchup: {Catchup.ONCE}" in event.note]
-    for socket in store.flows.sockets(seen.network) if skips else ():
+    if not skips:
+        return
+    for socket in store.flows.sockets(observation.network):
         if not (socket.spec.schedule and socket.spec.schedule.cron):
             continue
         for event in skips:
             if (event.network, event.object) == (socket.network, socket.name):
                 yield Finding(
-                    "schedules", Severity.NOTICE, f"schedule {socket.name} has {event.note}",
+                    "schedules",
+                    Severity.NOTICE,
+                    f"schedule {socket.name} has {event.note}",
                     f"flowctl schedule backfill {socket.address} --from TIME",
-                    kind="socket", name=socket.name, network=socket.network, processor=socket.processor,
-                )  # fmt: skip
+                    kind="socket",
+                    name=socket.name,
+                    network=socket.network,
+                    processor=socket.processor,
+                )
 
 
-def _calls(seen: Observation) -> Iterator[Finding]:
-    return (finding for finding, _ in recent_failures(seen.control, seen.network))
+def _calls(observation: Observation) -> Iterator[Finding]:
+    return (finding for finding, _ in recent_failures(observation.control, observation.network))
 
 
 def recent_failures(control: Control, network: str = "") -> list[tuple[Finding, int]]:
-    """Return a finding for each processor whose calls failed in the last minute, with their number."""
+    """Return a finding and a count for each processor whose calls failed in the last minute."""
     recent = CallFilter(
-        network=network, status=(CallStatus.FAILED,), limit=_MOST_FAILURES, most=1,
+        network=network,
+        status=(CallStatus.FAILED,),
+        limit=_MOST_FAILURES,
+        most=1,
         since=control.clock.now() - timedelta(minutes=1),
-    )  # fmt: skip
+    )
     records = control.store.traffic.calls
+    if not records.count(recent):
+        return []
     failed: dict[tuple[str, str], list[Call]] = {}
-    for call in records.page(recent)[0] if records.count(recent) else ():
+    for call in records.page(recent)[0]:
         failed.setdefault((call.network, processor_of(call.socket)), []).append(call)
     return [(_failed_calls(control, calls), len(calls)) for _, calls in sorted(failed.items())]
 
 
 def _failed_calls(control: Control, calls: Sequence[Call]) -> Finding:
-    """Return the finding about the failed calls of a processor; it names the tasks if there are several."""
+    """Return the finding about a processor's failed calls; with several tasks, it names them."""
     last = calls[0]
     has_several = len(control.store.flows.sockets(last.network, processor_of(last.socket))) > 1
     sockets = [call.socket for call in calls] if has_several else []
     return findings.failed_calls(last, len(calls), "in the last minute", sockets)
 
 
-def _library(seen: Observation) -> Iterator[Finding]:
+def _library(observation: Observation) -> Iterator[Finding]:
     processors: dict[str, Processor] = {
-        item.address: item for item in seen.processors if item.spec.library
+        processor.address: processor
+        for processor in observation.processors
+        if processor.spec.library
     }
     if processors:
         from flowctl.services.editing import library  # loads the recipe parser
 
-        for outdated in library.find_outdated(seen.control, processors.values()):
+        for outdated in library.find_outdated(observation.control, processors.values()):
             yield findings.about(processors[outdated.address], outdated.text, outdated.remedy)
 
 
-def _copies(seen: Observation) -> Iterator[Finding]:
-    if users := {processor.network for processor in seen.processors if processor.spec.network}:
+def _copies(observation: Observation) -> Iterator[Finding]:
+    if users := {
+        processor.network for processor in observation.processors if processor.spec.network
+    }:
         from flowctl.services.networks import outdated_copies
 
         yield from filter(
-            None, (outdated_copies.check(seen.control, name) for name in sorted(users))
+            None, (outdated_copies.check(observation.control, name) for name in sorted(users))
         )
 
 
-def _clocks(seen: Observation) -> Iterator[Finding]:
-    """Check the clock of this host, and of agents that cannot compare theirs with the database's."""
-    clock = seen.control.clock
-    found = [findings.wrong_clock(round(host_offset(clock)))]
-    for agent in seen.agents:
+def _clocks(observation: Observation) -> Iterator[Finding]:
+    """Check the clock of this host, and of agents that cannot compare theirs to the database."""
+    clock = observation.control.clock
+    wrong_clocks = [findings.wrong_clock(round(host_offset(clock)))]
+    for agent in observation.agents:
         ahead = (agent.heartbeat_at - clock.now()).total_seconds()
         if ahead > _SKEW and not agent.resources.clock_offset:
-            found.append(findings.wrong_clock(round(ahead), agent.name))
-    return filter(None, found)
+            wrong_clocks.append(findings.wrong_clock(round(ahead), agent.name))
+    return filter(None, wrong_clocks)
 
 
-def _transactions(seen: Observation) -> Iterator[Finding]:
-    if seen.control.store.events.has_moved():
+def _transactions(observation: Observation) -> Iterator[Finding]:
+    if observation.control.store.events.has_moved():
         text = (
             "the database was moved from another server:"
             " `listen`, adaptors and counters of calls wait until its events are renumbered"
         )
         remedy = "the scheduler does that when it runs; or: flowctl db migrate"
         yield Finding("transactions", Severity.NOTICE, text, remedy)
-    since = seen.control.store.events.first_held_at()
-    seconds = (seen.control.clock.now() - since).total_seconds() if since else 0.0
+    since = observation.control.store.events.first_held_at()
+    seconds = (observation.control.clock.now() - since).total_seconds() if since else 0.0
     if seconds >= _LONG_TRANSACTION:
         text = (
             f"a transaction in the database has been open for {duration(seconds)}:"
@@ -325,20 +365,28 @@ def _transactions(seen: Observation) -> Iterator[Finding]:
         yield Finding("transactions", Severity.NOTICE, text, remedy)
 
 
-def _alerts(seen: Observation) -> Iterator[Finding]:
+def _alerts(observation: Observation) -> Iterator[Finding]:
     """Yield the active alerts about what only the scheduler measures."""
-    for alert in alerts.list_alerts(seen.control, seen.network):
+    for alert in alerts.list_alerts(observation.control, observation.network):
         if alert.rule in CHECKED_RULES or alert.rule == NO_PROGRESS:
             continue
         severity = Severity.WARNING if alert.severity == "critical" else Severity.NOTICE
         kind, name = subject(alert.kind, alert.object, alert.name)
-        readers = (row.reader for row in seen.queues or () if (kind, name) == ("queue", row.name))
+        readers = (
+            row.reader for row in observation.queues or () if (kind, name) == ("queue", row.name)
+        )
         yield Finding(
-            "alerts", Severity.ERROR if alert.kind == "adaptor" else severity, alert.sentence,
-            details=f", since {age(alert.at, seen.control.clock.now())}",
-            kind=kind, name=name, network=alert.network,
-            processor=processor_of(SocketName(name)) if kind in ("processor", "socket") else next(readers, ""),
-        )  # fmt: skip
+            "alerts",
+            Severity.ERROR if alert.kind == "adaptor" else severity,
+            alert.sentence,
+            details=f", since {age(alert.at, observation.control.clock.now())}",
+            kind=kind,
+            name=name,
+            network=alert.network,
+            processor=processor_of(SocketName(name))
+            if kind in ("processor", "socket")
+            else next(readers, ""),
+        )
 
 
 CHECKS: tuple[Callable[[Observation], Iterable[Finding]], ...] = (

@@ -1,7 +1,7 @@
 """The metrics of the whole cluster, for Prometheus.
 
-There is one series for each existing object and alert, and a fixed number for each processor and task: none for calls,
-runs or errors, whose number is unbounded.
+There is one series for each existing object and alert, and a fixed number for each processor and
+task: none for calls, runs or errors, whose number is unbounded.
 """
 
 from __future__ import annotations
@@ -98,7 +98,10 @@ class _Counted(NamedTuple):
 
 
 def _all_calls(processors: Sequence[Processor], totals: Totals) -> Iterator[Metric]:
-    """Yield the calls by processor and by task, under separate names, so that no sum counts one twice."""
+    """Yield the calls by processor and by task.
+
+    They have separate names, so that no sum counts one twice.
+    """
     wholes = []
     tasks = []
     for processor in processors:
@@ -106,10 +109,10 @@ def _all_calls(processors: Sequence[Processor], totals: Totals) -> Iterator[Metr
         track = processor.spec.track
         wholes.append(_Counted(place, track, totals.get(place, Counter())))
         for socket in processor.spec.sockets:
-            own = totals.get(
+            task_totals = totals.get(
                 (processor.network, socket_name(processor.name, socket.name)), Counter()
             )
-            tasks.append(_Counted((*place, socket.name), track, own))
+            tasks.append(_Counted((*place, socket.name), track, task_totals))
     yield from _calls("flowctl", _PROCESSOR, wholes)
     yield from _calls("flowctl_task", _TASK, tasks)
 
@@ -124,15 +127,15 @@ def _calls(prefix: str, labels: Sequence[str], counted: Iterable[_Counted]) -> I
     durations = HistogramMetricFamily(
         f"{prefix}_call_duration_seconds", "Duration of calls that ended", labels=labels
     )
-    for place, track, found in counted:
+    for place, track, totals in counted:
         outcomes = _RECORDED[track]
         for outcome in outcomes:
-            ended.add_metric((*place, outcome), found[outcome])
-        retries.add_metric(place, found[CallStatus.RETRYING])
+            ended.add_metric((*place, outcome), totals[outcome])
+        retries.add_metric(place, totals[CallStatus.RETRYING])
         if outcomes == OUTCOMES:
-            counts = accumulate(found[name] for name in RANGES)
+            counts = accumulate(totals[name] for name in RANGES)
             buckets = list(zip(RANGES, counts, strict=True))
-            durations.add_metric(place, buckets, found[MICROSECONDS] / 1e6)
+            durations.add_metric(place, buckets, totals[MICROSECONDS] / 1e6)
     yield from (ended, retries, durations)
 
 
@@ -147,14 +150,14 @@ def _processors(processors: Sequence[Processor], workers: Iterable[Worker]) -> I
         (
             "concurrency",
             "Calls that can run at the same time now",
-            lambda found: found.running_concurrency,
+            lambda processor: processor.running_concurrency,
         ),
-        ("busy_executors", "Calls that run now", lambda found: busy[_place(found)]),
-        ("memory_bytes", "Memory of the workers", lambda found: memory[_place(found)]),
-        ("failing", "Whether it cannot start", lambda found: int(bool(found.error))),
+        ("busy_executors", "Calls that run now", lambda processor: busy[_place(processor)]),
+        ("memory_bytes", "Memory of the workers", lambda processor: memory[_place(processor)]),
+        ("failing", "Whether it cannot start", lambda processor: int(bool(processor.error))),
     )
     for name, text, read in figures:
-        rows = ((_place(found), read(found)) for found in processors)
+        rows = ((_place(processor), read(processor)) for processor in processors)
         yield _gauge(f"processor_{name}", text, _PROCESSOR, rows)
 
 
@@ -206,14 +209,18 @@ def _task_queues(rows: Iterable[QueueRow], depths: Mapping[str, Depth]) -> Itera
 def _waits(control: Control) -> Iterator[Metric]:
     flows = control.store.flows
     now = control.clock.now()
-    found = [
+    labelled = [
         ((wait.network, processor_of(wait.socket), wait.socket, wait.reason), wait)
         for wait in waits.of_sockets(control, flows.sockets(), flows.plugs(), groups=0)
     ]
     labels = (*_PROCESSOR, "socket", "reason")
     text = "Calls that are held, delayed or in a join"
-    yield _gauge("waiting_calls", text, labels, ((values, wait.count) for values, wait in found))
-    ages = ((values, (now - w.oldest_at).total_seconds()) for values, w in found if w.oldest_at)
+    yield _gauge("waiting_calls", text, labels, ((values, wait.count) for values, wait in labelled))
+    ages = (
+        (values, (now - wait.oldest_at).total_seconds())
+        for values, wait in labelled
+        if wait.oldest_at
+    )
     yield _gauge("oldest_wait_seconds", "Time that the oldest of them has waited", labels, ages)
 
 

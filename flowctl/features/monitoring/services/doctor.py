@@ -49,21 +49,22 @@ class _Check(NamedTuple):
 def examine(control: Control, management: str | None = None) -> list[Finding]:
     """Check the installation, then the cluster; a check that raises an error is a finding itself.
 
-    `management` is the URL of the management API of RabbitMQ: empty for the default, None to leave it alone.
+    `management` is the URL of the management API of RabbitMQ: empty for the default, None to leave
+    it alone.
     """
-    found: list[Finding] = []
+    results: list[Finding] = []
     for check in (*_CHECKS, *(() if management is None else _management_checks(management))):
-        if not check.needs & _failure_reasons(found):
-            found += _run(check, control)
-    failed = _failure_reasons(found)
+        if not check.needs & _failure_reasons(results):
+            results += _run(check, control)
+    failed = _failure_reasons(results)
     if "database" not in failed:
         cluster = partial(_cluster, with_broker="broker" not in failed)
-        found += _run(_Check("daemons", cluster), control)
-    return checks.distinct(found)
+        results += _run(_Check("daemons", cluster), control)
+    return checks.distinct(results)
 
 
-def _failure_reasons(found: Iterable[Finding]) -> set[str]:
-    return {finding.check for finding in found if finding.severity is Severity.CRITICAL}
+def _failure_reasons(results: Iterable[Finding]) -> set[str]:
+    return {finding.check for finding in results if finding.severity is Severity.CRITICAL}
 
 
 def _run(check: _Check, control: Control) -> list[Finding]:
@@ -76,28 +77,30 @@ def _run(check: _Check, control: Control) -> list[Finding]:
 def _cluster(control: Control, *, with_broker: bool) -> Iterator[Finding]:
     """Yield what is well with the daemons and clocks, and the findings of `flowctl status`."""
     try:
-        seen = checks.observe(control, with_broker=with_broker)
+        observation = checks.observe(control, with_broker=with_broker)
     except FlowError:  # not all accounts may count messages; another cause is raised again
-        seen = checks.observe(control, with_broker=False)
-    found = checks.run(seen)
-    running = sum(agent.status is AgentStatus.RUNNING for agent in seen.agents)
-    leader = seen.leader
+        observation = checks.observe(control, with_broker=False)
+    results = checks.run(observation)
+    running = sum(agent.status is AgentStatus.RUNNING for agent in observation.agents)
+    leader = observation.leader
     passed = {
         "scheduler": _describe_schedulers(control, leader) if leader else "",
-        "agents": f"{running} of {len(seen.agents)} running",
+        "agents": f"{running} of {len(observation.agents)} running",
         "clock": f"{control.clock.now():%Y-%m-%d %H:%M:%S} UTC",
     }
     for name, text in passed.items():
-        if not any(finding.check == name for finding in found):
+        if not any(finding.check == name for finding in results):
             yield Finding(name, Severity.OK, text)
-    yield from found
+    yield from results
 
 
 def _describe_schedulers(control: Control, leader: Lease) -> str:
     text = f"{leader.holder} is the leader, term {leader.term}"
     with suppress(Denied):
-        found = fleet.schedulers(control)
-        if standbys := [item.holder for item in found if item.role is SchedulerRole.STANDBY]:
+        schedulers = fleet.schedulers(control)
+        if standbys := [
+            scheduler.holder for scheduler in schedulers if scheduler.role is SchedulerRole.STANDBY
+        ]:
             text += f"; standby: {', '.join(standbys)}"
     return text
 
@@ -149,7 +152,7 @@ def _home(control: Control) -> Iterator[Finding]:
 
 def _disk(control: Control) -> Iterator[Finding]:
     data = control.settings.paths.data
-    folder = next(item for item in (data, *data.parents) if item.exists())
+    folder = next(path for path in (data, *data.parents) if path.exists())
     free = shutil.disk_usage(folder).free
     low = free < _LOW_DISK
     text = f"{free / 1024**3:.1f} GiB free at {folder}"
@@ -159,13 +162,13 @@ def _disk(control: Control) -> Iterator[Finding]:
 
 
 def _database(control: Control) -> Iterator[Finding]:
-    found, required = control.store.schema()
-    if found != required:
-        text = f"schema {found}, this flowctl needs {required}"
-        remedy = "flowctl db migrate" if found < required else "upgrade flowctl on this host"
+    present, required = control.store.schema()
+    if present != required:
+        text = f"schema {present}, this flowctl needs {required}"
+        remedy = "flowctl db migrate" if present < required else "upgrade flowctl on this host"
         yield Finding("database", Severity.CRITICAL, text, remedy)
     else:
-        yield _release("database", f"{control.store.check()}, schema {found}")
+        yield _release("database", f"{control.store.check()}, schema {present}")
 
 
 def _connections(control: Control) -> Iterator[Finding]:
@@ -186,7 +189,10 @@ def _durability(control: Control) -> Iterator[Finding]:
         remedy = "set synchronous_commit = on"
     elif settings.standbys and not waits_for_standby:
         cause = "Postgres replicates asynchronously: a failover"
-        remedy = "if a standby may be promoted, set synchronous_standby_names and synchronous_commit = on"
+        remedy = (
+            "if a standby may be promoted, set synchronous_standby_names and "
+            "synchronous_commit = on"
+        )
     else:
         return
     text = f"{cause} loses the last results, and their calls do not run again"
@@ -204,14 +210,14 @@ def _broker(control: Control) -> Iterator[Finding]:
 
 def _certificates(control: Control) -> Iterator[Finding]:
     """Name the certificates that connections verify, and warn before they expire."""
-    for found in certificates.in_use(control.settings):
-        yield findings.certificate(found.name, found.expires_at, control.clock.now())
+    for certificate in certificates.in_use(control.settings):
+        yield findings.certificate(certificate.name, certificate.expires_at, control.clock.now())
 
 
 def _rights(control: Control) -> Iterator[Finding]:
     """Name what the broker does not permit this user, tried on one queue of each network."""
-    own = control.store.accounts.current()
-    if own is not None and own.role is not Role.SCHEDULER:
+    account = control.store.accounts.current()
+    if account is not None and account.role is not Role.SCHEDULER:
         return  # only schedulers need the permissions that are tried
     sockets = {socket.network: socket for socket in control.store.flows.sockets()}
     specs = [queues.socket_specs(socket)[0] for socket in sockets.values()]
@@ -221,19 +227,19 @@ def _rights(control: Control) -> Iterator[Finding]:
 
 def _isolation(control: Control, management: str) -> Iterator[Finding]:
     """Warn if accounts can use queues of other applications; only administrators can list these."""
-    own = control.store.accounts.current()
-    if not control.settings.shared or (own is not None and not own.may(Right.ADMINISTER)):
+    account = control.store.accounts.current()
+    if not control.settings.shared or (account is not None and not account.may(Right.ADMINISTER)):
         return
     if not (accounts := control.store.accounts.list_accounts()):
         return
     try:
-        found = shared_broker.exposure(control, accounts, management)
+        exposure = shared_broker.exposure(control, accounts, management)
     except Unavailable as error:
         text = f"not checked: {error.message}"
         yield Finding("isolation", Severity.NOTICE, text, error.remedy)
         return
-    if found:
-        yield Finding("isolation", Severity.NOTICE, found, shared_broker.REMEDY)
+    if exposure:
+        yield Finding("isolation", Severity.NOTICE, exposure, shared_broker.REMEDY)
     else:
         text = "no account can use queues of other applications in the virtual host"
         yield Finding("isolation", Severity.OK, text)
@@ -311,17 +317,24 @@ def _containers(control: Control) -> Iterator[Finding]:
     agents = [agent for agent in fleet.agents(control) if agent.status not in GONE]
     reason, remedy = why_forbidden(agents)
     if reason:
-        is_needed = any(item.spec.container.image for item in control.store.flows.processors())
+        is_needed = any(
+            processor.spec.container.image for processor in control.store.flows.processors()
+        )
         severity = Severity.NOTICE if is_needed else Severity.OK
         yield Finding("containers", severity, reason, remedy)
 
 
 def _versions(control: Control) -> Iterator[Finding]:
-    """Name the daemons of other releases; the checks of the cluster compare workers with their agents."""
+    """Name the daemons of other releases.
+
+    The checks of the cluster compare workers with their agents.
+    """
     daemons = {
         "agents": {agent.name: agent.version for agent in fleet.agents(control)},
         "schedulers": {
-            item.name: item.release for item in fleet.schedulers(control) if item.is_running
+            scheduler.name: scheduler.release
+            for scheduler in fleet.schedulers(control)
+            if scheduler.is_running
         },
     }
     for kind, releases in daemons.items():

@@ -57,7 +57,10 @@ SPAN = 20.0
 _DOMINANT = 0.25
 """The part of the work of a bottleneck from which its busiest task counts as the cause."""
 UNCHANGED = timedelta(seconds=90)
-"""Maximum age of a sample: the scheduler repeats unchanged ones every minute, or later under load."""
+"""Maximum age of a sample.
+
+The scheduler repeats unchanged ones every minute, or later under load.
+"""
 
 
 @dataclass(frozen=True)
@@ -106,10 +109,10 @@ def with_sends(control: Control, topology: Topology) -> Topology:
 
 def _called_sockets(topology: Topology) -> dict[str, list[str]]:
     """Return the sockets that each canvas of a network calls, by its first socket."""
-    mine = address_prefix(topology.network.name)
+    prefix = address_prefix(topology.network.name)
     return {
         socket_name(processor.name, START): [
-            node.socket.removeprefix(mine)
+            node.socket.removeprefix(prefix)
             for _, node in nodes(expression.read(processor.spec.canvas))
             if isinstance(node, Step)
         ]
@@ -167,10 +170,10 @@ def _depths(
     names: list[str] = [socket.queue for socket in topology.sockets]
     names += [*(plug.queue for plug in topology.plugs), *more]
     try:
-        found = backlog.due_depths(control, names)
+        depths = backlog.due_depths(control, names)
     except BrokerUnavailable:
         return None
-    return {name: found.get(name, Depth()) for name in names}
+    return {name: depths.get(name, Depth()) for name in names}
 
 
 Recorded = Mapping[str, Mapping[str, Sequence[Sample]]]
@@ -182,16 +185,17 @@ def queue_samples(
 ) -> Recorded:
     """Return the recorded depths of the queues of a network from a moment on.
 
-    A value that stays the same is sampled only once in `UNCHANGED`, so earlier samples are included.
+    A value that stays the same is sampled only once in `UNCHANGED`, so earlier samples are
+    included.
     """
-    found: dict[str, dict[str, list[Sample]]] = {}
+    recorded: dict[str, dict[str, list[Sample]]] = {}
     for metric in ("ready", "unacked"):
         for sample in control.store.scheduling.samples(
             "queue", "", metric, since - UNCHANGED, until
         ):
             if sample.object.startswith(queue_prefix(network)):
-                found.setdefault(sample.object, {}).setdefault(metric, []).append(sample)
-    return found
+                recorded.setdefault(sample.object, {}).setdefault(metric, []).append(sample)
+    return recorded
 
 
 def depths_at(recorded: Recorded, moment: datetime) -> dict[str, tuple[datetime, float]]:
@@ -297,7 +301,9 @@ class FlowMeter:
 
     @cached_property
     def _concurrency(self) -> dict[str, int]:
-        return {item.name: item.running_concurrency for item in self.topology.processors}
+        return {
+            processor.name: processor.running_concurrency for processor in self.topology.processors
+        }
 
     @cached_property
     def _came(self) -> dict[str, list[InputRate]]:
@@ -307,8 +313,8 @@ class FlowMeter:
     @cached_property
     def _direct(self) -> dict[str, list[InputRate]]:
         """The calls that came over no plug of this network, by socket."""
-        own = {plug.name for plug in self.topology.plugs}
-        sent = [pace for pace in self.paces if pace.plug not in own]
+        plug_names = {plug.name for plug in self.topology.plugs}
+        sent = [pace for pace in self.paces if pace.plug not in plug_names]
         return group_by(sent, lambda pace: pace.socket)
 
     @cached_property
@@ -374,18 +380,20 @@ class FlowMeter:
         return rate.calls / rate.per * (workers if rate.scope is RateScope.WORKER else 1)
 
     def _utilisation(self, processor: Processor) -> float | None:
-        """Return the utilisation of a processor, from the duration of its calls or the state of its workers."""
+        """Return the utilisation of a processor, from its calls' durations or its workers."""
         ran = self._ran.get(processor.name, ())
         if processor.running_concurrency and sum(pace.calls for pace in ran) >= 10:
             spent = sum(pace.seconds for pace in ran)
             return min(1.0, spent / (self._span * processor.running_concurrency))
-        mine = self._serving.get(processor.name, ())
+        workers = self._serving.get(processor.name, ())
         is_shared = processor.spec.calls_per_executor > 1
         capacity = (
-            processor.running_concurrency if is_shared else sum(worker.executors for worker in mine)
+            processor.running_concurrency
+            if is_shared
+            else sum(worker.executors for worker in workers)
         )
         # Executors that are being replaced finish their calls, and are busy but not counted.
-        return min(1.0, sum(worker.busy for worker in mine) / capacity) if capacity else None
+        return min(1.0, sum(worker.busy for worker in workers) / capacity) if capacity else None
 
     def _flows(self, plugs: Mapping[str, PlugLive]) -> list[PlugRate]:
         return [
@@ -432,21 +440,21 @@ class FlowMeter:
             for calls in self._long_calls.values()
             for call in calls
         ]
-        found: defaultdict[str, float] = defaultdict(float)
+        spent: defaultdict[str, float] = defaultdict(float)
         for socket, seconds in times:
-            found[socket] += seconds
-            found[processor_of(socket)] += seconds
-        return found
+            spent[socket] += seconds
+            spent[processor_of(socket)] += seconds
+        return spent
 
     @cached_property
     def _queued(self) -> Counter[str]:
         """The messages in the queues of each socket."""
-        found: Counter[str] = Counter(
-            {item.name: self.depth(item.queue) or 0 for item in self.topology.sockets}
+        queued: Counter[str] = Counter(
+            {socket.name: self.depth(socket.queue) or 0 for socket in self.topology.sockets}
         )
         for plug in self.topology.plugs:
-            found[plug.spec.target] += self.depth(plug.queue) or 0
-        return found
+            queued[plug.spec.target] += self.depth(plug.queue) or 0
+        return queued
 
     def _with_cause(self, limit: Limit) -> Limit:
         """Name the task that takes the time of a bottleneck, or else the one whose calls wait."""
@@ -463,7 +471,7 @@ class FlowMeter:
         return structs.replace(limit, socket=worst, reason=f"{limit.reason}; {worst} {cause}")
 
     def _task(self, socket: Socket, processor: ProcessorLive, limit: Limit | None) -> ProcessorLive:
-        """Return the numbers of a socket: the state of its processor, with its own figures and verdict."""
+        """Return the numbers of a socket: its processor's state, its own figures and verdict."""
         numbers = structs.replace(
             processor,
             is_task=True,
@@ -478,13 +486,13 @@ class FlowMeter:
         """Return the part of the time of a processor's executors that one of its sockets takes."""
         if len(self._entries[socket.processor]) == 1 or processor.utilisation is None:
             return processor.utilisation
-        own = self._spent[socket.name]
+        spent = self._spent[socket.name]
         whole = self._spent[socket.processor]
-        if not own:
+        if not spent:
             return 0.0 if self._is_counted(socket.name) else None
-        share = own / max(whole, self._span * (processor.running or 0))
+        share = spent / max(whole, self._span * (processor.running or 0))
         if socket.name in self._long_calls:  # workers report only one of them for each socket
-            return max(share, processor.utilisation * own / whole)
+            return max(share, processor.utilisation * spent / whole)
         return share
 
     def _with_calls(self, numbers: ProcessorLive, sockets: Sequence[Socket]) -> ProcessorLive:
@@ -501,8 +509,8 @@ class FlowMeter:
 
 
 def group_by(things: Iterable[T], key: Callable[[T], K]) -> dict[K, list[T]]:
-    """Return things by what `key` says of each."""
-    found: dict[K, list[T]] = {}
+    """Return things grouped by their keys."""
+    groups: dict[K, list[T]] = {}
     for thing in things:
-        found.setdefault(key(thing), []).append(thing)
-    return found
+        groups.setdefault(key(thing), []).append(thing)
+    return groups

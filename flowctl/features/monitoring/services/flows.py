@@ -25,52 +25,60 @@ def list_flows(control: Control, network: str = "") -> list[NetworkRow]:
     for record in locks.with_locks(control, store.flows.networks()):
         if network not in ("", record.name):
             continue
-        own = [processor for processor in processors if processor.network == record.name]
-        wrong = [found.sentence for item in own if not (found := check_desired(item)).done]
+        network_processors = [
+            processor for processor in processors if processor.network == record.name
+        ]
+        states = [check_desired(processor) for processor in network_processors]
+        reasons = [state.sentence for state in states if not state.done]
         ready, dead = depths.get(record.name, (0, 0)) if depths is not None else (None, None)
         rows.append(
             NetworkRow(
                 name=record.name,
-                status=_status(own, is_ready=not wrong),
-                processors=len(own),
+                status=_status(network_processors, is_ready=not reasons),
+                processors=len(network_processors),
                 plugs=sum(plug.network == record.name for plug in plugs),
-                concurrency=sum(item.spec.concurrency for item in own),
-                running_concurrency=sum(item.running_concurrency for item in own),
+                concurrency=sum(processor.spec.concurrency for processor in network_processors),
+                running_concurrency=sum(
+                    processor.running_concurrency for processor in network_processors
+                ),
                 workers=sum(worker.network == record.name for worker in workers),
                 ready=ready,
                 dead=dead,
                 revision=record.revision,
                 updated_at=record.updated_at,
-                reason=wrong[0] if wrong else "",
+                reason=reasons[0] if reasons else "",
                 lock=record.lock,
             )
-        )  # fmt: skip
+        )
     return rows
 
 
 def _status(processors: Sequence[Processor], *, is_ready: bool) -> str:
     """Return the status of a network with these processors."""
-    if any(item.error for item in processors):
+    if any(processor.error for processor in processors):
         return "error"
     if not is_ready:
         return "starting"
-    requested = {item.requested_status for item in processors}
+    requested = {processor.requested_status for processor in processors}
     if len(requested) == 1 and requested <= {Desired.PAUSED, Desired.STOPPED}:
         return str(*requested)
     return "running" if processors else "ready"
 
 
 def _depths(control: Control, network: str) -> dict[str, tuple[int, int]] | None:
-    """Return the number of waiting messages and dead letters by network; None if the broker is unavailable."""
+    """Return the number of waiting messages and dead letters by network.
+
+    The result is None if the broker is unavailable.
+    """
     rows = queues.rows_of(control, network)
     try:
         held = queues.count_waiting(control, [row.name for row in rows])
     except BrokerUnavailable:
         return None
-    found: dict[str, tuple[int, int]] = {}
+    by_network: dict[str, tuple[int, int]] = {}
     for row in rows:
-        ready, dead = found.get(row.network, (0, 0))
+        ready, dead = by_network.get(row.network, (0, 0))
         more = held.get(row.name, 0)
         is_dead = row.role == "dead"
-        found[row.network] = (ready + more * (not is_dead), dead + more * is_dead)
-    return found
+        by_network[row.network] = (ready, dead + more) if is_dead else (ready + more, dead)
+    return by_network

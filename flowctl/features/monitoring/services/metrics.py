@@ -1,7 +1,7 @@
 """The charts of one object, from the samples of the scheduler.
 
-A level, such as the depth of a queue, is recorded when it changes and is valid until the next sample. Traffic
-is recorded as counts, which are added for each step of a chart.
+A level, such as the depth of a queue, is recorded when it changes and is valid until the next
+sample. Traffic is recorded as counts, which are added for each step of a chart.
 """
 
 from __future__ import annotations
@@ -105,8 +105,13 @@ class SampleCache:
         self._known: dict[object, list[Sample]] = {}
 
     def read(
-        self, control: Control, kind: str, objects: Sequence[str], metrics: Sequence[str], since: datetime
-    ) -> list[Sample]:  # fmt: skip
+        self,
+        control: Control,
+        kind: str,
+        objects: Sequence[str],
+        metrics: Sequence[str],
+        since: datetime,
+    ) -> list[Sample]:
         """Return the samples of several objects and metrics, oldest first."""
         known = self._known.get(key := (kind, tuple(objects), tuple(metrics)), [])
         recent = max(since, known[-1].at - _LATE) if known else since
@@ -118,13 +123,22 @@ class SampleCache:
 
 
 def charts(
-    control: Control, kind: str, name: str = "", *, minutes: float = RECENT, points: int = POINTS,
-    only: Collection[str] = (), cache: SampleCache | None = None,
-) -> dict[str, Chart]:  # fmt: skip
-    """Return the charts of an object by name, those in `CHARTS` or `only` some; none if nothing was recorded.
+    control: Control,
+    kind: str,
+    name: str = "",
+    *,
+    minutes: float = RECENT,
+    points: int = POINTS,
+    only: Collection[str] = (),
+    cache: SampleCache | None = None,
+) -> dict[str, Chart]:
+    """Return the charts of an object by name; none if nothing was recorded.
 
-    They span the samples of the last `minutes`, in at most `points` steps. `name` is an address such as
-    `shop/price` or `shop/price@7`. A processor that stands for a network has the metrics of its copies together.
+    These are the charts in `CHARTS`, or `only` some of them.
+
+    They span the samples of the last `minutes`, in at most `points` steps. `name` is an address
+    such as `shop/price` or `shop/price@7`. A processor that stands for a network has the metrics of
+    its copies together.
     """
     now = control.clock.now()
     earliest = now - timedelta(minutes=minutes, seconds=_HELD)
@@ -140,21 +154,21 @@ def charts(
     shown = {chart: _SERIES[chart] for chart in CHARTS[kind] if not only or chart in only}
     needed = {metric for _, metrics in shown.values() for metric in metrics.values()}
     if kind == "version":
-        found = _of_version(samples, steps)
+        values = _of_version(samples, steps)
     else:
-        found = _measure([s for s in samples if s.metric != BY_VERSION], steps, interval, needed)
+        values = _measure([s for s in samples if s.metric != BY_VERSION], steps, interval, needed)
     if "versions" in shown:
-        found |= (rates := _version_rates(samples, steps))
+        values |= (rates := _version_rates(samples, steps))
         shown["versions"] = Unit.PER_SECOND, {name: name for name in rates}
         if not (rates or only):
             del shown["versions"]
     if end > last and (lease := fleet.last_lease(control)) and lease.expires_at <= now:
         # Without a scheduler, a missing sample does not mean that nothing happened.
         known = max(0, round(steps.place(last)))
-        found = {key: (*row[:known], *[None] * len(row[known:])) for key, row in found.items()}
+        values = {key: (*row[:known], *[None] * len(row[known:])) for key, row in values.items()}
     since, until = (datetime.fromtimestamp(at, now.tzinfo) for at in (begin, end))
     return {
-        chart: Chart(name=chart, unit=unit, begin=since, end=until, series=_series(metrics, found))
+        chart: Chart(name=chart, unit=unit, begin=since, end=until, series=_series(metrics, values))
         for chart, (unit, metrics) in shown.items()
     }
 
@@ -166,13 +180,13 @@ def _of_version(samples: Sequence[Sample], steps: Steps) -> dict[str, Values]:
 
 def _version_rates(samples: Sequence[Sample], steps: Steps) -> dict[str, Values]:
     """Return the calls per second of each version, the newest first."""
-    own: dict[int, list[Sample]] = defaultdict(list)
+    by_version: dict[int, list[Sample]] = defaultdict(list)
     for sample in samples:
         if sample.metric == BY_VERSION and steps.place(sample.at.timestamp()) > 0:
-            own[int(sample.value)].append(sample)
+            by_version[int(sample.value)].append(sample)
     return {
-        f"@{number}": _rates(own[number], steps, _no_depth(steps), ["calls"])["calls"]
-        for number in sorted(own, reverse=True)[:_VERSIONS]
+        f"@{number}": _rates(by_version[number], steps, _no_depth(steps), ["calls"])["calls"]
+        for number in sorted(by_version, reverse=True)[:_VERSIONS]
     }
 
 
@@ -181,10 +195,10 @@ def _no_depth(steps: Steps) -> dict[str, Values]:
     return {"ready": (0.0,) * steps.number}
 
 
-def _series(metrics: Mapping[str, str], found: Mapping[str, Values]) -> tuple[Series, ...]:
+def _series(metrics: Mapping[str, str], values: Mapping[str, Values]) -> tuple[Series, ...]:
     """Return the series that have values."""
-    every = (Series(name, found.get(metric, ())) for name, metric in metrics.items())
-    return tuple(series for series in every if series.last is not None)
+    candidates = (Series(name, values.get(metric, ())) for name, metric in metrics.items())
+    return tuple(series for series in candidates if series.last is not None)
 
 
 def _read(
@@ -199,24 +213,36 @@ def _read(
         return read("network", names, (*_LEVELS[:3], "ready", "dead", "traffic"), since)
     if kind == "version":
         number, ran_by = resolve_version(control, name)
-        every = read("processor", [address_of(*place) for place in ran_by], [BY_VERSION], since)
-        return [sample for sample in every if sample.value == number]
-    found = []
+        version_samples = read(
+            "processor", [address_of(*place) for place in ran_by], [BY_VERSION], since
+        )
+        return [sample for sample in version_samples if sample.value == number]
+    processor_samples = []
     metrics = ["ready", "traffic"]
     if kind == "processor":
         network = network_in(Address(name))
         working = _working_processors(control, Address(name))
-        own = (*_LEVELS[:3], "calls", "failed", "duration", BY_VERSION)
-        found = read(kind, [address_of(network, processor) for processor in working], own, since)
+        processor_metrics = (*_LEVELS[:3], "calls", "failed", "duration", BY_VERSION)
+        processor_samples = read(
+            kind,
+            [address_of(network, processor) for processor in working],
+            processor_metrics,
+            since,
+        )
         names = [row.name for row in queues.rows_of(control, network) if row.reader in working]
     else:
         names = _queues_of(control, kind, name)
         metrics = [*metrics, "in", "out"]
-    return sorted(found + read("queue", names, metrics, since), key=lambda sample: sample.at)
+    return sorted(
+        processor_samples + read("queue", names, metrics, since), key=lambda sample: sample.at
+    )
 
 
 def _queues_of(control: Control, kind: str, name: str) -> list[str]:
-    """Return the queue of a plug or a queue itself; for a socket, all that it reads and its dead letters."""
+    """Return the queue of a plug or a queue itself.
+
+    For a socket, return all queues that it reads, and its dead letters.
+    """
     queue = queues.find(control, name)
     if kind != "socket":
         return [queue]
@@ -238,7 +264,10 @@ def _working_processors(control: Control, address: Address) -> list[str]:
 def _measure(
     samples: Sequence[Sample], steps: Steps, interval: float, needed: Collection[str]
 ) -> dict[str, Values]:
-    """Return the values of each metric, at least of the needed ones; those of several objects are added."""
+    """Return the values of each metric, at least of the needed ones.
+
+    Those of several objects are added.
+    """
     timed: dict[tuple[str, str], list[TimedValue]] = defaultdict(list)
     for sample in samples:
         if not sample.traffic:
@@ -249,11 +278,13 @@ def _measure(
     parts: dict[str, list[Values]] = defaultdict(list)
     for (metric, _), values in timed.items():
         parts[metric].append(resample(values, steps, _HELD))
-    found = {metric: tuple(map(_sum, zip(*rows, strict=True))) for metric, rows in parts.items()}
+    by_metric = {
+        metric: tuple(map(_sum, zip(*rows, strict=True))) for metric, rows in parts.items()
+    }
     if len(parts["duration"]) > 1:  # means cannot be added
-        del found["duration"]
-    found |= _rates(samples, steps, found, [name for name in _COUNTS if name in needed])
-    return found | (_durations(samples, steps) if "duration" in needed else {})
+        del by_metric["duration"]
+    by_metric |= _rates(samples, steps, by_metric, [name for name in _COUNTS if name in needed])
+    return by_metric | (_durations(samples, steps) if "duration" in needed else {})
 
 
 def _sum(values: Values) -> float | None:
@@ -264,7 +295,10 @@ def _sum(values: Values) -> float | None:
 def _rates(
     samples: Sequence[Sample], steps: Steps, levels: Mapping[str, Values], names: Sequence[str]
 ) -> dict[str, Values]:
-    """Return the counts per second. A step without traffic has zero if depths were recorded in it."""
+    """Return the counts per second.
+
+    A step without traffic has zero if depths were recorded in it.
+    """
     seconds = (steps.end - steps.begin) / steps.number
     sums: dict[int, list[float]] = defaultdict(lambda: [0.0] * len(names))
     for sample in samples:
@@ -279,16 +313,16 @@ def _rates(
                 for index, count in enumerate(counts):
                     row[index] += count * share
     idle = [None if depth is None else 0.0 for depth in levels.get("ready", [None] * steps.number)]
-    found: dict[str, Values] = {}
+    rates: dict[str, Values] = {}
     for index, name in enumerate(names):
         former = next((levels[key] for key in _FORMER.get(name, ()) if key in levels), idle)
-        found[name] = tuple(
+        rates[name] = tuple(
             round(max(0.0, sums[step][index]), 3)
             if step in sums
             else (idle[step] if former[step] is None else former[step])
             for step in range(steps.number)
         )
-    return found
+    return rates
 
 
 def _durations(samples: Sequence[Sample], steps: Steps) -> dict[str, Values]:
@@ -305,7 +339,10 @@ def _durations(samples: Sequence[Sample], steps: Steps) -> dict[str, Values]:
 
 
 def recent_cpu(control: Control, agent: str, points: int) -> Values:
-    """Return the CPU usage of a host in the last `RECENT` minutes, in percent; empty without samples."""
+    """Return the CPU usage of a host in the last `RECENT` minutes, in percent.
+
+    The result is empty without samples.
+    """
     end = control.clock.now()
     begin = end - timedelta(minutes=RECENT)
     samples = control.store.scheduling.samples(
@@ -316,17 +353,19 @@ def recent_cpu(control: Control, agent: str, points: int) -> Values:
 
 
 def resample(values: Sequence[TimedValue], steps: Steps, held: float = float("inf")) -> Values:
-    """Return the value at the end of each step; None before the first, and `held` seconds after the last.
+    """Return the value at the end of each step.
+
+    It is None before the first value, and `held` seconds after the last.
 
     >>> resample([TimedValue(0, 1.0), TimedValue(5, 3.0)], Steps(-2, 13, 5), held=6)
     (1.0, 1.0, 3.0, 3.0, None)
     """
-    found: list[float | None] = []
+    resampled: list[float | None] = []
     index = 0
     for step in range(1, steps.number + 1):
         until = steps.begin + (steps.end - steps.begin) * step / steps.number
         while index < len(values) and values[index].at <= until:
             index += 1
         is_valid = index and until - values[index - 1].at <= held
-        found.append(values[index - 1].value if is_valid else None)
-    return tuple(found)
+        resampled.append(values[index - 1].value if is_valid else None)
+    return tuple(resampled)

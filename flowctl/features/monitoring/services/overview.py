@@ -11,17 +11,20 @@ _POINTS = 60
 
 def read(control: Control, network: str = "") -> Overview:
     """Return the overview of one network, or of all if `network` is empty."""
-    seen = checks.observe(control, network, may_write=False)  # it is read every few seconds
-    numbers = queue_rates.measure(control, seen.network)
-    queues = queue_rates.with_rates([row for row in seen.queues or () if row.total], numbers)
+    observation = checks.observe(control, network, may_write=False)  # it is read every few seconds
+    numbers = queue_rates.measure(control, observation.network)
+    queues = queue_rates.with_rates([row for row in observation.queues or () if row.total], numbers)
     return Overview(
         at=control.clock.now(),
-        leader=seen.leader,
-        findings=(*checks.run(seen), *queue_rates.bottlenecks(numbers)),
-        flows=tuple(flows.list_flows(control, seen.network)),
-        agents=tuple(seen.agents),
-        processors=tuple(seen.processors),
-        cpu={agent.name: metrics.recent_cpu(control, agent.name, _POINTS) for agent in seen.agents},
+        leader=observation.leader,
+        findings=(*checks.run(observation), *queue_rates.bottlenecks(numbers)),
+        flows=tuple(flows.list_flows(control, observation.network)),
+        agents=tuple(observation.agents),
+        processors=tuple(observation.processors),
+        cpu={
+            agent.name: metrics.recent_cpu(control, agent.name, _POINTS)
+            for agent in observation.agents
+        },
         queues=tuple(sorted(queues, key=lambda queue: -queue.total)),
-        broker=seen.queues is not None,
+        broker=observation.queues is not None,
     )

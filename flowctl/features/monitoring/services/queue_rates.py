@@ -24,9 +24,11 @@ Measured = Sequence[tuple[Topology, flow_graphs.Reading]]
 def measure(control: Control, network: str = "") -> Measured:
     """Return the current numbers of a network, or of all."""
     chosen = scope(control, network)
-    names = [found.name for found in control.store.flows.networks() if chosen in ("", found.name)]
-    found = [networks.topology(control, name) for name in names]
-    return [(topology, flow_graphs.measure(control, topology)) for topology in found]
+    names = [
+        record.name for record in control.store.flows.networks() if chosen in ("", record.name)
+    ]
+    topologies = [networks.topology(control, name) for name in names]
+    return [(topology, flow_graphs.measure(control, topology)) for topology in topologies]
 
 
 def list_rates(control: Control, network: str = "") -> list[QueueRates]:
@@ -48,35 +50,57 @@ def bottlenecks(numbers: Measured) -> Iterator[Finding]:
     """Yield the processor that limits each flow, unless the reason of its queues explains that."""
     for topology, reading in numbers:
         if (limit := reading.limit) is not None and not (limit.stuck or limit.rated):
-            processor = next(item for item in topology.processors if item.name == limit.processor)
+            processor = next(
+                candidate for candidate in topology.processors if candidate.name == limit.processor
+            )
             text = f"{processor.address} limits the flow: {limit.reason}"
             yield findings.about(processor, text, limit.advice)
 
 
 def _live(numbers: Measured) -> Mapping[str, PlugLive]:
     """Return the rates of each queue by name."""
-    found: dict[str, PlugLive] = {}
+    by_queue: dict[str, PlugLive] = {}
     for topology, reading in numbers:
-        found |= {
+        by_queue |= {
             plug.queue: reading.overlay.plugs[plug.name] for plug in with_queue(topology.plugs)
         }
-        found |= {socket.queue: reading.sockets[socket.name] for socket in topology.sockets}
-    return found
+        by_queue |= {socket.queue: reading.sockets[socket.name] for socket in topology.sockets}
+    return by_queue
 
 
 def _level(row: QueueRow, live: PlugLive | None) -> QueueRates:
     moving = live is not None and bool(live.in_rate or live.out_rate or live.depth)
     if live is None or not moving:
         return QueueRates(
-            row.name, row.network, row.role, row.owner, row.ready, row.unacked, row.consumers,
-            reason=row.reason, target=row.target, delayed=row.delayed, held_calls=row.held_calls,
+            row.name,
+            row.network,
+            row.role,
+            row.owner,
+            row.ready,
+            row.unacked,
+            row.consumers,
+            reason=row.reason,
+            target=row.target,
+            delayed=row.delayed,
+            held_calls=row.held_calls,
             is_paused=row.is_paused,
-        )  # fmt: skip
+        )
     return QueueRates(
-        row.name, row.network, row.role, row.owner, row.ready, row.unacked, row.consumers,
-        in_rate=live.in_rate, out_rate=live.out_rate,
+        row.name,
+        row.network,
+        row.role,
+        row.owner,
+        row.ready,
+        row.unacked,
+        row.consumers,
+        in_rate=live.in_rate,
+        out_rate=live.out_rate,
         trend=str(live.trend if live.in_rate is not None and live.depth else Trend.STEADY),
-        seconds=(live.fills_in or live.drains_in) if live.depth else None, limit=live.limit,
-        reason=row.reason, target=row.target, delayed=row.delayed, held_calls=row.held_calls,
+        seconds=(live.fills_in or live.drains_in) if live.depth else None,
+        limit=live.limit,
+        reason=row.reason,
+        target=row.target,
+        delayed=row.delayed,
+        held_calls=row.held_calls,
         is_paused=row.is_paused,
-    )  # fmt: skip
+    )

@@ -44,17 +44,17 @@ def charts(
     else:
         return {}
     end = control.clock.now()
-    found: dict[str, dict[str, list[TimedValue]]] = {}
+    by_key: dict[str, dict[str, list[TimedValue]]] = {}
     for at, verb, called, value in _values(
         control, network, name, end - timedelta(minutes=minutes)
     ):
         if only in ("", called) and called.startswith(f"{name}."):
             for key, number in _numbers(value):
-                series = found.setdefault(key, {}).setdefault(
+                series = by_key.setdefault(key, {}).setdefault(
                     f"{verb} by {short_name_of(SocketName(called))}", []
                 )
                 series.append(TimedValue(at.timestamp(), number))
-    return {key: _chart(key, found[key], end, points) for key in sorted(found)[:_CHARTS]}
+    return {key: _chart(key, by_key[key], end, points) for key in sorted(by_key)[:_CHARTS]}
 
 
 def _values(
@@ -78,12 +78,14 @@ def _decode(body: bytes) -> object:
     )
 
 
-def _chart(name: str, found: dict[str, list[TimedValue]], end: datetime, points: int) -> Chart:
+def _chart(name: str, by_title: dict[str, list[TimedValue]], end: datetime, points: int) -> Chart:
     """Return a chart from the first value until now; each is valid until the next."""
-    first = min(value.at for values in found.values() for value in values)
+    first = min(value.at for values in by_title.values() for value in values)
     begin = min(datetime.fromtimestamp(first, end.tzinfo), end - timedelta(seconds=1))
     steps = Steps(begin.timestamp(), end.timestamp(), points)
-    series = tuple(Series(title, resample(sorted(found[title]), steps)) for title in sorted(found))
+    series = tuple(
+        Series(title, resample(sorted(by_title[title]), steps)) for title in sorted(by_title)
+    )
     return Chart(name=name, unit=Unit.NUMBER, begin=begin, end=end, series=series, is_value=True)
 
 
@@ -94,6 +96,6 @@ def _numbers(value: object) -> Iterator[tuple[str, float]]:
     ([('value', 2.0)], [('a', 1.5)])
     """
     values = value.items() if isinstance(value, dict) else [("value", value)]
-    for key, item in values:
-        if isinstance(item, int | float) and not isinstance(item, bool) and abs(item) < 1e300:
-            yield key, float(item)
+    for key, member in values:
+        if isinstance(member, int | float) and not isinstance(member, bool) and abs(member) < 1e300:
+            yield key, float(member)

@@ -50,28 +50,32 @@ class Status(Struct, frozen=True, kw_only=True):
 
 def read(control: Control, network: str = "", management: str | None = None) -> Status:
     """Return the summary of a network, or of all; `management` is as for `doctor.examine`."""
-    seen = checks.observe(control, network)
-    found = checks.run(seen)
-    rows = seen.queues
+    observation = checks.observe(control, network)
+    all_findings = checks.run(observation)
+    rows = observation.queues
     if management is not None and rows is not None:
-        found += _dropping_policies(control, management)
+        all_findings += _dropping_policies(control, management)
     dead = sum(row.total for row in rows or () if blocked_messages.has_dead_letters(row))
-    failed = CallFilter(network=seen.network, status=(CallStatus.FAILED,))
-    notes = [finding for finding in found if not finding.is_problem]
+    failed = CallFilter(network=observation.network, status=(CallStatus.FAILED,))
+    notes = [finding for finding in all_findings if not finding.is_problem]
     return Status(
-        leader=seen.leader,
-        agents=tuple(seen.agents),
-        processors=tuple(locks.with_locks(control, seen.processors)),
-        workers=len(seen.workers),
+        leader=observation.leader,
+        agents=tuple(observation.agents),
+        processors=tuple(locks.with_locks(control, observation.processors)),
+        workers=len(observation.workers),
         ready=None if rows is None else sum(row.total for row in rows) - dead,
         delayed=None if rows is None else sum(row.delayed or 0 for row in rows),
-        waits=tuple(waits.list_waits(control, seen.network)),
+        waits=tuple(waits.list_waits(control, observation.network)),
         dead=None if rows is None else dead,
         failed=control.store.traffic.calls.count(failed),
         # They may contain errors of users' code.
-        problems=tuple(harmless(finding.sentence) for finding in found if finding.is_problem),
+        problems=tuple(
+            harmless(finding.sentence) for finding in all_findings if finding.is_problem
+        ),
         notes=tuple(harmless(finding.sentence) for finding in notes),
-        has_stuck_joins=any(finding.check == "joins" and finding.is_failure for finding in found),
+        has_stuck_joins=any(
+            finding.check == "joins" and finding.is_failure for finding in all_findings
+        ),
         needs_attention=any(finding.is_failure or finding.check == "joins" for finding in notes),
     )
 

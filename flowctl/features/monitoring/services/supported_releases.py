@@ -53,10 +53,10 @@ def find_release(text: str) -> Release | None:
     >>> find_release("RabbitMQ 3.9.2, cluster a").is_supported
     False
     """
-    found = re.search(rf"\b({'|'.join(PRODUCTS)}) v?(\d+)(?:\.(\d+))?", text)
-    if found is None:
+    match = re.search(rf"\b({'|'.join(PRODUCTS)}) v?(\d+)(?:\.(\d+))?", text)
+    if match is None:
         return None
-    return Release(product=found[1], version=(int(found[2]), int(found[3] or 0)))
+    return Release(product=match[1], version=(int(match[2]), int(match[3] or 0)))
 
 
 def _format_version(version: tuple[int, int]) -> str:

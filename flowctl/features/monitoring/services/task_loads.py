@@ -1,4 +1,7 @@
-"""The load of each task, for `top` and the cockpit: the numbers of its card, with percentiles and ages."""
+"""The load of each task, for `top` and the cockpit.
+
+It has the numbers of its card, with percentiles and ages.
+"""
 
 from __future__ import annotations
 
@@ -27,7 +30,10 @@ RECENT = timedelta(minutes=5)
 """The period of failures and percentiles."""
 _LONG_AGO = timedelta(hours=1)
 _DEEPEST = 20
-"""Queues of a network whose samples are read back to `_LONG_AGO`; the others have a lower bound of their age."""
+"""Queues of a network whose samples are read back to `_LONG_AGO`.
+
+The others have a lower bound of their age.
+"""
 _BOTTLENECK = "bottleneck"
 _TROUBLES: tuple[Callable[[TaskLoad], float | None], ...] = (
     lambda task: task.failures,
@@ -47,9 +53,11 @@ class TaskMeter:
     def measure(self, control: Control, network: str = "") -> list[TaskLoad]:
         """Return the tasks of a network, or of all, those that cause trouble first."""
         chosen = scope(control, network)
-        names = [item.name for item in control.store.flows.networks() if chosen in ("", item.name)]
+        names = [
+            record.name for record in control.store.flows.networks() if chosen in ("", record.name)
+        ]
         topologies = (networks.topology(control, name) for name in names)
-        tasks = [task for found in topologies for task in self._tasks(control, found)]
+        tasks = [task for topology in topologies for task in self._tasks(control, topology)]
         return by_urgency([task for task in tasks if not _is_unused_default(task)])
 
     def _tasks(self, control: Control, topology: Topology) -> Iterator[TaskLoad]:
@@ -61,30 +69,40 @@ class TaskMeter:
         traffic: dict[str, Traffic] = defaultdict(Traffic)
         for sample in self._samples.read(control, "queue", [*readers], ["traffic"], now - RECENT):
             traffic[readers[sample.object]].add(sample.traffic or Traffic())
-        found = _oldest_arrivals(control, _backlogs(topology, reading))
-        arrivals = group_by(found, lambda queue: readers[queue])
-        concurrency = {item.name: item.spec.concurrency for item in topology.processors}
+        by_queue = _oldest_arrivals(control, _backlogs(topology, reading))
+        arrivals = group_by(by_queue, lambda queue: readers[queue])
+        concurrency = {
+            processor.name: processor.spec.concurrency for processor in topology.processors
+        }
         for socket in topology.sockets:
             numbers = reading.overlay.sockets[socket.name]
             recent = traffic[socket.name]
-            queued = [found[queue] for queue in arrivals.get(socket.name, ())]
+            queued = [by_queue[queue] for queue in arrivals.get(socket.name, ())]
             held = [Arrival(wait.oldest_at) for wait in numbers.waits if wait.oldest_at]
             oldest = min([*queued, *held], default=None)
             waiting = numbers.waiting + sum(wait.count for wait in numbers.waits)
             is_failing = _is_failing(control, socket, numbers, recent)
             p50, p95 = percentiles(recent.durations, (50, 95))
             yield TaskLoad(
-                network=network, name=socket.name, verdict=_verdict(numbers, is_failing),
-                concurrency=concurrency[socket.processor], rate=numbers.rate,
-                failures=recent.failed, dead=numbers.dead_letters, p50=p50, p95=p95,
-                waiting=waiting if reading.broker else None, oldest_seconds=_age(oldest, now),
-                is_older=bool(oldest and oldest.is_earlier), share=numbers.utilisation,
+                network=network,
+                name=socket.name,
+                verdict=_verdict(numbers, is_failing),
+                concurrency=concurrency[socket.processor],
+                rate=numbers.rate,
+                failures=recent.failed,
+                dead=numbers.dead_letters,
+                p50=p50,
+                p95=p95,
+                waiting=waiting if reading.broker else None,
+                oldest_seconds=_age(oldest, now),
+                is_older=bool(oldest and oldest.is_earlier),
+                share=numbers.utilisation,
                 paused=socket.paused,
-            )  # fmt: skip
+            )
 
 
 def _is_unused_default(task: TaskLoad) -> bool:
-    """Return whether a socket only stands ready for the tasks that an application does not declare."""
+    """Return whether a socket is the unused default for an application's undeclared tasks."""
     is_used = task.rate or task.waiting or task.failures or task.dead or task.p50 or task.paused
     return task.name.endswith(f".{OTHER_TASKS}") and not is_used
 
@@ -101,17 +119,21 @@ def _backlogs(topology: Topology, reading: Reading) -> dict[str, int]:
 
 
 def _oldest_arrivals(control: Control, depths: Mapping[str, int]) -> dict[str, Arrival]:
-    found = _read_arrivals(control, [*depths], RECENT)
-    older = [queue for queue, arrival in found.items() if arrival.is_earlier]
+    arrivals = _read_arrivals(control, [*depths], RECENT)
+    older = [queue for queue, arrival in arrivals.items() if arrival.is_earlier]
     deepest = sorted(older, key=lambda queue: -depths[queue])[:_DEEPEST]
-    return found | _read_arrivals(control, deepest, _LONG_AGO)
+    return arrivals | _read_arrivals(control, deepest, _LONG_AGO)
 
 
 def _read_arrivals(control: Control, queues: Sequence[str], span: timedelta) -> dict[str, Arrival]:
     since = control.clock.now() - span
     samples = control.store.scheduling.samples_of("queue", queues, queue_ages.METRICS, since)
     by_queue = group_by(samples, lambda sample: sample.object)
-    return {queue: found for queue, own in by_queue.items() if (found := oldest_arrival(own))}
+    arrivals = {}
+    for queue, queue_samples in by_queue.items():
+        if arrival := oldest_arrival(queue_samples):
+            arrivals[queue] = arrival
+    return arrivals
 
 
 def _is_failing(control: Control, socket: Socket, numbers: ProcessorLive, recent: Traffic) -> bool:
@@ -119,9 +141,12 @@ def _is_failing(control: Control, socket: Socket, numbers: ProcessorLive, recent
     if numbers.failures or numbers.dead_letters:
         return True
     failed = CallFilter(
-        network=socket.network, socket=socket.name, status=(CallStatus.FAILED,), most=1,
+        network=socket.network,
+        socket=socket.name,
+        status=(CallStatus.FAILED,),
+        most=1,
         since=control.clock.now() - timedelta(minutes=1),
-    )  # fmt: skip
+    )
     return bool(recent.failed and control.store.traffic.calls.count(failed))
 
 
@@ -143,7 +168,7 @@ def _verdict(numbers: ProcessorLive, is_failing: bool) -> str:
 
 
 def by_urgency(tasks: Sequence[TaskLoad]) -> list[TaskLoad]:
-    """Return bottlenecks first, then tasks with troubles, then the others by their share of the time.
+    """Return bottlenecks first, then tasks with troubles, then the rest by share of time.
 
     The worst task of each kind of trouble precedes the second worst of any, so that many tasks with
     one trouble hide none with another.

@@ -87,8 +87,8 @@ class _TreePosition:
 
 def _place(control: Control, kind: str, address: str) -> _TreePosition:
     if kind == "processor":
-        found = processors.find(control, address)
-        return _TreePosition(found.network, found.name)
+        processor = processors.find(control, address)
+        return _TreePosition(processor.network, processor.name)
     if kind == "worker":
         worker = fleet.worker(control, address)
         return _TreePosition(worker.network, worker.processor)
@@ -140,7 +140,10 @@ def _hosts(control: Control) -> _FleetTree:
         flow_graphs.group_by(
             control.store.fleet.workers(), lambda worker: (worker.network, worker.processor)
         ),
-        {(item.network, item.name): item.concurrency for item in control.store.fleet.deployments()},
+        {
+            (deployment.network, deployment.name): deployment.concurrency
+            for deployment in control.store.fleet.deployments()
+        },
     )
 
 
@@ -150,14 +153,17 @@ def _of_host(control: Control, kind: str, name: str) -> list[TreeItem]:
     if kind == "node":
         node = fleet.node(control, name)
         named = [agent for agent in hosts.agents.values() if agent.node == node.name]
-    every = [worker for workers in hosts.workers.values() for worker in workers]
-    served = flow_graphs.group_by(every, lambda worker: worker.agent)
+    all_workers = [worker for workers in hosts.workers.values() for worker in workers]
+    served = flow_graphs.group_by(all_workers, lambda worker: worker.agent)
     known = {worker.network for agent in named for worker in served.get(agent.name, ())}
-    groves = {network: _network_tree(control, network) for network in known}
+    trees = {network: _network_tree(control, network) for network in known}
     return [
         _agent(
             agent,
-            tuple(groves[w.network].worker(w, serving=True) for w in served.get(agent.name, ())),
+            tuple(
+                trees[worker.network].worker(worker, serving=True)
+                for worker in served.get(agent.name, ())
+            ),
         )
         for agent in named
     ]
@@ -165,19 +171,24 @@ def _of_host(control: Control, kind: str, name: str) -> list[TreeItem]:
 
 def _agent(agent: Agent, below: tuple[TreeItem, ...] = ()) -> TreeItem:
     return TreeItem(
-        kind="agent", name=agent.name, concurrency=str(agent.slots), note=agent.sentence,
+        kind="agent",
+        name=agent.name,
+        concurrency=str(agent.slots),
+        note=agent.sentence,
         document={
-            "status": str(agent.status), "requested_status": str(agent.requested_status),
-            "cpus": agent.slots, "busy": agent.resources.cpu_percent,
+            "status": str(agent.status),
+            "requested_status": str(agent.requested_status),
+            "cpus": agent.slots,
+            "busy": agent.resources.cpu_percent,
             "memory": agent.resources.memory_total - agent.resources.memory_available,
         },
         children=below,
-    )  # fmt: skip
+    )
 
 
 @dataclass(frozen=True)
 class _NetworkTree:
-    """One network with its numbers, which creates the twigs."""
+    """One network with its numbers, which creates the items of its tree."""
 
     topology: Topology
     reading: flow_graphs.Reading
@@ -224,118 +235,143 @@ class _NetworkTree:
         depth = None if None in held else sum(number or 0 for number in held)
         lock = self.topology.network.lock
         return TreeItem(
-            kind="network", name=self.network, concurrency=f"{running}/{desired}",
+            kind="network",
+            name=self.network,
+            concurrency=f"{running}/{desired}",
             note=lock.sentence if lock else "",
             document={
-                "status": _together([str(child.document["status"]) for child in below]),
-                "cpus": desired, "running_cpus": running, "depth": depth,
+                "status": _worst_status([str(child.document["status"]) for child in below]),
+                "cpus": desired,
+                "running_cpus": running,
+                "depth": depth,
             },
             children=below,
-        )  # fmt: skip
+        )
 
-    def processor(self, found: Processor, below: tuple[TreeItem, ...] | None = None) -> TreeItem:
+    def processor(
+        self, processor: Processor, below: tuple[TreeItem, ...] | None = None
+    ) -> TreeItem:
         """Return a processor with its sockets and workers."""
-        numbers = self.reading.overlay.processors[found.name]
+        numbers = self.reading.overlay.processors[processor.name]
         document = {
-            "status": str(found.status), "requested_status": str(found.requested_status),
-            "cpus": found.spec.concurrency, "running_cpus": found.running_concurrency, "error": found.error,
-            "failures": numbers.failures, "limiting": numbers.limiting,
-        }  # fmt: skip
-        if found.lock:
-            document["lock"] = found.lock
+            "status": str(processor.status),
+            "requested_status": str(processor.requested_status),
+            "cpus": processor.spec.concurrency,
+            "running_cpus": processor.running_concurrency,
+            "error": processor.error,
+            "failures": numbers.failures,
+            "limiting": numbers.limiting,
+        }
+        if processor.lock:
+            document["lock"] = processor.lock
         if numbers.utilisation is not None:
             document["busy"] = 100 * numbers.utilisation
         limits = f"limits the flow: {numbers.limiting}" if numbers.limiting else ""
         failed = f"{numbers.failures} failed recently" if numbers.failures else ""
-        note = found.error or limits or failed or numbers.lock or found.spec.description
+        note = processor.error or limits or failed or numbers.lock or processor.spec.description
         if below is None:
-            served = self.hosts.workers.get((self.network, found.name), ())
+            served = self.hosts.workers.get((self.network, processor.name), ())
             below = (
-                *(self.socket(socket) for socket in self._entries.get(found.name, ())),
+                *(self.socket(socket) for socket in self._entries.get(processor.name, ())),
                 *(self.worker(worker) for worker in served),
             )
-        concurrency = f"{found.running_concurrency}/{found.spec.concurrency}"
+        concurrency = f"{processor.running_concurrency}/{processor.spec.concurrency}"
         return TreeItem(
-            "processor", found.name, self.network, "", concurrency, note, document, below
+            "processor", processor.name, self.network, "", concurrency, note, document, below
         )
 
-    def socket(self, found: Socket, below: tuple[TreeItem, ...] | None = None) -> TreeItem:
+    def socket(self, socket: Socket, below: tuple[TreeItem, ...] | None = None) -> TreeItem:
         """Return a socket with the plugs that leave it; its depth is that of direct calls."""
         if below is None:
-            below = tuple(self.plug(plug) for plug in self._leaving.get(found.name, ()))
-        live = self.reading.sockets[found.name]
-        status = "paused" if found.paused else ""
-        document = _traffic_document(live) | {"queue": found.queue, "ready": live.depth}
-        note = schedule_text(found.spec.schedule) or _forecast(live)
-        return TreeItem("socket", found.name, self.network, status, "", note, document, below)
+            below = tuple(self.plug(plug) for plug in self._leaving.get(socket.name, ()))
+        live = self.reading.sockets[socket.name]
+        status = "paused" if socket.paused else ""
+        document = _traffic_document(live) | {"queue": socket.queue, "ready": live.depth}
+        note = schedule_text(socket.spec.schedule) or _forecast(live)
+        return TreeItem("socket", socket.name, self.network, status, "", note, document, below)
 
-    def plug(self, found: Plug) -> TreeItem:
+    def plug(self, plug: Plug) -> TreeItem:
         """Return a plug as it leaves its socket."""
-        return self._plug(found, f"→ {found.spec.target}", ())
+        return self._plug(plug, f"→ {plug.spec.target}", ())
 
-    def _plug(self, found: Plug, label: str, below: tuple[TreeItem, ...]) -> TreeItem:
-        live = self.reading.overlay.plugs[found.name]
+    def _plug(self, plug: Plug, label: str, below: tuple[TreeItem, ...]) -> TreeItem:
+        live = self.reading.overlay.plugs[plug.name]
         notes = (
-            "on error" if found.spec.kind is PlugKind.ERROR else "",
-            f"argument {found.spec.argument}" if found.spec.argument else "",
+            "on error" if plug.spec.kind is PlugKind.ERROR else "",
+            f"argument {plug.spec.argument}" if plug.spec.argument else "",
             _forecast(live),
         )
         return TreeItem(
-            kind="plug", name=found.name, network=self.network, label=label,
+            kind="plug",
+            name=plug.name,
+            network=self.network,
+            label=label,
             note=", ".join(note for note in notes if note),
-            document=_traffic_document(live) | {"queue": found.queue, "ready": live.depth}, children=below,
-        )  # fmt: skip
+            document=_traffic_document(live) | {"queue": plug.queue, "ready": live.depth},
+            children=below,
+        )
 
-    def worker(self, found: Worker, *, serving: bool = False) -> TreeItem:
+    def worker(self, worker: Worker, *, serving: bool = False) -> TreeItem:
         """Return a worker with its agent; with `serving`, below its agent, with its processor."""
-        agent = self.hosts.agents.get(found.agent)
-        serves = self.processors.get(found.processor)
+        agent = self.hosts.agents.get(worker.agent)
+        serves = self.processors.get(worker.processor)
         below: tuple[TreeItem, ...] = ()
         if serving and serves is not None:
             below = (self.processor(serves, ()),)
         elif not serving and agent is not None:
             below = (_agent(agent),)
-        ready = found.executors
+        ready = worker.executors
         if serves is not None:
-            deployed = self.hosts.deployed.get((found.network, found.deployment), 0)
+            deployed = self.hosts.deployed.get((worker.network, worker.deployment), 0)
             ready = ready_concurrency(ready, serves.spec, deployed)
-        share = 100 * found.busy / ready if ready else 0.0
+        share = 100 * worker.busy / ready if ready else 0.0
         return TreeItem(
-            kind="worker", name=found.name, network=self.network,
-            label=f"worker.{found.name.rpartition('.')[2]} on {found.agent}",
-            concurrency=str(ready), note=found.reason,
+            kind="worker",
+            name=worker.name,
+            network=self.network,
+            label=f"worker.{worker.name.rpartition('.')[2]} on {worker.agent}",
+            concurrency=str(ready),
+            note=worker.reason,
             document={
-                "status": str(found.status), "cpus": ready, "busy": share,
-                "memory": found.memory, "pid": found.pid, "agent": found.agent,
-                "processor": found.processor, "deployment": found.deployment,
+                "status": str(worker.status),
+                "cpus": ready,
+                "busy": share,
+                "memory": worker.memory,
+                "pid": worker.pid,
+                "agent": worker.agent,
+                "processor": worker.processor,
+                "deployment": worker.deployment,
             },
             children=below,
-        )  # fmt: skip
+        )
 
     # Up: what leads to it
 
-    def upstream_processor(self, found: Processor) -> TreeItem:
+    def upstream_processor(self, processor: Processor) -> TreeItem:
         """Return a processor with everything upstream of its sockets."""
         drawn: set[str] = set()
-        entries = self._entries.get(found.name, ())
-        return self.processor(found, tuple(self.upstream(entry, drawn) for entry in entries))
+        entries = self._entries.get(processor.name, ())
+        return self.processor(processor, tuple(self.upstream(entry, drawn) for entry in entries))
 
-    def upstream(self, found: Socket, drawn: set[str]) -> TreeItem:
-        """Return a socket with its incoming plugs; one that is already in the tree only by its name."""
-        if found.name in drawn:
-            return replace(self.socket(found, ()), note="see above")
-        drawn.add(found.name)
-        arriving = self._arriving.get(found.name, ())
-        return self.socket(found, tuple(self.upstream_plug(plug, drawn) for plug in arriving))
+    def upstream(self, socket: Socket, drawn: set[str]) -> TreeItem:
+        """Return a socket with its incoming plugs.
 
-    def upstream_plug(self, found: Plug, drawn: set[str]) -> TreeItem:
+        A socket that is already in the tree appears only by its name.
+        """
+        if socket.name in drawn:
+            return replace(self.socket(socket, ()), note="see above")
+        drawn.add(socket.name)
+        arriving = self._arriving.get(socket.name, ())
+        return self.socket(socket, tuple(self.upstream_plug(plug, drawn) for plug in arriving))
+
+    def upstream_plug(self, plug: Plug, drawn: set[str]) -> TreeItem:
         """Return a plug with the socket it comes from, unless that is in another network."""
-        source = self.sockets.get(found.spec.source)
+        source = self.sockets.get(plug.spec.source)
         below = (self.upstream(source, drawn),) if source else ()
-        return self._plug(found, f"← {found.spec.source}", below)
+        return self._plug(plug, f"← {plug.spec.source}", below)
 
 
-def _together(statuses: Sequence[str]) -> str:
+def _worst_status(statuses: Sequence[str]) -> str:
     """Return the status of a network: the worst status of its processors."""
     return next((status for status in _WORST_FIRST if status in statuses), "ready")
 
@@ -344,10 +380,10 @@ _WORST_FIRST = ("error", "pending", "starting", "stopping", "paused", "stopped",
 
 
 def _traffic_document(live: PlugLive) -> dict[str, object]:
-    found: dict[str, object] = {"depth": live.depth}
+    document: dict[str, object] = {"depth": live.depth}
     if live.in_rate is not None:
-        found |= {"in": live.in_rate, "out": live.out_rate}
-    return found
+        document |= {"in": live.in_rate, "out": live.out_rate}
+    return document
 
 
 def _forecast(live: PlugLive) -> str:
@@ -355,5 +391,5 @@ def _forecast(live: PlugLive) -> str:
     seconds = live.fills_in or live.drains_in
     if not (seconds and live.depth):
         return ""
-    word = "full" if live.fills_in else "empty"
-    return f"{word} in {duration(float(int(seconds)) or 1.0)}"
+    state = "full" if live.fills_in else "empty"
+    return f"{state} in {duration(float(int(seconds)) or 1.0)}"

@@ -37,69 +37,82 @@ def why(control: Control, address: str) -> tuple[Processor, list[Finding]]:
     If it stands for a network, these are the findings of all its copies.
     """
     recorded = processors.find(control, address)
-    seen = checks.observe(control, recorded.network)
-    numbers = queue_rates.measure(control, seen.network) if seen.queues is not None else ()
-    general = [*checks.run(seen), *queue_rates.bottlenecks(numbers)]
-    every = locks.with_locks(control, seen.processors)
-    processor = next((item for item in every if item.id == recorded.id), recorded)
+    observation = checks.observe(control, recorded.network)
+    numbers = (
+        queue_rates.measure(control, observation.network) if observation.queues is not None else ()
+    )
+    general = [*checks.run(observation), *queue_rates.bottlenecks(numbers)]
+    all_processors = locks.with_locks(control, observation.processors)
+    processor = next(
+        (candidate for candidate in all_processors if candidate.id == recorded.id), recorded
+    )
     if not processor.spec.network:
-        return processor, _explain(seen, general, processor)
-    found = [finding for finding in general if finding.kind == "network"]
-    for copy in copies_of(every, processor):
-        own = _explain(seen, general, copy)
-        found += [replace(finding, text=f"{copy.name}: {finding.text}") for finding in own]
-    return processor, found
+        return processor, _explain(observation, general, processor)
+    explained = [finding for finding in general if finding.kind == "network"]
+    for copy in copies_of(all_processors, processor):
+        copy_findings = _explain(observation, general, copy)
+        explained += [
+            replace(finding, text=f"{copy.name}: {finding.text}") for finding in copy_findings
+        ]
+    return processor, explained
 
 
-def _explain(seen: Observation, general: Sequence[Finding], processor: Processor) -> list[Finding]:
-    control = seen.control
-    own = [finding for finding in general if finding.processor == processor.name]
-    stall = [finding for finding in own if finding.check == findings.PROGRESS]
+def _explain(
+    observation: Observation, general: Sequence[Finding], processor: Processor
+) -> list[Finding]:
+    control = observation.control
+    of_processor = [finding for finding in general if finding.processor == processor.name]
+    stall = [finding for finding in of_processor if finding.check == findings.PROGRESS]
     requests = socket_state.find_obstacles(processor, among=socket_state.REQUESTS)
     requests += socket_state.held_sockets(processor).values()
-    found = [
+    explained = [
         *(request.finding for request in requests),
-        *_causes(seen, general, processor),
+        *_causes(observation, general, processor),
         *stall,
         *_ending(control, processor),
         *_errors(control, processor),
         *_code(control, processor),
-        *_long_calls(seen, processor, stall),
-        *_waiting_reasons(seen, processor),
-        *own,
+        *_long_calls(observation, processor, stall),
+        *_waiting_reasons(observation, processor),
+        *of_processor,
     ]
-    if not any(finding.kind == "call" for finding in found):
-        found += _earlier_failures(control, processor)
-    if all(finding.severity is Severity.OK for finding in found):
+    if not any(finding.kind == "call" for finding in explained):
+        explained += _earlier_failures(control, processor)
+    if all(finding.severity is Severity.OK for finding in explained):
         text = f"{progress(processor).sentence}, as requested"
-        found.insert(0, findings.about(processor, text, severity=Severity.OK))
-    return checks.distinct([*found, *_lock(processor)])
+        explained.insert(0, findings.about(processor, text, severity=Severity.OK))
+    return checks.distinct([*explained, *_lock(processor)])
 
 
 def _causes(
-    seen: Observation, general: Sequence[Finding], processor: Processor
+    observation: Observation, general: Sequence[Finding], processor: Processor
 ) -> Iterator[Finding]:
-    """Yield the problems of servers and of its agents; of all daemons if it is not in its desired state."""
-    yield from seen.servers
+    """Yield the problems of servers and of its agents.
+
+    If it is not in its desired state, those of all daemons are included.
+    """
+    yield from observation.servers
     faults = socket_state.find_obstacles(processor, among=socket_state.FAULTS)
-    deployments = fleet.deployments(seen.control, processor.network, processor.name)
+    deployments = fleet.deployments(observation.control, processor.network, processor.name)
     agents = {deployment.agent for deployment in deployments}
     for finding in general:
         is_own = finding.kind == "agent" and finding.name in agents
         is_of_host = (finding.check, finding.kind) == (EXTENSIONS, "agent")
         if is_own or (faults and (is_of_host or finding.check in ("scheduler", "agents"))):
             yield finding
-    yield from extensions.find_problems(seen.control, seen.leader, [processor])
+    yield from extensions.find_problems(observation.control, observation.leader, [processor])
     yield from (fault.finding for fault in faults)
 
 
 def _long_calls(
-    seen: Observation, processor: Processor, stall: Sequence[Finding]
+    observation: Observation, processor: Processor, stall: Sequence[Finding]
 ) -> Iterator[Finding]:
     """Yield where the oldest long call of each task is, unless the stall names it."""
-    agents = {agent.name for agent in seen.agents if agent.status in stalls.REPORTING}
-    workers = [w for w in seen.workers if w.processor == processor.name and w.agent in agents]
-    now = seen.control.clock.now()
+    agents = {agent.name for agent in observation.agents if agent.status in stalls.REPORTING}
+    workers = [
+        w for w in observation.workers if w.processor == processor.name and w.agent in agents
+    ]
+    now = observation.control.clock.now()
     oldest = {call.socket: call for call in reversed(stalls.long_calls(workers))}
     for call in sorted(oldest.values(), key=lambda call: call.since):
         is_named = any(call.id[: stalls.SHORT_ID] in finding.text for finding in stall)
@@ -120,7 +133,7 @@ def _ending(control: Control, processor: Processor) -> Iterator[Finding]:
 
 
 def _errors(control: Control, processor: Processor) -> Iterator[Finding]:
-    """Yield the errors of a processor, its deployments and workers that its state does not contain."""
+    """Yield the errors of a processor, its deployments and workers that its state lacks."""
     error = processor.error
     if error and not progress(processor).has_error:
         yield findings.about(processor, error, f"flowctl show processor {processor.name}")
@@ -151,22 +164,26 @@ def _code(control: Control, processor: Processor) -> Iterator[Finding]:
         yield findings.about(processor, text, restart)
 
 
-def _waiting_reasons(seen: Observation, processor: Processor) -> Iterator[Finding]:
-    """Yield all waiting messages of a processor, with a remedy where more concurrency would help."""
+def _waiting_reasons(observation: Observation, processor: Processor) -> Iterator[Finding]:
+    """Yield all waiting messages of a processor, with a remedy where concurrency would help."""
     name = processor.name
     rows = [
-        row for row in seen.queues or () if row.role in ("socket", "plug") and row.reader == name
+        row
+        for row in observation.queues or ()
+        if row.role in ("socket", "plug") and row.reader == name
     ]
     for row in rows:
         if row.delayed:
             text = f"{plural(row.delayed, 'message')} in {row.name} delayed, or before a retry"
             yield findings.about_queue(row.name, name, text, f"flowctl queue peek {row.name}")
-    for wait in waits.list_waits(seen.control, processor.network, name):
+    for wait in waits.list_waits(observation.control, processor.network, name):
         if wait.oldest_at:  # not only timers
-            text = wait.sentence(seen.control.clock.now())
+            text = wait.sentence(observation.control.clock.now())
             remedy = f"flowctl show wait {wait.name}"
             yield findings.about(processor, text, remedy, severity=Severity.NOTICE)
-    busy = sum(worker.busy for worker in fleet.workers(seen.control, processor.network, name))
+    busy = sum(
+        worker.busy for worker in fleet.workers(observation.control, processor.network, name)
+    )
     are_running = sum(row.unacked or 0 for row in rows) <= busy
     rows = [row for row in rows if (row.ready if are_running else row.due)]
     if rows:

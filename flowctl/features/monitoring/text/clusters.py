@@ -63,13 +63,23 @@ def _format_count(value: Any, _now: datetime) -> str:
 CLUSTERS = (
     *attributes("name status"),
     Field("hosts", _up, _format_count, right=True, title="HOSTS"),
-    Field("running_concurrency", lambda cluster: _sum(cluster, "running_concurrency"), _format_count, right=True, title="RUNNING"),
+    Field(
+        "running_concurrency",
+        lambda cluster: _sum(cluster, "running_concurrency"),
+        _format_count,
+        right=True,
+        title="RUNNING",
+    ),
     Field("concurrency", lambda cluster: _sum(cluster, "concurrency"), _format_count, right=True),
     Field("waiting", lambda cluster: _sum(cluster, "ready"), _format_count, right=True),
     Field("dead", lambda cluster: _sum(cluster, "dead"), _format_count, right=True),
     Field("reason", _what, lambda value, _now: one_line(value, 90) or NOTHING, title="PROBLEM"),
-    Field("heard_at", lambda cluster: cluster.overview and cluster.overview.at, lambda at, now: age(at, now) if at else "never",
-          title="UPDATED"),
+    Field(
+        "heard_at",
+        lambda cluster: cluster.overview and cluster.overview.at,
+        lambda at, now: age(at, now) if at else "never",
+        title="UPDATED",
+    ),
     Field("place", wide=True),
-)  # fmt: skip
+)
 clusters = partial(build, "clusters", CLUSTERS)

@@ -48,7 +48,10 @@ class Item:
     processor: str = ""
     """The processor whose card shows the cause of a problem."""
     key: str = ""
-    """Its identity, which keeps the cursor on it: unique, although an object may be on several lines."""
+    """Its identity, which keeps the cursor on it.
+
+    It is unique, although an object may be on several lines.
+    """
 
     @property
     def leads(self) -> bool:
@@ -63,13 +66,13 @@ class Item:
 
 def matching(found: Iterable[Item], text: str) -> list[Item]:
     """Return the linked items that contain a text, or all without one; each has its key."""
-    seen: Counter[str] = Counter()
+    counts: Counter[str] = Counter()
     keyed = []
     for item in found:
         about = f"{item.kind} {address_of(item.network, item.name)} {item.view}"
-        seen[about] += 1
+        counts[about] += 1
         if not text or (item.leads and text.lower() in item.line.text.lower()):
-            keyed.append(replace(item, key=f"{about} {seen[about]}"))
+            keyed.append(replace(item, key=f"{about} {counts[about]}"))
     return keyed
 
 
@@ -82,13 +85,16 @@ def first_steps(graph_key: str, add_key: str) -> list[Item]:
         ("flowctl apply RECIPE", "create a network from a file", ""),
     )
     return [
-        Item(line((f"{what:<22}", Tone.KEY), words), view=view)
-        for what, words, view in steps[0 if add_key else 1 :]
+        Item(line((f"{what:<22}", Tone.KEY), description), view=view)
+        for what, description, view in steps[0 if add_key else 1 :]
     ]
 
 
 def problems(overview: Overview, retry_key: str) -> Iterator[Item]:
-    """Yield the findings with their advice, failures first; `retry_key` is empty if the user may not."""
+    """Yield the findings with their advice, failures first.
+
+    `retry_key` is empty if the user may not retry.
+    """
     if not overview.findings:
         yield Item(line(("✓ No problems found.", Tone.GOOD)))
     for finding in sorted(overview.findings, key=lambda finding: not finding.is_failure)[:MOST]:
@@ -98,23 +104,29 @@ def problems(overview: Overview, retry_key: str) -> Iterator[Item]:
         if retry_key and finding.check == DEAD_LETTERS:
             advice = [Span("; ", Tone.DIM), Span(retry_key, Tone.KEY), Span(" retries them")]
         yield Item(
-            line((mark + text, tone), *advice), finding.kind, finding.name, finding.network,
-            "" if finding.kind else _VIEWS.get(finding.check, ""), _document(overview, finding),
+            line((mark + text, tone), *advice),
+            finding.kind,
+            finding.name,
+            finding.network,
+            "" if finding.kind else _VIEWS.get(finding.check, ""),
+            _document(overview, finding),
             finding.processor if finding.kind != "call" else "",
-        )  # fmt: skip
+        )
 
 
 def _document(overview: Overview, finding: Finding) -> dict[str, object]:
     """Return the values of the object of a finding that actions need."""
-    for agent in overview.agents if finding.kind == "agent" else ():
-        if agent.name == finding.name:
-            return {"requested_status": str(agent.requested_status)}
-    for processor in overview.processors if finding.kind == "processor" else ():
-        if (processor.network, processor.name) == (finding.network, finding.name):
-            return {
-                "cpus": processor.spec.concurrency,
-                "requested_status": str(processor.requested_status),
-            }
+    if finding.kind == "agent":
+        for agent in overview.agents:
+            if agent.name == finding.name:
+                return {"requested_status": str(agent.requested_status)}
+    if finding.kind == "processor":
+        for processor in overview.processors:
+            if (processor.network, processor.name) == (finding.network, finding.name):
+                return {
+                    "cpus": processor.spec.concurrency,
+                    "requested_status": str(processor.requested_status),
+                }
     if finding.kind == "call":
         return {"status": "failed"}
     queues = overview.queues if finding.kind == "queue" else ()
@@ -162,7 +174,12 @@ def queues(overview: Overview, width: int) -> list[Item]:
 
 def _queue(queue: QueueRates) -> tuple[Span, ...]:
     is_dead = queue.role == "dead"
-    tone = Tone.BAD if is_dead else Tone.WARN if queue.status else Tone.WAITING
+    if is_dead:
+        tone = Tone.BAD
+    elif queue.status:
+        tone = Tone.WARN
+    else:
+        tone = Tone.WAITING
     rates = outlook = ""
     if not is_dead and queue.in_rate is not None and queue.out_rate is not None:
         rates = f"{count(round(queue.in_rate, 1))}/s in, {count(round(queue.out_rate, 1))}/s out"
@@ -185,7 +202,9 @@ def _queue(queue: QueueRates) -> tuple[Span, ...]:
 def hosts(agents: Sequence[Agent], cpu: Mapping[str, Values], width: int) -> list[Item]:
     """Return a line for each host; its CPU has a history if `cpu` has one, else a gauge."""
     cells = max(0, min(24, (width - max((size(a.name) for a in agents), default=0) - 34) // 2))
-    rows = [_host(agent, cpu.get(agent.name, ()), cells * (cells > 3)) for agent in agents[:MOST]]
+    rows = [
+        _host(agent, cpu.get(agent.name, ()), cells if cells > 3 else 0) for agent in agents[:MOST]
+    ]
     return [
         Item(text, "agent", agent.name, document={"requested_status": str(agent.requested_status)})
         for text, agent in zip(_aligned(rows, width, (5, 4)), agents, strict=False)
@@ -193,17 +212,23 @@ def hosts(agents: Sequence[Agent], cpu: Mapping[str, Values], width: int) -> lis
 
 
 def _host(agent: Agent, cpu: Values, cells: int) -> tuple[Span, ...]:
-    found = agent.resources
-    used = 100.0 - 100.0 * found.memory_available / found.memory_total if found.memory_total else 0
+    resources = agent.resources
+    used = (
+        100.0 - 100.0 * resources.memory_available / resources.memory_total
+        if resources.memory_total
+        else 0
+    )
     history = [*dropwhile(lambda value: value is None, cpu)]
     bars = (
-        charts.sparkline(history, cells, top=100.0) if history else _bar(found.cpu_percent, cells)
+        charts.sparkline(history, cells, top=100.0)
+        if history
+        else _bar(resources.cpu_percent, cells)
     )
     return (
         Span(agent.name, Tone.NAME),
         Span(str(agent.status), tone_of("status", agent.status)),
-        Span(f"CPU {found.cpu_percent:3.0f}%"),
-        Span(bars * bool(cells), tone_of_load(found.cpu_percent)),
+        Span(f"CPU {resources.cpu_percent:3.0f}%"),
+        Span(bars if cells else "", tone_of_load(resources.cpu_percent)),
         Span(f"mem {used:3.0f}%"),
         Span(_bar(used, cells), tone_of_load(used)),
     )
@@ -214,29 +239,35 @@ def _bar(percent: float, cells: int) -> str:
 
 
 def _aligned(rows: Sequence[Sequence[Span]], width: int, optional: Sequence[int]) -> list[Line]:
-    """Return cells in columns; the `optional` ones are omitted in order, and then the first is shortened."""
+    """Return cells in columns.
+
+    If they do not fit, the `optional` ones are omitted in order, and then the first is shortened.
+    """
     widths = [max(size(cell.text) for cell in column) for column in zip(*rows, strict=True)]
 
     def excess() -> int:
         return sum(cells + 2 for cells in widths if cells) - 2 - width
 
-    for index in optional if rows else ():
-        if excess() > max(0, widths[0] - 24):
-            widths[index] = 0
     if rows:
+        for index in optional:
+            if excess() > max(0, widths[0] - 24):
+                widths[index] = 0
         widths[0] = max(min(widths[0], 6), widths[0] - max(0, excess()))
     return [
-        line(*(
-            (pad(elide(text, cells), cells + 2), tone)
-            for (text, tone), cells in zip(row, widths, strict=True) if cells
-        ))
+        line(
+            *(
+                (pad(elide(text, cells), cells + 2), tone)
+                for (text, tone), cells in zip(row, widths, strict=True)
+                if cells
+            )
+        )
         for row in rows
-    ]  # fmt: skip
+    ]
 
 
 def chart_below(chart: Chart | None, width: int, height: int, *, ascii_only: bool) -> list[Line]:
     """Return a chart for the lines that a list leaves free; nothing if they are too few."""
     if chart is None or not chart.series or height < 2:
         return []
-    gap = [EMPTY] * (height != charts.LEAST_HEIGHT)
+    gap = [] if height == charts.LEAST_HEIGHT else [EMPTY]
     return [*gap, *charts.draw(chart, width, height - len(gap), ascii_only=ascii_only)]

@@ -88,9 +88,11 @@ def printed(
     drawn = [
         boxes.box(
             content(chart, *boxes.inside(*size), ascii_only=ascii_only),
-            *size, title, [Span(span_text(chart, minutes), Tone.DIM)],
+            *size,
+            title,
+            [Span(span_text(chart, minutes), Tone.DIM)],
         )
         for title, chart in charts
-    ]  # fmt: skip
+    ]
     rows = (drawn[n : n + columns] for n in range(0, len(drawn), columns))
     return [line for row in rows for line in boxes.beside(*row)]

@@ -1,7 +1,7 @@
 """Networks as trees of objects with live numbers. Pure.
 
-A `TreeItem` is an object with its children. The shell shows them as a table with lines, the cockpit as
-rows that can be collapsed.
+A `TreeItem` is an object with its children. The shell shows them as a table with lines, the cockpit
+as rows that can be collapsed.
 """
 
 from __future__ import annotations
@@ -75,9 +75,10 @@ def _rate(value: float) -> str:
 
 def _tones(document: Mapping[str, Any]) -> tuple[Tone, ...]:
     """Return the tones of a row."""
-    note = (
-        Tone.BAD if document.get("error") else Tone.WARN if document.get("limiting") else Tone.DIM
-    )
+    if document.get("error"):
+        note = Tone.BAD
+    else:
+        note = Tone.WARN if document.get("limiting") else Tone.DIM
     status = tone_in("status", document)
     numbers = (Tone.PLAIN if document.get(key) else Tone.DIM for key in _NUMBERS)
     return (Tone.NAME, status, *numbers, Tone.DIM, note)
@@ -107,10 +108,10 @@ def table(nodes: Iterable[TreeItem], levels: int = 0) -> Table:
 
 
 def _document(node: TreeItem, level: int) -> Document:
-    own = {"kind": node.kind, "name": node.name, "network": node.network, "level": level}
+    identity = {"kind": node.kind, "name": node.name, "network": node.network, "level": level}
     note = {"note": node.note} if node.note else {}
     known = with_current("processor", node.document)
-    return {**own, **{key: builtin(value) for key, value in known.items()}, **note}
+    return {**identity, **{key: builtin(value) for key, value in known.items()}, **note}
 
 
 def _address(node: TreeItem) -> str:
@@ -150,10 +151,10 @@ class Forest:
 
     def __post_init__(self) -> None:
         """Compute the rows once, in the thread that reads them."""
-        every = list(_all(self.leaves))
-        rows = tuple(leaf.open for leaf in every)
+        all_leaves = list(_all(self.leaves))
+        rows = tuple(leaf.open for leaf in all_leaves)
         object.__setattr__(self, "board", Board("objects", COLUMNS, rows))
-        object.__setattr__(self, "deepest", max((leaf.level for leaf in every), default=1))
+        object.__setattr__(self, "deepest", max((leaf.level for leaf in all_leaves), default=1))
 
     @property
     def levels(self) -> int:
@@ -167,7 +168,7 @@ def forest(nodes: Iterable[TreeItem]) -> Forest:
 
 
 def _leaves(nodes: Iterable[TreeItem], path: str, level: int) -> tuple[Leaf, ...]:
-    found = []
+    leaves = []
     for node in nodes:
         key = f"{path}{node.kind} {node.name}/"
         known = with_current("processor", node.document)
@@ -177,12 +178,19 @@ def _leaves(nodes: Iterable[TreeItem], path: str, level: int) -> tuple[Leaf, ...
         text = "\n".join((*cells, node.name))
         indent = "  " * (level - 1)
         shut, opened = (
-            Row(key, node.name, node.network, (f"{indent}{sign}{cells[0]}", *cells[1:]), tones,
-                document, text)
+            Row(
+                key,
+                node.name,
+                node.network,
+                (f"{indent}{sign}{cells[0]}", *cells[1:]),
+                tones,
+                document,
+                text,
+            )
             for sign in (("▸ ", "▾ ") if node.children else ("  ", "  "))
-        )  # fmt: skip
-        found.append(Leaf(shut, opened, _leaves(node.children, key, level + 1), level))
-    return tuple(found)
+        )
+        leaves.append(Leaf(shut, opened, _leaves(node.children, key, level + 1), level))
+    return tuple(leaves)
 
 
 def _all(leaves: Iterable[Leaf]) -> Iterator[Leaf]:

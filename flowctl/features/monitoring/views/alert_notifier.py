@@ -18,7 +18,10 @@ from flowctl.tui.core.screen_protocols import PartScreen
 PERIOD = 5.0
 """Seconds between two reads."""
 _REST, _LONGEST_REST = 400, 60.0
-"""The checks pause for a multiple of their duration, up to some seconds, so that large networks cost little."""
+"""The checks pause for a multiple of their duration, up to some seconds.
+
+Thus large networks cost little.
+"""
 
 
 class AlertNotifier:
@@ -60,7 +63,8 @@ class AlertNotifier:
         self._next = 0.0
         self.count = 0
         self._problems = None
-        self._is_reading, self._screen.cockpit.denied = False, frozenset()
+        self._is_reading = False
+        self._screen.cockpit.denied = frozenset()
 
     def _look(self, network: str | None, control: Control) -> None:
         """Read the active alerts, and the problems of a network unless the view has them."""
@@ -69,8 +73,8 @@ class AlertNotifier:
         is_due = began >= self._next_check or frozenset(a.name for a in active) != self._known
         self._screen.call_later(self._take, active, denied_actions(control))
         if network is not None and is_due:
-            found = checks.run(checks.observe(control, network, may_write=False))
-            self._problems = sum(finding.is_failure for finding in found)
+            findings = checks.run(checks.observe(control, network, may_write=False))
+            self._problems = sum(finding.is_failure for finding in findings)
             rest = _REST * (control.clock.monotonic() - began)
             self._next_check = began + min(rest, _LONGEST_REST)
             self._screen.call_later(self._screen.repaint_bars)
@@ -80,14 +84,15 @@ class AlertNotifier:
         self._is_reading = False
         self._problems = None
 
-    def _take(self, found: Sequence[Alert], denied: frozenset[str]) -> None:
+    def _take(self, active: Sequence[Alert], denied: frozenset[str]) -> None:
         """Report alerts that are new since the last read; the first read reports none."""
         self._screen.cockpit.denied = denied
-        names = {alert.name: alert for alert in found}
+        names = {alert.name: alert for alert in active}
         fresh = [
             names[name] for name in names if self._known is not None and name not in self._known
         ]
-        self._known, self.count = frozenset(names), len(names)
+        self._known = frozenset(names)
+        self.count = len(names)
         if fresh:
             more = f" (and {len(fresh) - 1} more)" if len(fresh) > 1 else ""
             self._screen.show_message(f"alert: {fresh[0].sentence}{more}; :alerts", Tone.BAD)

@@ -1,4 +1,7 @@
-"""Base class of views that fill the screen with charts. One is selected, and it can be pinned to a page."""
+"""Base class of views that fill the screen with charts.
+
+One is selected, and it can be pinned to a page.
+"""
 
 from __future__ import annotations
 
@@ -49,7 +52,10 @@ class ChartGrid(Dashboard):
         self._add_cells(1)
 
     def _add_cells(self, total: int) -> None:
-        """Create tiles when they are needed: mounting them is most of the time that a view takes to open."""
+        """Create tiles when they are needed.
+
+        Mounting them is most of the time that a view takes to open.
+        """
         if new := range(len(self._cells), total):
             self._sheets += [Sheet(partial(self._content, n)) for n in new]
             self._cells += [Tile(str(n), self._sheets[n]) for n in new]
@@ -90,7 +96,8 @@ class ChartGrid(Dashboard):
         top = min(
             max(self.first // width, row - height + 1), row, (number - 1) // width - height + 1
         )
-        self.first, self.visible_count = max(0, top) * width, min(_MOST, width * height)
+        self.first = max(0, top) * width
+        self.visible_count = min(_MOST, width * height)
         self.focused_name = str(self.cursor - self.first)
         left = min(self.visible_count, number - self.first)
         places = [
@@ -99,7 +106,8 @@ class ChartGrid(Dashboard):
             for place in columns(strip, *[1.0] * min(width, left - n * width))
         ]
         for cell, (title, chart) in zip(self._cells, self.charts[self.first :], strict=False):
-            cell.title, cell.note = title, [Span(stats.span_text(chart, self.minutes), Tone.DIM)]
+            cell.title = title
+            cell.note = [Span(stats.span_text(chart, self.minutes), Tone.DIM)]
         if (more := number - self.first - left) and left <= len(self._cells):
             self._cells[left - 1].note = [Span(f"↓ {more} more", Tone.NOTE)]
         if not self.charts:
@@ -143,8 +151,8 @@ class ChartGrid(Dashboard):
 
     def search(self, text: str) -> None:
         """Select the first chart whose title contains a text."""
-        found = (n for n, chart in enumerate(self.charts) if text.lower() in chart.text.lower())
-        self.select(next(found, self.cursor) if text else self.cursor)
+        matches = (n for n, chart in enumerate(self.charts) if text.lower() in chart.text.lower())
+        self.select(next(matches, self.cursor) if text else self.cursor)
 
     def on_mouse_scroll_down(self) -> None:
         """Select the chart below."""
@@ -185,9 +193,9 @@ class ChartGrid(Dashboard):
 
         def options(text: str) -> list[tuple[Line, Callable[[], None]]]:
             typed = text.strip() or ("" if known else _FIRST_PAGE)
-            found = [page for page in known if typed.lower() in page.lower()]
-            found.sort(key=lambda page: page != typed)
-            return [*map(option, found if not typed or typed in known else [*found, typed])]
+            matches = [page for page in known if typed.lower() in page.lower()]
+            matches.sort(key=lambda page: page != typed)
+            return [*map(option, matches if not typed or typed in known else [*matches, typed])]
 
         chooser = Chooser(f"Pin the chart to a page of {network}", options)
         chooser.foot = "type a name for a new page   Enter pin   Esc close"
@@ -201,14 +209,43 @@ class ChartGrid(Dashboard):
         edit = command("edit network", lambda target, _value: [target.network])
         effect = Effect(edit, lambda control, _target, _value: act(control), verb, whole=True)
         danger = Danger.MODERATE if verb == "delete" else Danger.MILD
-        words = f"{verb} the page of charts"
-        action = Action(f"page.{verb}", (), words, Group.CHANGE, danger=danger, effect=effect)
+        description = f"{verb} the page of charts"
+        action = Action(f"page.{verb}", (), description, Group.CHANGE, danger=danger, effect=effect)
         self.main_screen.action_runner.start_with(action, [Target("page", page, network)])
 
 
 ACTIONS = (
-    Action("charts.left", ("left",), "previous chart", Group.MOVE, "grid", handler=on(ChartGrid, lambda view: view.select(view.cursor - 1))),
-    Action("charts.right", ("right",), "next chart", Group.MOVE, "grid", handler=on(ChartGrid, lambda view: view.select(view.cursor + 1))),
-    Action("stats.since", ("'",), "time range: 15m, 1h, 6h, 24h", Group.LOOK, "grid", handler=on(ChartGrid, lambda view: view.do_span())),
-    Action("charts.pin", ("A",), "pin the chart to a page, which is stored with the network", Group.CHANGE, "grid", frozenset(CHARTS), handler=on(ChartGrid, lambda view: view.do_pin())),
-)  # fmt: skip
+    Action(
+        "charts.left",
+        ("left",),
+        "previous chart",
+        Group.MOVE,
+        "grid",
+        handler=on(ChartGrid, lambda view: view.select(view.cursor - 1)),
+    ),
+    Action(
+        "charts.right",
+        ("right",),
+        "next chart",
+        Group.MOVE,
+        "grid",
+        handler=on(ChartGrid, lambda view: view.select(view.cursor + 1)),
+    ),
+    Action(
+        "stats.since",
+        ("'",),
+        "time range: 15m, 1h, 6h, 24h",
+        Group.LOOK,
+        "grid",
+        handler=on(ChartGrid, lambda view: view.do_span()),
+    ),
+    Action(
+        "charts.pin",
+        ("A",),
+        "pin the chart to a page, which is stored with the network",
+        Group.CHANGE,
+        "grid",
+        frozenset(CHARTS),
+        handler=on(ChartGrid, lambda view: view.do_pin()),
+    ),
+)

@@ -1,4 +1,7 @@
-"""All clusters; each is read by separate threads, so one that does not respond does not delay the others."""
+"""All clusters.
+
+Each is read by separate threads, so one that does not respond does not delay the others.
+"""
 
 from __future__ import annotations
 

@@ -30,14 +30,14 @@ class HostsView(ListView):
 
     def heading(self) -> list[Span]:
         """Show the number of hosts and used slots."""
-        found = super().heading()
+        spans = super().heading()
         rows = [row.document for row in self.grid.board.rows]
         if rows:
-            found[0] = Span(plural(len(rows), "host"), Tone.STRONG)
+            spans[0] = Span(plural(len(rows), "host"), Tone.STRONG)
             rows = [row for row in rows if row["status"] not in GONE]
             given, slots = (sum(int(row[key]) for row in rows) for key in ("given", "slots"))
-            found.append(Span(f"  {given} of {plural(slots, 'slot')} in use", Tone.DIM))
-        return found
+            spans.append(Span(f"  {given} of {plural(slots, 'slot')} in use", Tone.DIM))
+        return spans
 
     def command(self) -> str:
         """Return the listing as a command."""

@@ -55,14 +55,63 @@ class Monitor(ChartGrid):
     def actions() -> tuple[Action, ...]:
         """Return its actions."""
         return (
-            Action("monitor.open", ("enter", "s"), "all charts of the object of the chart", Group.LOOK, "monitor", handler=opens("stats")),
-            Action("monitor.metric", ("c",), f"chart of each processor: {', '.join(_OF_PROCESSORS)}", Group.LOOK, "monitor", handler=on(Monitor, lambda view: view.do_metric())),
-            Action("page.next", (">",), "next page of charts", Group.MOVE, "monitor", handler=on(Monitor, lambda view: view.do_next_page(1))),
-            Action("page.previous", ("<",), "previous page of charts", Group.MOVE, "monitor", handler=on(Monitor, lambda view: view.do_next_page(-1))),
-            Action("page.unpin", ("X",), "remove the chart from the page", Group.CHANGE, "monitor", handler=on(Monitor, lambda view: view.do_unpin())),
-            Action("page.rename", ("M",), "rename the page", Group.CHANGE, "monitor", handler=on(Monitor, lambda view: view.do_rename_page())),
-            Action("page.delete", ("D",), "delete the page", Group.CHANGE, "monitor", handler=on(Monitor, lambda view: view.do_delete_page())),
-        )  # fmt: skip
+            Action(
+                "monitor.open",
+                ("enter", "s"),
+                "all charts of the object of the chart",
+                Group.LOOK,
+                "monitor",
+                handler=opens("stats"),
+            ),
+            Action(
+                "monitor.metric",
+                ("c",),
+                f"chart of each processor: {', '.join(_OF_PROCESSORS)}",
+                Group.LOOK,
+                "monitor",
+                handler=on(Monitor, lambda view: view.do_metric()),
+            ),
+            Action(
+                "page.next",
+                (">",),
+                "next page of charts",
+                Group.MOVE,
+                "monitor",
+                handler=on(Monitor, lambda view: view.do_next_page(1)),
+            ),
+            Action(
+                "page.previous",
+                ("<",),
+                "previous page of charts",
+                Group.MOVE,
+                "monitor",
+                handler=on(Monitor, lambda view: view.do_next_page(-1)),
+            ),
+            Action(
+                "page.unpin",
+                ("X",),
+                "remove the chart from the page",
+                Group.CHANGE,
+                "monitor",
+                handler=on(Monitor, lambda view: view.do_unpin()),
+            ),
+            Action(
+                "page.rename",
+                ("M",),
+                "rename the page",
+                Group.CHANGE,
+                "monitor",
+                handler=on(Monitor, lambda view: view.do_rename_page()),
+            ),
+            Action(
+                "page.delete",
+                ("D",),
+                "delete the page",
+                Group.CHANGE,
+                "monitor",
+                handler=on(Monitor, lambda view: view.do_delete_page()),
+            ),
+        )
 
     def __init__(self, place: ViewPlace) -> None:
         self._strip = Sheet(self._page_names)
@@ -90,7 +139,10 @@ class Monitor(ChartGrid):
         )
 
     def show(self, value: Any, *, stale: bool) -> None:
-        """Show the present page; if it is gone, the one in its place, which may be itself with a new name."""
+        """Show the present page.
+
+        If it is gone, show the one in its place, which may be itself with a new name.
+        """
         before = self._found
         self._found = value
         if self._page not in value.pages:
@@ -126,9 +178,12 @@ class Monitor(ChartGrid):
         self.read_again()
 
     def _visible_names(self, width: int) -> list[str]:
-        """Return the names of the pages, without the first ones if the present one would not fit."""
+        """Return the names of the pages; the first are dropped until the present one fits."""
         names = [*self._found.pages]
-        while names[0] != self._page and sum(len(n) + 2 for n in names[: names.index(self._page) + 1]) > width:  # fmt: skip
+        while (
+            names[0] != self._page
+            and sum(len(n) + 2 for n in names[: names.index(self._page) + 1]) > width
+        ):
             del names[0]
         return names
 
@@ -145,9 +200,9 @@ class Monitor(ChartGrid):
             offered = {"page.next": "next page", **offered}
         keys = [
             span
-            for name, words in offered.items()
+            for name, label in offered.items()
             if (key := self.key_of(name))
-            for span in (Span(f"  {key}", Tone.KEY), Span(f" {words}", Tone.DIM))
+            for span in (Span(f"  {key}", Tone.KEY), Span(f" {label}", Tone.DIM))
         ]
         room = width - sum(len(span.text) for span in spans + keys)
         return [Line((*spans, Span(" " * room), *keys) if room >= 0 else tuple(spans))]
@@ -185,7 +240,8 @@ class Monitor(ChartGrid):
         """Restore a state returned by `memory`."""
         super().recall(memory)
         if "page" in memory:
-            (self._page, self._metric, self._found), self._sought = memory["page"], ""
+            self._page, self._metric, self._found = memory["page"]
+            self._sought = ""
 
     def do_metric(self) -> None:
         """Show the next chart of each processor."""
@@ -242,13 +298,21 @@ class Monitor(ChartGrid):
 
 
 def _read(
-    network: str, page: str, metric: str, visible: slice, minutes: float, samples: SampleCache,
+    network: str,
+    page: str,
+    metric: str,
+    visible: slice,
+    minutes: float,
+    samples: SampleCache,
     control: Control,
-) -> _Reading:  # fmt: skip
-    """Return the pages of a network, or of the first one, with the visible charts of one of them."""
-    network = network or next((found.name for found in networks.list_networks(control)), "")
+) -> _Reading:
+    """Return the pages of a network, or of the first one, with one page's visible charts."""
+    network = network or next((record.name for record in networks.list_networks(control)), "")
     if not network:
         return _Reading("", {_ALL: ()}, {})
-    every = {_ALL: chart_pages.of_network(control, network, metric), **pages.of(control, network)}
-    pins = every.get(page, ())[visible]
-    return _Reading(network, every, chart_pages.read(control, network, pins, minutes, samples))
+    all_pages = {
+        _ALL: chart_pages.of_network(control, network, metric),
+        **pages.of(control, network),
+    }
+    pins = all_pages.get(page, ())[visible]
+    return _Reading(network, all_pages, chart_pages.read(control, network, pins, minutes, samples))

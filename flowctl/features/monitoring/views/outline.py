@@ -17,7 +17,10 @@ _HIDDEN = 80
 
 
 class Outline(Scrollable):
-    """The wrapped items that `content` returns for a width, and in the free lines what `below` returns."""
+    """The wrapped items that `content` returns for a width.
+
+    The free lines show what `below` returns.
+    """
 
     def __init__(
         self, content: Callable[[int], Sequence[Item]], below: Callable[[int, int], Sequence[Line]]
@@ -81,14 +84,19 @@ class Outline(Scrollable):
     def draw(self) -> None:
         """Paint the visible lines, which include the selected item."""
         self.at = max(0, min(self.at, len(self.links) - 1))
-        (width, room), chosen = self.size, self.item
+        width, room = self.size
+        chosen = self.item
         if not (width and self.display):
             return
-        own = [n for n, (item, _) in enumerate(self._rows) if item is chosen] or [0]
-        self.top = max(0, min(max(self.top, own[-1] - room + 1), own[0], len(self._rows) - room))
+        chosen_rows = [n for n, (item, _) in enumerate(self._rows) if item is chosen] or [0]
+        self.top = max(
+            0,
+            min(max(self.top, chosen_rows[-1] - room + 1), chosen_rows[0], len(self._rows) - room),
+        )
         cursor = chosen if self._is_active else None
+        style = "stale" if self._is_stale else ""
         lines = [
-            Line(row.spans, "cursor" if item is cursor else "stale" * self._is_stale)
+            Line(row.spans, "cursor" if item is cursor else style)
             for item, row in self._rows[self.top : self.top + room]
         ]
         self.paint([*lines, *self._below(width, room - len(lines))])

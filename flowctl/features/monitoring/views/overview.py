@@ -54,10 +54,32 @@ class OverviewView(Dashboard):
         """Return its actions."""
         return (
             *moves("outline", Group.MOVE, "first item", "last item"),
-            Action("outline.next-fault", ("n",), "next problem", Group.MOVE, "outline", handler=on(OverviewView, lambda view: view.do_fault(1))),
-            Action("outline.last-fault", ("N",), "previous problem", Group.MOVE, "outline", handler=on(OverviewView, lambda view: view.do_fault(-1))),
-            Action("outline.limit", ("b",), "bottleneck: show what limits the network", Group.LOOK, "outline", LIMITED, handler=on(Navigation, show_bottleneck)),
-        )  # fmt: skip
+            Action(
+                "outline.next-fault",
+                ("n",),
+                "next problem",
+                Group.MOVE,
+                "outline",
+                handler=on(OverviewView, lambda view: view.do_fault(1)),
+            ),
+            Action(
+                "outline.last-fault",
+                ("N",),
+                "previous problem",
+                Group.MOVE,
+                "outline",
+                handler=on(OverviewView, lambda view: view.do_fault(-1)),
+            ),
+            Action(
+                "outline.limit",
+                ("b",),
+                "bottleneck: show what limits the network",
+                Group.LOOK,
+                "outline",
+                LIMITED,
+                handler=on(Navigation, show_bottleneck),
+            ),
+        )
 
     def __init__(self, place: ViewPlace) -> None:
         super().__init__(place)
@@ -88,8 +110,8 @@ class OverviewView(Dashboard):
         host = self._host
 
         def read(control: Control) -> dict[str, Chart]:
-            found = metrics.charts(control, "network" if network else "cluster", network)
-            return found | (metrics.charts(control, "agent", host) if host else {})
+            totals = metrics.charts(control, "network" if network else "cluster", network)
+            return totals | (metrics.charts(control, "agent", host) if host else {})
 
         return read
 
@@ -108,21 +130,24 @@ class OverviewView(Dashboard):
             for outline in self.outlines.values():
                 outline.update(stale=self._shown[1])
             self.lay_out()
-            self._entitle(self.reading.value)
+            self._update_titles(self.reading.value)
             if not self.focused_name:
                 self.do_edge(-1)
             self.draw_frames()
 
     def _poll(self, ticks: int = 0) -> None:
-        """Read the charts, with that of the selected host; without a scheduler, no samples are added."""
-        seen: Overview = self.reading.value
+        """Read the charts, with that of the selected host.
+
+        Without a scheduler, no samples are added.
+        """
+        summary: Overview = self.reading.value
         item = self.outlines["hosts"].item
-        agents = seen.agents if self._shows_hosts else ()
+        agents = summary.agents if self._shows_hosts else ()
         host = item.name if item else next((agent.name for agent in agents), "")
         if host != self._host:
             self._host = host
             self._charts.expire()
-        self._charts.poll(self, seen.leader and seen.at, ticks=ticks)
+        self._charts.poll(self, summary.leader and summary.at, ticks=ticks)
 
     def on_scrollable_moved(self) -> None:
         """Show the chart of another host."""
@@ -133,8 +158,8 @@ class OverviewView(Dashboard):
 
     def place_tiles(self, area: Region) -> Mapping[Tile, Region]:
         """Give the problems the rows that they need, and the other panels the rest."""
-        seen: Overview | None = self.reading.value
-        upper = [_START, "problems"] if seen and not seen.flows else ["problems"]
+        summary: Overview | None = self.reading.value
+        upper = [_START, "problems"] if summary and not summary.flows else ["problems"]
         most = max(3, area.height // 3, min(area.height - 12, 12))
         sizes = [min(most, 2 + self.outlines[name].rows_needed(area.width - 4)) for name in upper]
         *tops, rest = rows(area, *sizes, 1.0)
@@ -154,55 +179,63 @@ class OverviewView(Dashboard):
         return "hosts" in self.main_screen.cockpit.views
 
     def _items(self, name: str, width: int) -> list[panels.Item]:
-        seen: Overview | None = self.reading.value
-        found: Iterable[panels.Item] = ()
-        if seen is None:
+        summary: Overview | None = self.reading.value
+        items: Iterable[panels.Item] = ()
+        if summary is None:
             return []
         if name == _START:
-            found = panels.first_steps(self.key_of("view.graph"), self.key_of("draft.add", "graph"))
+            items = panels.first_steps(self.key_of("view.graph"), self.key_of("draft.add", "graph"))
         elif name == "problems":
             staged = ((item.target.address, item.text) for item in self.main_screen.stage.all())
-            found = [*panels.problems(seen, self.key_of("queue.requeue")), *panels.staged(staged)]
+            items = [
+                *panels.problems(summary, self.key_of("queue.requeue")),
+                *panels.staged(staged),
+            ]
         elif name == "networks":
-            found = panels.networks(seen.flows, width)
+            items = panels.networks(summary.flows, width)
         elif name == "queues":
-            found = panels.queues(seen, width)
+            items = panels.queues(summary, width)
         elif name == "hosts":
-            found = panels.hosts(seen.agents, seen.cpu, width)
-        return panels.matching(found, self._searched)
+            items = panels.hosts(summary.agents, summary.cpu, width)
+        return panels.matching(items, self._searched)
 
     def _below(self, name: str, width: int, height: int) -> list[Line]:
-        found: Mapping[str, Chart] = self._charts.value or {}
+        by_name: Mapping[str, Chart] = self._charts.value or {}
         plain = self.main_screen.cockpit.ascii
         if name != "throughput":
-            chart = found.get(_CHARTS.get(name, ""))
+            chart = by_name.get(_CHARTS.get(name, ""))
             return panels.chart_below(chart, width, height, ascii_only=plain)
-        if "calls" in found:
-            shown = [found["calls"], found["duration"]][: 1 + (height >= 16)]
+        if "calls" in by_name:
+            both = [by_name["calls"], by_name["duration"]]
+            shown = both if height >= 16 else both[:1]
             return charts.stack(shown, width, height, ascii_only=plain)
         why = self._charts.error.message if self._charts.error else "the scheduler records it"
         return centered(f"no data yet; {why}", width, height) if self._charts.is_known else []
 
-    def _entitle(self, seen: Overview) -> None:
-        failures = seen.failures
-        notices = len(seen.findings) - seen.failures
+    def _update_titles(self, summary: Overview) -> None:
+        failures = summary.failures
+        notices = len(summary.findings) - summary.failures
         state = plural(failures, "problem") if failures else "no problems"
         problems = self.tile("problems")
         problems.title = [Span(state, Tone.BAD if failures else Tone.GOOD)]
-        problems.title += [Span(f", {plural(notices, 'notice')}", Tone.WARN)] * bool(notices)
-        problems.title += [Span(" /"), Span(self._searched, Tone.MATCH)] * bool(self._searched)
-        key = self.key_of("look.open") if seen.findings else ""
-        problems.note = [Span(key, Tone.KEY), Span(" shows the cause", Tone.DIM)] * bool(key)
-        self.tile("networks").title = [Span(plural(len(seen.flows), "network"))]
-        running = sum(flow.running_concurrency for flow in seen.flows)
-        up = sum(agent.status is AgentStatus.RUNNING for agent in seen.agents)
+        if notices:
+            problems.title += [Span(f", {plural(notices, 'notice')}", Tone.WARN)]
+        if self._searched:
+            problems.title += [Span(" /"), Span(self._searched, Tone.MATCH)]
+        key = self.key_of("look.open") if summary.findings else ""
+        problems.note = [Span(key, Tone.KEY), Span(" shows the cause", Tone.DIM)] if key else []
+        self.tile("networks").title = [Span(plural(len(summary.flows), "network"))]
+        running = sum(flow.running_concurrency for flow in summary.flows)
+        desired = sum(flow.concurrency for flow in summary.flows)
+        up = sum(agent.status is AgentStatus.RUNNING for agent in summary.agents)
         notes = {
-            "networks": f"concurrency {running} of {sum(flow.concurrency for flow in seen.flows)}",
-            "queues": plural(sum(queue.total for queue in seen.queues), "message")
-            * bool(seen.queues),
-            "hosts": f"{up} of {len(seen.agents)} up",
+            "networks": f"concurrency {running} of {desired}",
+            "queues": plural(sum(queue.total for queue in summary.queues), "message")
+            if summary.queues
+            else "",
+            "hosts": f"{up} of {len(summary.agents)} up",
         }
-        if len(seen.agents) > 1 and "usage" in (self._charts.value or ()):
+        if len(summary.agents) > 1 and "usage" in (self._charts.value or ()):
             notes["hosts"] += f" · chart of {self._host}"
         for name, note in notes.items():
             self.tile(name).note = [Span(note, Tone.DIM)]
@@ -307,7 +340,8 @@ class OverviewView(Dashboard):
         item = self.outline.item
         screen = self.main_screen
         name = self.focused_tile.name
-        view = item.view if item else "calls" if name == "throughput" else ""
+        default_view = "calls" if name == "throughput" else ""
+        view = item.view if item else default_view
         if screen.stage or not (view or (item and item.processor)):
             super().do_enter()
         elif item and item.processor:

@@ -27,9 +27,9 @@ class Queues(ListView):
 
     def heading(self) -> list[Span]:
         """Show the number of queues, and why values are missing."""
-        found = super().heading()
+        spans = super().heading()
         why = self.grid.board.footer
-        return [*found, Span(f"  {why}", Tone.BAD)] if why else found
+        return [*spans, Span(f"  {why}", Tone.BAD)] if why else spans
 
 
 def _read(control: Control, network: str) -> Board:

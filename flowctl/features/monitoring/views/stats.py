@@ -44,9 +44,17 @@ class Stats(chart_grid.ChartGrid):
     def actions() -> tuple[Action, ...]:
         """Return its actions."""
         return (
-            Action("look.stats", ("s",), "charts over time", Group.LOOK, "pick", MEASURED, handler=opens("stats")),
+            Action(
+                "look.stats",
+                ("s",),
+                "charts over time",
+                Group.LOOK,
+                "pick",
+                MEASURED,
+                handler=opens("stats"),
+            ),
             *chart_grid.ACTIONS,
-        )  # fmt: skip
+        )
 
     def __init__(self, place: ViewPlace) -> None:
         super().__init__(place, stats.SPANS[1])
@@ -76,31 +84,36 @@ class Stats(chart_grid.ChartGrid):
 
     def do_pin(self) -> None:
         """Pin the selected chart to a page."""
-        found: _Reading | None = self.reading.value
-        if not found or not found.charts:
+        reading: _Reading | None = self.reading.value
+        if not reading or not reading.charts:
             why = "there is no chart to pin"
-        elif found.pin is None:
+        elif reading.pin is None:
             why = f"the charts of this {self.about.kind} cannot be pinned; pin those of a processor"
-        elif not found.network:
+        elif not reading.network:
             why = f"pages belong to a network: choose one with {self.key_of('context')}"
         else:
-            chart = found.charts[self.cursor]
-            pin = structs.replace(found.pin, **{"value" if chart.is_value else "chart": chart.name})
-            self.choose_page(found.network, found.pages, pin)
+            chart = reading.charts[self.cursor]
+            pin = structs.replace(
+                reading.pin, **{"value" if chart.is_value else "chart": chart.name}
+            )
+            self.choose_page(reading.network, reading.pages, pin)
             return
         self.main_screen.show_message(why, Tone.WARN)
 
 
 def _read(control: Control, about: Target, minutes: float, chosen: str) -> _Reading:
-    """Return the charts, and where they can be pinned: those of a host in the chosen or the only network."""
+    """Return the charts, and where they can be pinned.
+
+    Those of a host are pinned in the chosen or the only network.
+    """
     if about.kind not in MEASURED:
         return _Reading([])
     address = chart_pages.address_of(control, about.kind, about.address)
     charts = chart_pages.of_object(control, about.kind, address, minutes)
-    if not (found := chart_pages.pin_of(control, about.kind, address)):
+    if not (place := chart_pages.pin_of(control, about.kind, address)):
         return _Reading(charts)
     names = [network.name for network in networks.list_networks(control)]
-    network = found[0] or chosen or (names[0] if len(names) == 1 else "")
+    network = place[0] or chosen or (names[0] if len(names) == 1 else "")
     return _Reading(
-        charts, found[1], network, pages.of(control, network) if network in names else {}
+        charts, place[1], network, pages.of(control, network) if network in names else {}
     )

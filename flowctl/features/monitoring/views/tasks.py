@@ -21,21 +21,22 @@ _LONG_NAME = 24
 def shared_beginning(names: Sequence[str]) -> str:
     """Return the processor and module that all names of tasks begin with, if some are long.
 
-    >>> shared_beginning(["celery.shop-tasks-send_sms", "celery.shop-tasks-send_mail", "celery.other-tasks"])
+    >>> names = ["celery.shop-tasks-send_sms", "celery.shop-tasks-send_mail", "celery.other-tasks"]
+    >>> shared_beginning(names)
     'celery.shop-tasks-'
     >>> shared_beginning(["tasks.price", "tasks.bill"])
     ''
     """
-    own = [name for name in names if not name.endswith(f".{OTHER_TASKS}")]
-    if len(own) < 2 or max(map(len, own)) <= _LONG_NAME:
+    declared = [name for name in names if not name.endswith(f".{OTHER_TASKS}")]
+    if len(declared) < 2 or max(map(len, declared)) <= _LONG_NAME:
         return ""
-    beginnings = [own[0][: found.end()] for found in re.finditer(r"[.-]", own[0])]
-    shared = [text for text in beginnings if all(name.startswith(text) for name in own)]
+    beginnings = [declared[0][: match.end()] for match in re.finditer(r"[.-]", declared[0])]
+    shared = [text for text in beginnings if all(name.startswith(text) for name in declared)]
     return shared[-1] if shared else ""
 
 
 def _with_short_names(whole: Board) -> Board:
-    """Return the table without the shared beginning of the names, so that their ends stay readable."""
+    """Return the table without the shared beginning of the names, so their ends stay readable."""
     beginning = shared_beginning([row.name for row in whole.rows])
     rows = [
         replace(row, cells=(row.cells[0].removeprefix(beginning), *row.cells[1:]))

@@ -27,11 +27,39 @@ Grow = Callable[[Control], list[TreeItem]]
 
 def _fold_actions(word: str) -> tuple[Action, ...]:
     return (
-        Action(f"{word}.right", ("right",), "expand, then go to the first child", Group.MOVE, word, handler=on(Tree, lambda view: view.do_unfold())),
-        Action(f"{word}.left", ("left",), "collapse, then go to the parent", Group.MOVE, word, handler=on(Tree, lambda view: view.do_fold())),
-        Action(f"{word}.in", ("}",), "expand one more level", Group.MOVE, word, handler=on(Tree, lambda view: view.do_level(1))),
-        Action(f"{word}.out", ("{",), "collapse one level", Group.MOVE, word, handler=on(Tree, lambda view: view.do_level(-1))),
-    )  # fmt: skip
+        Action(
+            f"{word}.right",
+            ("right",),
+            "expand, then go to the first child",
+            Group.MOVE,
+            word,
+            handler=on(Tree, lambda view: view.do_unfold()),
+        ),
+        Action(
+            f"{word}.left",
+            ("left",),
+            "collapse, then go to the parent",
+            Group.MOVE,
+            word,
+            handler=on(Tree, lambda view: view.do_fold()),
+        ),
+        Action(
+            f"{word}.in",
+            ("}",),
+            "expand one more level",
+            Group.MOVE,
+            word,
+            handler=on(Tree, lambda view: view.do_level(1)),
+        ),
+        Action(
+            f"{word}.out",
+            ("{",),
+            "collapse one level",
+            Group.MOVE,
+            word,
+            handler=on(Tree, lambda view: view.do_level(-1)),
+        ),
+    )
 
 
 class CollapsibleGrid(Grid):
@@ -77,10 +105,17 @@ class Tree(ListView):
     def actions() -> tuple[Action, ...]:
         """Return its actions."""
         return (
-            Action("look.tree", ("x",), "tree: its parts and workers", Group.LOOK, "object",
-                   _GROWS, handler=opens("tree")),
+            Action(
+                "look.tree",
+                ("x",),
+                "tree: its parts and workers",
+                Group.LOOK,
+                "object",
+                _GROWS,
+                handler=opens("tree"),
+            ),
             *_fold_actions("tree"),
-        )  # fmt: skip
+        )
 
     def make_grid(self) -> Grid:
         """Return rows that can be collapsed."""
@@ -111,7 +146,8 @@ class Tree(ListView):
     def staged_changed(self) -> None:
         """Show staged changes in the rows."""
         self.grid.chips = {}
-        for row in self.grid.rows if self.main_screen.stage else ():
+        rows = self.grid.rows if self.main_screen.stage else ()
+        for row in rows:
             target = self.row_target(row)
             staged = (
                 self.main_screen.stage.of(target.address) if target.kind == "processor" else None
@@ -129,17 +165,17 @@ class Tree(ListView):
         grid = self.grid
         about = self.place.about
         total = len(grid.board.rows)
-        found = [
+        spans = [
             Span(f"{self.title} {about.kind} {about.address}" if about else self.word, Tone.STRONG)
         ]
-        found.append(Span(f"  {plural(total, 'object')}, {count(len(grid.rows))} shown", Tone.DIM))
+        spans.append(Span(f"  {plural(total, 'object')}, {count(len(grid.rows))} shown", Tone.DIM))
         if grid.filter.text:
-            found += [Span("  /"), Span(grid.filter.text, Tone.MATCH)]
+            spans += [Span("  /"), Span(grid.filter.text, Tone.MATCH)]
         if grid.faults:
-            found.append(Span("  problems only", Tone.WARN))
+            spans.append(Span("  problems only", Tone.WARN))
         if grid.marks:
-            found += [Span("  "), Span(f" {count(len(grid.marks))} marked ", Tone.CHIP)]
-        return found
+            spans += [Span("  "), Span(f" {count(len(grid.marks))} marked ", Tone.CHIP)]
+        return spans
 
     def command(self) -> str:
         """Return the same as a command."""
@@ -161,10 +197,8 @@ class Tree(ListView):
     def recall(self, memory: Mapping[str, Any]) -> None:
         """Restore the state."""
         super().recall(memory)
-        self.grid.levels, self.grid.notices = (
-            memory.get("levels", 0),
-            dict(memory.get("overrides", {})),
-        )
+        self.grid.levels = memory.get("levels", 0)
+        self.grid.notices = dict(memory.get("overrides", {}))
 
     # Expand and collapse
 
@@ -217,10 +251,17 @@ class Users(Tree):
     def actions() -> tuple[Action, ...]:
         """Return its actions."""
         return (
-            Action("look.users", ("u",), "used by: its upstream sockets and plugs", Group.LOOK, "object",
-                   _USED, handler=opens("users")),
+            Action(
+                "look.users",
+                ("u",),
+                "used by: its upstream sockets and plugs",
+                Group.LOOK,
+                "object",
+                _USED,
+                handler=opens("users"),
+            ),
             *_fold_actions("users"),
-        )  # fmt: skip
+        )
 
     def grow(self) -> Grow:
         """Return the function that reads the upstream tree."""
