@@ -39,11 +39,11 @@ def report(
 ) -> None:
     """Write an incident report: versions, settings, status, errors, logs, recipes and graphs.
 
-    `flowctl ui --report FILE` shows it in the cockpit, on any machine. Logs are those of the last day, or
-    from --since on. If a part of the cluster is down, the report contains the rest.
+    `flowctl ui --report FILE` shows it in the cockpit, on any machine. Logs are those of the last
+    day, or from --since on. If a part of the cluster is down, the report contains the rest.
 
-    Passwords, tokens, secrets and values of variables are removed. Read it before you publish it, as code,
-    error messages and logs may contain other confidential data.
+    Passwords, tokens, secrets and values of variables are removed. Read it before you publish it,
+    as code, error messages and logs may contain other confidential data.
     """
     session = session_of(ctx)
     if session.settings.state.startswith("sqlite:"):

@@ -1,7 +1,8 @@
 """Writes incident reports: what a colleague needs to find the cause of a problem, without secrets.
 
-If a part of the cluster does not respond, the report contains the rest and names what is missing. Recipes
-and graphs are written from the cleaned copy of the database, so they contain no more than it does.
+If a part of the cluster does not respond, the report contains the rest and names what is missing.
+Recipes and graphs are written from the cleaned copy of the database, so they contain no more than
+it does.
 """
 
 from __future__ import annotations
@@ -102,8 +103,13 @@ class _Report:
             with self._part("state of the cluster"):
                 self._write_state()
         results = [
-            {"check": found.check, "grade": found.grade, "said": found.text, "remedy": found.remedy}
-            for found in findings
+            {
+                "check": finding.check,
+                "grade": finding.grade,
+                "said": finding.text,
+                "remedy": finding.remedy,
+            }
+            for finding in findings
         ]
         self._document("doctor.json", results)
         if not failed:
@@ -143,7 +149,7 @@ class _Report:
             },
             "origin": dict(settings.origin),
             "packages": dict(
-                sorted((found.metadata["Name"], found.version) for found in distributions())
+                sorted((package.metadata["Name"], package.version) for package in distributions())
             ),
             "missing": self._missing,
         }
@@ -160,14 +166,16 @@ class _Report:
             *redaction.of_cluster(self._control),
         ]
         self._redactor = Redactor(secrets)  # also for the logs, if the rest fails
-        own = self._control.store.accounts.current()
-        found = Excerpts(self._control.store.dumps.database).newest(
-            payloads=own is None or not own.hides_payloads
+        account = self._control.store.accounts.current()
+        excerpts = Excerpts(self._control.store.dumps.database).newest(
+            payloads=account is None or not account.hides_payloads
         )
-        found = [_with_other_ids(table, other_ids) for table in found]
+        excerpts = [_with_other_ids(table, other_ids) for table in excerpts]
         if not self._request.payloads:
-            self._redactor = Redactor(secrets, _inputs_of_failures(found))
-        cleaned = [clean(table, self._redactor, payloads=self._request.payloads) for table in found]
+            self._redactor = Redactor(secrets, _inputs_of_failures(excerpts))
+        cleaned = [
+            clean(table, self._redactor, payloads=self._request.payloads) for table in excerpts
+        ]
         copy = self._folder / STATE
         with copy.open("wb") as stream:
             stream.writelines(lines(cleaned))
@@ -179,17 +187,17 @@ class _Report:
 
     def _write_status(self) -> None:
         with self._part("status"):
-            found = status.read(self._control)
+            summary = status.read(self._control)
             self._document(
                 "status.json",
                 {
-                    "leader": found.leader,
-                    "workers": found.workers,
-                    "waiting messages": found.ready,
-                    "dead letters": found.dead,
-                    "failed calls": found.failed,
-                    "problems": found.problems,
-                    "notes": found.notes,
+                    "leader": summary.leader,
+                    "workers": summary.workers,
+                    "waiting messages": summary.ready,
+                    "dead letters": summary.dead,
+                    "failed calls": summary.failed,
+                    "problems": summary.problems,
+                    "notes": summary.notes,
                 },
             )
         with self._part("depths of the queues"):
@@ -199,12 +207,12 @@ class _Report:
 
     def _write_logs(self, *, only_here: bool) -> None:
         log_filter = Filter(since=self._request.since)
-        found = list(Tail(log_filter, _MOST_LINES).poll(self._control).lines)
+        log_lines = list(Tail(log_filter, _MOST_LINES).poll(self._control).lines)
         if not only_here:
             with self._part("logs of other hosts"):
-                found += self._other_logs(log_filter)
+                log_lines += self._other_logs(log_filter)
         texts: dict[str, list[str]] = defaultdict(list)
-        for line in logs.in_order(found):
+        for line in logs.in_order(log_lines):
             if self._request.payloads or not (line.from_code or line.level == "print"):
                 texts[line.source].append(_record(line, self._redactor))
         for source, lines in texts.items():
@@ -216,12 +224,12 @@ class _Report:
     def _other_logs(self, log_filter: Filter) -> list[Line]:
         hosts = remote_logs.request_logs(self._control, log_filter)
         try:
-            found, silent = hosts.gather(self._control, _LOGS_TIMEOUT)
+            log_lines, silent = hosts.gather(self._control, _LOGS_TIMEOUT)
         finally:
             hosts.end()
         if silent:
             self._missing.append(f"logs of {first_of(silent)}: no response")
-        return found[-_MOST_LINES:]
+        return log_lines[-_MOST_LINES:]
 
     def _write_networks(self, at: datetime) -> None:
         """Write the recipe and the picture of each network."""
@@ -261,14 +269,17 @@ def _record(line: Line, redactor: Redactor) -> str:
 
 
 def _with_other_ids(table: TableExcerpt, other_ids: Mapping[str, str]) -> TableExcerpt:
-    """Return an excerpt in which IDs are replaced wherever they occur, so that rows still refer to each other."""
+    """Return an excerpt in which IDs are replaced wherever they occur.
+
+    Thus rows still refer to each other.
+    """
     if not other_ids:
         return table
     known = re.compile("|".join(other_ids))
 
     def replaced(cell: Any) -> Any:
         is_text = isinstance(cell, str)
-        return known.sub(lambda found: other_ids[found[0]], cell) if is_text else cell
+        return known.sub(lambda match: other_ids[match[0]], cell) if is_text else cell
 
     return table._replace(rows=[list(map(replaced, row)) for row in table.rows])
 
@@ -311,7 +322,7 @@ _EARLIER_VALUES: Mapping[str, Callable[[Any], Any]] = {
     "differences": lambda _value: "[]",
     "shift": lambda _value: "null",
 }
-"""Columns of the change log with recipes and options that are not in use, whose secrets are unknown."""
+"""Columns of the change log with unused recipes and options, whose secrets are unknown."""
 
 
 def _json_cell(redactor: Redactor, table: str, *, payloads: bool) -> Callable[[str], str]:

@@ -1,4 +1,4 @@
-"""Opens an incident report as a cluster that cannot be changed and in which the time stands still."""
+"""Opens an incident report as a cluster that cannot be changed and whose clock is stopped."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
 """The archive of an incident report: a ZIP file of limited size with known names.
 
-It may come from anybody. So it is checked as a whole before anything is written, and no member can be
-written outside of the given folder.
+It may come from anybody. So it is checked as a whole before anything is written, and no member can
+be written outside of the given folder.
 """
 
 from __future__ import annotations
@@ -104,12 +104,12 @@ def unpack(file: Path, folder: Path) -> None:
 def _check(file: Path, members: list[zipfile.ZipInfo]) -> None:
     if len(members) > _MOST_MEMBERS or sum(member.file_size for member in members) > MOST_BYTES:
         raise _unfit(file, "it is larger than any report")
-    seen = set[str]()
+    names = set[str]()
     for member in members:
         name = member.filename
-        if not _NAME.fullmatch(name) or name in seen or member.compress_type not in _METHODS:
+        if not _NAME.fullmatch(name) or name in names or member.compress_type not in _METHODS:
             raise _unfit(file, f"unexpected member {name[:80]!r}")
-        seen.add(name)
+        names.add(name)
 
 
 def _extract(archive: zipfile.ZipFile, member: zipfile.ZipInfo, target: Path) -> None:
