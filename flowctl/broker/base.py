@@ -20,7 +20,10 @@ from flowctl.model.calls.received_messages import ReceivedMessages
 from flowctl.model.networks.limits import QueueLimits
 
 BRIDGED = 10.0
-"""Seconds of an outage for which a publish waits without `OutageWait.FULL`: a restart, or a failover."""
+"""Seconds of an outage for which a publish waits without `OutageWait.FULL`.
+
+That is enough for a restart or a failover.
+"""
 
 
 class QueueSpec(Struct, frozen=True, kw_only=True):
@@ -36,7 +39,7 @@ class QueueSpec(Struct, frozen=True, kw_only=True):
 
     @staticmethod
     def of(name: str, limits: QueueLimits, dead: str) -> QueueSpec:
-        """Return the arguments for the limits of a socket or plug, whose dead letters are in `dead`."""
+        """Return the arguments for the limits of a socket or plug; dead letters go to `dead`."""
         return QueueSpec(
             name=name,
             ttl=limits.ttl,
@@ -52,7 +55,10 @@ class Depth(Struct, frozen=True, kw_only=True):
     unacked: int = 0
     consumers: int = 0
     delayed: int = 0
-    """Messages that an earlier release delayed in the embedded broker; `services.queues.backlog` adds timers."""
+    """Messages that an earlier release delayed in the embedded broker.
+
+    `services.queues.backlog` adds timers.
+    """
     held: int = 0
     """Calls that wait in the database for their partition or a decision; counted like `delayed`."""
 
@@ -159,14 +165,15 @@ class Broker(Protocol):
         ...
 
     def set_max_length(self, queue: str, max_length: int) -> None:
-        """Change the limit of a queue in place if the broker can do that; `declare` shows the result."""
+        """Change the limit of a queue in place, if the broker can; `declare` shows the result."""
         ...
 
     def publish(self, messages: Sequence[Outgoing], *, timeout: float = 30.0) -> None:
         """Publish and wait until every message is confirmed; confirms are pipelined.
 
-        Brokers delay nothing: store a message with a `delay` as a timer instead. An outage raises an error
-        that names the `accepted` and the `unconfirmed` messages; no other will be delivered.
+        Brokers delay nothing: store a message with a `delay` as a timer instead. An outage raises
+        an error that names the `accepted` and the `unconfirmed` messages; no other will be
+        delivered.
 
         Raises:
             PublishFailed: some were refused; all others are confirmed.
@@ -178,16 +185,16 @@ class Broker(Protocol):
         ...
 
     def offer(self, outgoing: Outgoing) -> Outgoing | None:
-        """Try to give a message that expects a reply directly to a consumer, and wait for the confirm.
+        """Try to give a message that expects a reply directly to a consumer; wait for the confirm.
 
-        Return None if the consumer has replied to it or acknowledged it, or if it is durable. Else return the
-        message to publish, flagged as a repeat if the consumer may have received it. An early reply is passed
-        to the callback of `listen` in the calling thread.
+        Return None if the consumer has replied to it or acknowledged it, or if it is durable. Else
+        return the message to publish, flagged as a repeat if the consumer may have received it. An
+        early reply is passed to the callback of `listen` in the calling thread.
         """
         ...
 
     def block_reason(self) -> str:
-        """Return why the broker refuses messages now, such as low memory; empty if it accepts them."""
+        """Return why the broker refuses messages now (such as low memory); empty if it does not."""
         ...
 
     def consume(
@@ -202,9 +209,9 @@ class Broker(Protocol):
         """Pass deliveries of these queues to `on_delivery`, in a thread of the broker's.
 
         `on_delivery` must not block. `on_state(connected, why)` reports lost and restored
-        connections; after a reconnect all earlier tags are void and unacknowledged messages are redelivered. A queue
-        that disappears is declared again as it was last declared here and reported by `on_state`.
-        `name` is the consumer's name as people see it at the broker.
+        connections; after a reconnect all earlier tags are void and unacknowledged messages are
+        redelivered. A queue that disappears is declared again as it was last declared here and
+        reported by `on_state`. `name` is the consumer's name as people see it at the broker.
 
         Raises:
             NotFound: one of the queues does not exist and was not declared here.
@@ -262,26 +269,27 @@ class Broker(Protocol):
     def export(self, queues: Iterable[str], take: Callable[[list[Outgoing]], None]) -> None:
         """Pass copies of all messages of these queues to `take`, oldest first, some at once.
 
-        Messages that earlier releases delayed in the broker are included, with the rest of their delay. `take`
-        may be called in a thread of the broker. Missing queues are skipped.
+        Messages that earlier releases delayed in the broker are included, with the rest of their
+        delay. `take` may be called in a thread of the broker. Missing queues are skipped.
 
-        The embedded broker also returns messages that consumers have received. RabbitMQ does not, and while a
-        queue is read, its consumers get no messages from it.
+        The embedded broker also returns messages that consumers have received. RabbitMQ does not,
+        and while a queue is read, its consumers get no messages from it.
         """
         ...
 
     def take_received(self) -> ReceivedMessages:
         """Return what `export` of others can miss because this object has received it.
 
-        These are its unacknowledged messages, and the IDs of those that it returned since the last call.
+        These are its unacknowledged messages, and the IDs of those that it returned since the last
+        call.
         """
         ...
 
     def locate(self, message_id: str, queues: Iterable[str]) -> QueuePosition | None:
         """Return where a message is; None where it is in none of these queues, and not delayed.
 
-        RabbitMQ has no search: only the first `search.MAX_SEARCHED` messages of each queue are read,
-        and delivered messages are not found.
+        RabbitMQ has no search: only the first `search.MAX_SEARCHED` messages of each queue are
+        read, and delivered messages are not found.
         """
         ...
 

@@ -25,8 +25,8 @@ def open_broker(
     """Return the broker at `url`; it connects at its first use.
 
     `name` identifies this connection to administrators of the broker. A request fails after
-    `connect_timeout` seconds if the broker is unreachable or its file is locked. Reading does not change the
-    order in which a consumer receives the messages of a queue that `is_ordered`.
+    `connect_timeout` seconds if the broker is unreachable or its file is locked. Reading does not
+    change the order in which a consumer receives the messages of a queue that `is_ordered`.
 
     Raises:
         Misconfigured: the URL is not supported, or the SQLite library is too old.

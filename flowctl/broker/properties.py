@@ -50,7 +50,7 @@ _Headers = dict[str, Any]
 _last_headers: list[tuple[tuple[Any, ...], datetime | None, _Headers, _Headers]] = [
     (_DEFAULTS, None, {}, {})
 ]
-"""The values and the time of the last message, the headers for these values, and all its headers."""
+"""The last message's values and time, the headers for these values, and all its headers."""
 _NUMBERS = tuple(header for header, field in _FIELDS.items() if field.type is int)
 _AS_JSON = tuple(header for header, field in _FIELDS.items() if field.type not in (str, bool, int))
 _STORED = {
@@ -131,8 +131,8 @@ def salvage(properties: Mapping[str, Any], body: bytes) -> Message:
     try:
         return from_properties(properties, body)
     except Malformed as error:
-        found = properties.get("message_id")
-        call_id = found if isinstance(found, str) and found else new_id()
+        message_id = properties.get("message_id")
+        call_id = message_id if isinstance(message_id, str) and message_id else new_id()
         return structs.replace(Message.first(CallId(call_id), Value(body)), reason=str(error))
 
 
@@ -173,7 +173,12 @@ def _headers(message: Message) -> dict[str, Any]:
     is_same = values == last[0]
     if is_same and sent_at is last[1] and not message.extra:
         return last[3].copy()
-    fields = last[2] if is_same else {} if values == _DEFAULTS else _field_headers(values)
+    if is_same:
+        fields = last[2]
+    elif values == _DEFAULTS:
+        fields = {}
+    else:
+        fields = _field_headers(values)
     headers = fields.copy()
     if message.extra:
         headers |= {name: text for name, text in message.extra.items() if _is_foreign(name)}
@@ -333,7 +338,7 @@ def _read_time(seconds: object, exact: object) -> datetime | None:
 
 
 def _is_foreign(name: object) -> bool:
-    """Return whether a header of another program is passed on; names that are not UTF-8 are bytes."""
+    """Return whether a header of another program is passed on; non-UTF-8 names are bytes."""
     return isinstance(name, str) and name not in _FIELDS and not name.startswith(_NOT_FOREIGN)
 
 

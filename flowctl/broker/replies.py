@@ -22,7 +22,7 @@ SOCKET = "flowctl-socket"
 LEFT_OUT = "flowctl-left-out"
 """Headers of a reply: status of the call, its socket, and whether the body was omitted."""
 TIMES = "flowctl-times"
-"""Header: in a message, it requests the times of the call in its worker; in the reply, it contains them."""
+"""Header that requests the times of a call in its worker; in the reply, it contains them."""
 _FAILURE = decoding.json_decoder(Failure)
 _TIMES = decoding.json_decoder(WorkerTimes)
 
@@ -42,8 +42,8 @@ def reply_message(request: Message, answer: Answer) -> Outgoing:
 def is_reply(message: Message) -> bool:
     """Return whether a message is a reply.
 
-    Workers may send to every queue, so a sender could name the queue of a socket that it may not call as
-    the address for replies.
+    Workers may send to every queue, so a sender could name the queue of a socket that it may not
+    call as the address for replies.
     """
     return STATUS in message.extra
 

@@ -58,7 +58,10 @@ _PAGE = 200
 
 
 class EmbeddedBroker:
-    """The interface `Broker`, which documents the methods; a request waits `connect_timeout` seconds."""
+    """The interface `Broker`, which documents the methods.
+
+    A request waits `connect_timeout` seconds.
+    """
 
     def __init__(
         self,
@@ -103,7 +106,7 @@ class EmbeddedBroker:
         return self._writer.submit(partial(_post, posted, refused), _publish_timeout(30.0))
 
     def offer(self, outgoing: Outgoing) -> Outgoing | None:
-        """Give a message directly to the only consumer of its queue; return what is left to publish."""
+        """Give a message directly to its queue's only consumer; return what is left to publish."""
         if (listener := self._listener) is None or outgoing.message.reply_to != listener.address:
             return outgoing
         return self._offers.offer(outgoing, lambda reply: listener.on_replies([reply]))
@@ -169,13 +172,14 @@ class EmbeddedBroker:
         """Yield all ready messages, oldest first, some at once."""
         self._try_to_catch_up()
         place = None
-        while some := self._reader.run(partial(read_after, queue=queue, place=place, limit=_PAGE)):
-            place = some[-1][0]
-            yield [message for _, message in some]
+        while page := self._reader.run(partial(read_after, queue=queue, place=place, limit=_PAGE)):
+            place = page[-1][0]
+            yield [message for _, message in page]
 
     def export(self, queues: Iterable[str], take: Callable[[list[Outgoing]], None]) -> None:
         """Pass copies of all messages of these queues to `take`."""
-        names, now = list(queues), self._clock.now().timestamp()
+        names = list(queues)
+        now = self._clock.now().timestamp()
         self._reader.run(lambda connection: export(connection, names, now, take))
 
     def take_received(self) -> ReceivedMessages:
@@ -192,8 +196,8 @@ class EmbeddedBroker:
         """Remove all ready messages and return how many there were."""
         self._catch_up()
         total = 0
-        while some := self._writer.call(lambda tx: acts.purge(tx, queue)):
-            total += some
+        while removed := self._writer.call(lambda tx: acts.purge(tx, queue)):
+            total += removed
         return total
 
     def remove(self, queue: str, message_id: str) -> bool:
@@ -211,10 +215,10 @@ class EmbeddedBroker:
     def delete(self, queue: str, *, if_empty: bool = True) -> bool:
         """Delete a queue; with `if_empty` refuse (return False) while it holds messages."""
         self._catch_up()
-        gone = self._writer.call(lambda tx: acts.delete(tx, queue, if_empty))
-        if gone:
+        is_deleted = self._writer.call(lambda tx: acts.delete(tx, queue, if_empty))
+        if is_deleted:
             self._delivery.consumers.specs.pop(queue, None)
-        return gone
+        return is_deleted
 
     def delete_all(self, queues: Iterable[str]) -> int:
         """Delete these queues with their messages; return how many there were."""
@@ -249,16 +253,16 @@ class EmbeddedBroker:
     def _catch_up(self) -> None:
         """Process due messages and dead sessions, as there may be no consumer that does."""
         now = self._clock.now().timestamp()
-        on_record = self._reader.run(sessions.sessions)
-        dead = [one.id for one in on_record if sessions.is_dead(self._path, one.id)]
-        moment = self._reader.run(rows.next_due_time)
-        if dead or (moment is not None and moment <= now):
+        recorded = self._reader.run(sessions.sessions)
+        dead = [session.id for session in recorded if sessions.is_dead(self._path, session.id)]
+        due = self._reader.run(rows.next_due_time)
+        if dead or (due is not None and due <= now):
             self._writer.call(
                 partial(_catch_up, self._path, dead), time_left(self._connect_timeout)
             )
 
     def _try_to_catch_up(self) -> None:
-        """Do so for a reader, which can read although another process locks the file."""
+        """Catch up if possible: a reader can read even while another process locks the file."""
         with suppress(BrokerUnavailable):
             self._catch_up()
 
@@ -273,8 +277,8 @@ def _new_message(outgoing: Outgoing) -> NewMessage:
     )
 
 
-def _publish_timeout(most: float) -> float:
-    return time_left(most if is_patient() else min(most, BRIDGED))
+def _publish_timeout(longest: float) -> float:
+    return time_left(longest if is_patient() else min(longest, BRIDGED))
 
 
 def _post(posted: Sequence[NewMessage], refused: dict[str, str], tx: Transaction) -> None:

@@ -34,7 +34,7 @@ class EmbeddedSubscription:
         self.on_state: OnState | None = None
         self.prefetch = 0
         self.queues: dict[str, QueueSpec | None] = {}
-        """With what is known of them; None while it was never seen."""
+        """The spec of each queue by name; None if the queue was never found."""
         self.queue_ids: dict[int, str] = {}
         self.unacked: set[int] = set()
         self.more = True
@@ -76,7 +76,7 @@ class EmbeddedSubscription:
         self._home.end(self, tags, is_acknowledged=False)
 
     def flush(self) -> None:
-        """Wait until earlier acknowledgements and returns are written, and claimed messages are delivered."""
+        """Wait until earlier acks and returns are written, and claimed messages are delivered."""
         self._home.writer.call(_no_op)
         self._home.wait_for_delivery()
 
@@ -101,7 +101,7 @@ class Consumers:
         self._turn = 0
         self._outbox: list[tuple[EmbeddedSubscription, int, list[Claimed]]] = []
         self.flushes: deque[threading.Event] = deque()
-        """The delivery thread sets each after it has passed on the messages that were claimed before."""
+        """The delivery thread sets each event after it has passed on the earlier claims."""
         self.generation = 0
         """Incremented whenever all tags become void."""
         self.session = 0
@@ -148,9 +148,9 @@ class Consumers:
     def missing_queues(self) -> dict[str, EmbeddedSubscription]:
         """Return missing queues that should be consumed, each with one of its subscriptions."""
         return {
-            name: one
-            for one in self.all()
-            for name in one.queues.keys() - set(one.queue_ids.values())
+            name: subscription
+            for subscription in self.all()
+            for name in subscription.queues.keys() - set(subscription.queue_ids.values())
         }
 
     def resize(self, subscription: EmbeddedSubscription, prefetch: int) -> None:
@@ -166,26 +166,36 @@ class Consumers:
     ) -> None:
         """Acknowledge or return those of these deliveries that are not void, without waiting."""
         with self._lock:
-            own = [n for g, n in tags if g == self.generation and n in subscription.unacked]
-            subscription.unacked.difference_update(own)
+            held = [
+                number
+                for generation, number in tags
+                if generation == self.generation and number in subscription.unacked
+            ]
+            subscription.unacked.difference_update(held)
             session = self.session
-        ids = self._offers.end(own, is_acknowledged=is_acknowledged)
-        # Offers have no rows, but waiting messages need a transaction that claims them for the free places.
-        if session and (ids or (own and subscription.more)):
+        ids = self._offers.end(held, is_acknowledged=is_acknowledged)
+        # Offers have no rows, but waiting messages need a transaction that claims them for the free
+        # places.
+        if session and (ids or (held and subscription.more)):
             act = rows.remove_done if is_acknowledged else rows.release
             self.writer.submit(lambda tx: act(tx, session, ids), sync=False)
 
     def hold(self, offer: Offer) -> EmbeddedSubscription | None:
-        """Accept an offer for a subscription with room; None if it would overtake other messages."""
+        """Accept an offer for a subscription with room; None if it would overtake messages."""
         with self._lock:
             if self._outbox or not self.session or self.is_lost:
                 return None
-            for one in self._subscriptions.values():
-                if one.free and one.is_drained and offer.queue in one.queue_ids.values():
-                    one.unacked.add(offer.number)
-                    one.more = not one.free  # while it is full, new messages go unnoticed
+            for subscription in self._subscriptions.values():
+                if (
+                    subscription.free
+                    and subscription.is_drained
+                    and offer.queue in subscription.queue_ids.values()
+                ):
+                    subscription.unacked.add(offer.number)
+                    # While it is full, new messages go unnoticed.
+                    subscription.more = not subscription.free
                     self._offers.accept(offer)
-                    return one
+                    return subscription
         return None
 
     def close_one(self, subscription: EmbeddedSubscription) -> None:
@@ -243,7 +253,7 @@ class Consumers:
         return taken
 
     def wait_for_delivery(self) -> None:
-        """Wait until the claimed messages are passed to their callbacks, unless one of those hangs."""
+        """Wait until the claimed messages are passed to their callbacks, unless one hangs."""
         self.flushes.append(done := threading.Event())
         self._wake()
         done.wait(1.0)
@@ -267,15 +277,19 @@ class Consumers:
         sessions.enter(tx, session, name)
         for subscription in self.all():
             queues.declare_missing(tx, filter(None, subscription.queues.values()))
-            found = [row for name in subscription.queues if (row := tx.queue(name))]
-            subscription.queue_ids = {row.id: row.spec.name for row in found}
+            queue_rows = [row for name in subscription.queues if (row := tx.queue(name))]
+            subscription.queue_ids = {row.id: row.spec.name for row in queue_rows}
             sessions.add_consumer(tx, session, subscription.number, subscription.queue_ids)
         tx.after.append(partial(self._on_entered, session))
 
     def names(self, queue_ids: Iterable[int]) -> set[str]:
         """Return the names by which these queues were known here."""
-        known = {i: name for one in self.all() for i, name in one.queue_ids.items()}
-        return {known[i] for i in queue_ids if i in known}
+        known = {
+            queue_id: name
+            for subscription in self.all()
+            for queue_id, name in subscription.queue_ids.items()
+        }
+        return {known[queue_id] for queue_id in queue_ids if queue_id in known}
 
     def _on_entered(self, session: int) -> None:
         # The caller may have given up waiting for it.
@@ -285,11 +299,13 @@ class Consumers:
                 self.entering = 0
 
     def _with_room(self, touched: Iterable[int] = ()) -> list[EmbeddedSubscription]:
+        """Return the subscriptions that have free places and may have messages to claim."""
         with self._lock:
             return [
-                one
-                for one in self._subscriptions.values()
-                if one.free and (one.more or not one.queue_ids.keys().isdisjoint(touched))
+                subscription
+                for subscription in self._subscriptions.values()
+                if subscription.free
+                and (subscription.more or not subscription.queue_ids.keys().isdisjoint(touched))
             ]
 
     def _claim_for(self, tx: Transaction, subscription: EmbeddedSubscription) -> None:
@@ -314,7 +330,7 @@ class Consumers:
         claimed: list[Claimed],
         full: bool,
     ) -> None:
-        ids = [one.id for one in claimed]
+        ids = [message.id for message in claimed]
         with self._lock:
             if generation != self.generation:
                 return
@@ -335,26 +351,30 @@ class Consumers:
         tx: Transaction,
         must: bool = False,
     ) -> None:
-        """Let it consume from these queues as well; if they `must` exist, a missing one is an error."""
+        """Add queues to a subscription; if they `must` exist, a missing one is an error."""
         queues.declare_missing(tx, [self.specs[name] for name in names if name in self.specs])
-        found = [row for name in names if (row := tx.find(name) if must else tx.queue(name))]
+        queue_rows = [row for name in names if (row := tx.find(name) if must else tx.queue(name))]
         with self._lock:
             subscription.queues |= dict.fromkeys(names)
-            subscription.queues |= {row.spec.name: row.spec for row in found}
-            subscription.queue_ids |= {row.id: row.spec.name for row in found}
+            subscription.queues |= {row.spec.name: row.spec for row in queue_rows}
+            subscription.queue_ids |= {row.id: row.spec.name for row in queue_rows}
             subscription.more = True
         if self.session and sessions.is_present(tx, self.session):
-            sessions.add_consumer(tx, self.session, subscription.number, [row.id for row in found])
+            sessions.add_consumer(
+                tx, self.session, subscription.number, [row.id for row in queue_rows]
+            )
 
     def drop(self, subscription: EmbeddedSubscription, names: set[str], tx: Transaction) -> None:
-        """Let it consume from these queues no longer."""
+        """Remove queues from a subscription."""
         with self._lock:
-            gone = [i for i, name in subscription.queue_ids.items() if name in names]
-            for queue in gone:
-                del subscription.queue_ids[queue]
+            dropped_ids = [
+                queue_id for queue_id, name in subscription.queue_ids.items() if name in names
+            ]
+            for queue_id in dropped_ids:
+                del subscription.queue_ids[queue_id]
             for name in names & subscription.queues.keys():
                 del subscription.queues[name]
-        sessions.remove_consumer(tx, self.session, subscription.number, gone)
+        sessions.remove_consumer(tx, self.session, subscription.number, dropped_ids)
 
 
 def _close(

@@ -1,8 +1,8 @@
 """The thread that delivers messages of an embedded broker and keeps its session alive.
 
-It sleeps until messages or offers arrive, a delayed message is due, or a second has passed. Each second it
-checks for dead or hung sessions and for deleted queues and files, so a lost notification only
-causes a delay.
+It sleeps until messages or offers arrive, a delayed message is due, or a second has passed. Each
+second it checks for dead or hung sessions and for deleted queues and files, so a lost notification
+only causes a delay.
 """
 
 from __future__ import annotations
@@ -146,7 +146,8 @@ class DeliveryThread:
         # More than one read is rarely needed: the rest ends the next sleep at once.
         if ready.pop(self._waker.fileno(), None):
             self._waker.drain()
-        # Offers are read before notifications, so that all messages published before them are claimed below.
+        # Offers are read before notifications, so that all messages published before them are
+        # claimed below.
         offers = self.offers.read(ready)
         if ready and self._drain_wakeups():
             self._claiming = threading.get_ident()
@@ -173,9 +174,12 @@ class DeliveryThread:
     def _deliver(self) -> None:
         flushes = len(self.consumers.flushes)
         for subscription, generation, claimed in self.consumers.take():
-            # A message may repeat an offer. The consumer acknowledges it as a duplicate, so the offer must be durable.
+            # A message may repeat an offer. The consumer acknowledges it as a duplicate, so the
+            # offer must be durable.
             self.offers.write_all()
-            self._pass_on(subscription, generation, [_read(generation, one) for one in claimed])
+            self._pass_on(
+                subscription, generation, [_read(generation, message) for message in claimed]
+            )
         for _ in range(flushes):
             self.consumers.flushes.popleft().set()
 
@@ -247,13 +251,13 @@ class DeliveryThread:
             self._writer.submit(queues.shrink, sync=False)
 
     def _dead_sessions(self, known: Sequence[sessions.KnownSession]) -> list[int]:
-        own = self.consumers.session
+        own_session = self.consumers.session
         now = self._clock.monotonic()
-        others = [one for one in known if one.id != own]
-        dead = sessions.dead_successors(self._path, own, [one.id for one in others])
+        others = [session for session in known if session.id != own_session]
+        dead = sessions.dead_successors(self._path, own_session, [session.id for session in others])
         # If no process could write for a while, all leases have expired although the sessions live.
         if now - self._renewed_at < sessions.LEASE / 2:
-            dead |= {one.id for one in others if one.lease_until < now}
+            dead |= {session.id for session in others if session.lease_until < now}
         return sorted(dead)
 
     def _renew(self) -> None:
@@ -297,6 +301,7 @@ class DeliveryThread:
             self.consumers.due = self._reader.run(rows.next_due_time)
 
     def _lose(self, why: str) -> None:
+        """Void all tags, report the lost session to the consumers, and try to open a new one."""
         self._old = self.consumers.void() or self._old
         self._why = why
         self._renewal = None
@@ -304,12 +309,14 @@ class DeliveryThread:
         self._return()
 
     def _return(self) -> None:
+        """Try to open a new session, and report it to the consumers."""
         with suppress(BrokerUnavailable):
             self._enter()
             self._notify_all(True)
             self.consumers.check_all_queues()
 
     def _enter(self) -> None:
+        """Open a new session, which replaces the old one."""
         self._leave_presence()
         with translate_errors(self._path):
             self._presence = presence = sessions.Presence(self._path)
@@ -344,6 +351,7 @@ def _notify(subscription: EmbeddedSubscription, connected: bool, why: str) -> No
 
 
 def _read(generation: int, claimed: Claimed) -> Delivery | Broken:
+    """Decode a claimed message."""
     tag = (generation, claimed.id)
     try:
         message = unpack(claimed.properties, claimed.body)

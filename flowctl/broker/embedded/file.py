@@ -108,7 +108,7 @@ class FileUser(ProcessBound):
             self.at_work.release()
 
     def in_child(self) -> None:
-        """Close the parent's connection, or SQLite mistakes their locks for those of this process."""
+        """Close the parent's connection, or SQLite mistakes its locks for this process's."""
         if self._is_paused or self.at_work.acquire(blocking=False):
             self.disconnect()
         self.at_work = threading.Lock()

@@ -1,8 +1,9 @@
 """Receives the messages that senders offer to a session, and answers each offer once.
 
-An accepted message is delivered before it is in the file. It is confirmed when the consumer replies to it or
-acknowledges it. After `STORE_AFTER` it is written as a message that the session holds, and confirmed then. If
-it is returned before, or the session ends, the connection is closed and the sender publishes the message.
+An accepted message is delivered before it is in the file. It is confirmed when the consumer replies
+to it or acknowledges it. After `STORE_AFTER` it is written as a message that the session holds, and
+confirmed then. If it is returned before, or the session ends, the connection is closed and the
+sender publishes the message.
 """
 
 from __future__ import annotations
@@ -37,7 +38,7 @@ STORE_AFTER = 0.01
 MAX_CONNECTIONS = 64
 """A further connection replaces the oldest idle one."""
 _FIRST_NUMBER = 1 << 62
-"""Offers are numbered from a random value above this, which the counter of the file never reaches."""
+"""Offers are numbered from a random value above this, which the file's counter never reaches."""
 _OFFER = decoding.msgpack_decoder(tuple[str, bytes, bytes])
 
 _log = logging.getLogger(__name__)
@@ -72,7 +73,10 @@ class OfferReceiver:
         self._unanswered: dict[tuple[str, str], Offer] = {}
         """Accepted offers whose senders wait, by reply address and ID of the message."""
         self._unwritten: dict[int, Offer] = {}
-        """Accepted offers that are neither acknowledged nor in the file, by number; answered ones are never written."""
+        """Accepted offers that are neither acknowledged nor in the file, by number.
+
+        Answered ones are never written.
+        """
 
     def open(self, path: Path, session: int) -> None:
         """Listen for offers to a session; without a socket, senders publish all messages."""
@@ -95,11 +99,9 @@ class OfferReceiver:
 
     def descriptors(self) -> list[int]:
         """Return the sockets to wait for."""
-        return (
-            [self._listener.fileno(), *self._connections]
-            if self._listener
-            else [*self._connections]
-        )
+        if self._listener:
+            return [self._listener.fileno(), *self._connections]
+        return [*self._connections]
 
     def read(self, events: Mapping[int, int]) -> list[Offer]:
         """Return the new offers, given the result of `poll`; each must be accepted or declined."""
@@ -141,7 +143,7 @@ class OfferReceiver:
         return others
 
     def write_due(self, margin: float = 0.0) -> float:
-        """Write the messages that are due within `margin` seconds; return when to call this again."""
+        """Write the messages that are due within `margin` seconds; return when to call again."""
         limit = self._clock.monotonic() + margin
         due = inf
         with self._lock:  # so that an acknowledgement is submitted after the row
@@ -170,7 +172,10 @@ class OfferReceiver:
         self._answer(offer, CONFIRMED if written.exception() is None and written.result() else b"")
 
     def _answer(self, offer: Offer, packet: bytes) -> bool:
-        """Answer an offer once, or end its connection if `packet` is empty; return whether it was sent."""
+        """Answer an offer once; return whether the answer was sent.
+
+        An empty `packet` ends the connection instead.
+        """
         with self._lock:  # the descriptor must not be closed and reused meanwhile
             connection = offer.connection
             offer.connection = None
@@ -210,7 +215,8 @@ class OfferReceiver:
         if len(self._connections) > MAX_CONNECTIONS:
             with self._lock:
                 busy = {offer.connection for offer in self._unanswered.values()}
-            self._disconnect(next(fd for fd, one in self._connections.items() if one not in busy))
+            idle = (fd for fd, candidate in self._connections.items() if candidate not in busy)
+            self._disconnect(next(idle))
 
     def _disconnect(self, descriptor: int) -> None:
         with self._lock:
@@ -229,6 +235,7 @@ def _send(connection: socket.socket | None, packet: bytes) -> bool:
 
 
 def _packet(reply: Message) -> bytes:
+    """Return the encoded reply; empty if it cannot be encoded."""
     try:
         return msgspec.msgpack.encode((pack(reply), reply.body))
     except FlowError:

@@ -1,7 +1,8 @@
 """Offers a message directly to the only consumer of its queue, and waits for the answer.
 
-A short call then needs no transaction of the broker. The sender stays responsible until the consumer answers:
-with the reply, with a confirm, or with a refusal. `offer_receiver` is the other end.
+A short call then needs no transaction of the broker. The sender stays responsible until the
+consumer answers: with the reply, with a confirm, or with a refusal. `offer_receiver` is the other
+end.
 """
 
 from __future__ import annotations
@@ -26,7 +27,7 @@ from flowctl.model.calls.messages import Message, Outgoing
 CONFIRMED, DECLINED = b"confirmed", b"declined"
 """Answers of the consumer; any other answer is the reply."""
 WRITING = b"writing"
-"""Precedes the answer while the consumer writes the message; that may take as long as publishing it."""
+"""Precedes the answer while the consumer writes the message, which may be as slow as a publish."""
 MAX_OFFERED = 64 * 1024
 """Maximum bytes of an offer."""
 OFFER_TIMEOUT = 0.5
@@ -34,7 +35,7 @@ OFFER_TIMEOUT = 0.5
 BUSY_PAUSE = 0.05
 """Seconds without offers after one was declined."""
 CACHED_FOR = 1.0
-"""Seconds for which the consumer of a queue is remembered, or that it has none that accepts offers."""
+"""Seconds for which a queue's consumer is remembered, or that it has none that accepts offers."""
 MAX_IDLE = 16
 """Unused connections that are kept open."""
 _MAX_ANSWER = 4 * MAX_OFFERED
@@ -112,6 +113,7 @@ class OfferSender:
                 self._idle.pop().socket.close()
 
     def _consumer(self, queue: str) -> int:
+        """Return the session that gets the offers for a queue; 0 if there is none."""
         session, until = self._consumers.get(queue, (0, 0.0))
         if (now := self._clock.monotonic()) >= until:
             session = 0
@@ -137,6 +139,7 @@ class OfferSender:
         return answer
 
     def _take(self, session: int) -> _OfferConnection | None:
+        """Remove and return an idle connection to a session, if there is one."""
         with self._lock:
             for index, connection in enumerate(self._idle):
                 if connection.session == session:
@@ -153,8 +156,8 @@ class OfferSender:
 def _packet(outgoing: Outgoing) -> bytes:
     """Return the encoded offer; empty if the message must be published.
 
-    Messages that may have duplicates are not offered: a worker acknowledges the second copy at once, which
-    would confirm it while the first is only in memory.
+    Messages that may have duplicates are not offered: a worker acknowledges the second copy at
+    once, which would confirm it while the first is only in memory.
     """
     message = outgoing.message
     if message.keyed or message.again or len(message.body) > MAX_OFFERED:

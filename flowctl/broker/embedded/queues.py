@@ -29,17 +29,17 @@ def declare(tx: Transaction, specs: Iterable[QueueSpec]) -> None:
     Raises:
         QueueMismatch: queues exist with other arguments; all others were created.
     """
-    wrong: list[str] = []
+    mismatches: list[str] = []
     for spec in specs:
         row = tx.queue(spec.name)
         if row is None:
             make_queue(tx, spec)
         elif row.spec != spec:
-            wrong.append(f'"{spec.name}" ({_difference(row.spec, spec)})')
-    if wrong:
-        name = wrong[0].split('"')[1]
+            mismatches.append(f'"{spec.name}" ({_difference(row.spec, spec)})')
+    if mismatches:
+        name = mismatches[0].split('"')[1]
         raise QueueMismatch(
-            f"queue {', '.join(wrong)} exists with other arguments",
+            f"queue {', '.join(mismatches)} exists with other arguments",
             remedy="stop the processor that reads it for a moment: the scheduler then replaces it; "
             f"or move its messages away (flowctl queue move {name} OTHER) and delete it",
         )
@@ -74,7 +74,8 @@ def move(tx: Transaction, source: str, target: str, ids: Sequence[str] | None, l
     Raises:
         PublishFailed: the target is full; only some messages were moved.
     """
-    origin, goal = tx.find(source), tx.find(target)
+    origin = tx.find(source)
+    goal = tx.find(target)
     if origin.id == goal.id:
         return 0
     chosen = _choose(tx, origin.id, ids, limit or -1)
@@ -83,7 +84,7 @@ def move(tx: Transaction, source: str, target: str, ids: Sequence[str] | None, l
         room = max(0, min(room, goal.spec.max_length - goal.ready))
     transfer(tx, chosen[:room], origin.id, goal)
     if room < len(chosen):
-        raise PublishFailed(dict.fromkeys(_names(tx, chosen[room:]), "full"))
+        raise PublishFailed(dict.fromkeys(_message_ids(tx, chosen[room:]), "full"))
     return room
 
 
@@ -108,21 +109,26 @@ def shrink(tx: Transaction) -> None:
         tx.execute("PRAGMA incremental_vacuum(1)")
 
 
-def _difference(found: QueueSpec, desired: QueueSpec) -> str:
+def _difference(actual: QueueSpec, desired: QueueSpec) -> str:
     fields = ("ttl", "max_length", "dead_letter")
-    pairs = [(name, getattr(found, name), getattr(desired, name)) for name in fields]
-    return ", ".join(f"{name} is {a!r}, expected {b!r}" for name, a, b in pairs if a != b)
+    pairs = [(name, getattr(actual, name), getattr(desired, name)) for name in fields]
+    return ", ".join(
+        f"{name} is {present!r}, expected {expected!r}"
+        for name, present, expected in pairs
+        if present != expected
+    )
 
 
-def _names(tx: Transaction, rows: Sequence[int]) -> list[str]:
-    found = tx.execute(
+def _message_ids(tx: Transaction, rows: Sequence[int]) -> list[str]:
+    cursor = tx.execute(
         "SELECT message_id FROM message WHERE id IN (SELECT value FROM json_each(?))",
         (as_json(rows),),
     )
-    return [row[0] for row in found.fetchall()]
+    return [row[0] for row in cursor.fetchall()]
 
 
 def _choose(tx: Transaction, queue: int, ids: Sequence[str] | None, limit: int) -> list[int]:
+    """Return the rows of the oldest ready messages; `ids` restricts them to these messages."""
     named = "" if ids is None else " AND message_id IN (SELECT value FROM json_each(?))"
     values = () if ids is None else (as_json(ids),)
     rows = tx.execute(

@@ -76,14 +76,14 @@ def read_after(
     Raises:
         NotFound: there is no such queue.
     """
-    found = connection.execute("SELECT id FROM queue WHERE name = ?", (queue,)).fetchone()
-    if found is None:
+    queue_row = connection.execute("SELECT id FROM queue WHERE name = ?", (queue,)).fetchone()
+    if queue_row is None:
         raise NotFound("queue", queue)
     rows = connection.execute(
         "SELECT m.seq, m.id, c.properties, c.body FROM message m JOIN content c ON c.id = m.id"
         f" WHERE m.owner = {READY} AND m.queue = ?{' AND (m.seq, m.id) > (?, ?)' if place else ''}"
         " ORDER BY m.seq, m.id LIMIT ? OFFSET ?",
-        (found[0], *(place or ()), limit, offset),
+        (queue_row[0], *(place or ()), limit, offset),
     )
     return [((seq, number), show(properties, body)) for seq, number, properties, body in rows]
 
@@ -95,8 +95,8 @@ def export(
     take: Callable[[list[Outgoing]], None],
 ) -> None:
     """Pass copies of all messages of these queues to `take`, as they were at one moment."""
-    # Only numbers are sorted, not bodies: the order of the joins is fixed, and without LIMIT SQLite would
-    # ignore the order of the subquery.
+    # Only numbers are sorted, not bodies: the order of the joins is fixed, and without LIMIT SQLite
+    # would ignore the order of the subquery.
     rows = connection.execute(
         "SELECT q.name, m.ready_at, c.properties, c.body"
         " FROM (SELECT id, queue, ready_at FROM message ORDER BY seq, id LIMIT -1) m"
@@ -104,7 +104,7 @@ def export(
         " WHERE q.name IN (SELECT value FROM json_each(?))",
         (msgspec.json.encode(list(queues)).decode(),),
     )
-    while some := rows.fetchmany(EXPORTED):
+    while page := rows.fetchmany(EXPORTED):
         take(
             [
                 Outgoing(
@@ -112,7 +112,7 @@ def export(
                     message=show(properties, body),
                     delay=max(0.0, ready_at - now) if ready_at else 0.0,
                 )
-                for name, ready_at, properties, body in some
+                for name, ready_at, properties, body in page
             ]
         )
 
@@ -121,15 +121,15 @@ def locate(
     connection: sqlite3.Connection, message_id: str, queues: Iterable[str]
 ) -> QueuePosition | None:
     """Return where a message is; None if it is in none of these queues."""
-    found = connection.execute(
+    row = connection.execute(
         "SELECT q.name, m.owner, m.queue, m.seq, m.id, c.properties, c.body"
         " FROM message m JOIN queue q ON q.id = m.queue JOIN content c ON c.id = m.id"
         " WHERE m.message_id = ? AND q.name IN (SELECT value FROM json_each(?)) LIMIT 1",
         (message_id, msgspec.json.encode(list(queues)).decode()),
     ).fetchone()
-    if found is None:
+    if row is None:
         return None
-    name, owner, queue, seq, number, properties, body = found
+    name, owner, queue, seq, number, properties, body = row
     ahead = None
     if owner == READY:
         (ahead,) = connection.execute(

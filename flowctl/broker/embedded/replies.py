@@ -67,18 +67,20 @@ class ReplyListener:
 
     def _run(self) -> None:
         while not self._closing:
-            data, notes, _flags, _from = self._socket.recvmsg(MAX_RECEIVED, _SPACE)
-            if data and any(_sender(note) in self._trusted_uids for _, _, note in notes):
-                self._hand(data)
+            data, ancillary, _flags, _from = self._socket.recvmsg(MAX_RECEIVED, _SPACE)
+            if data and any(
+                _sender_uid(credentials) in self._trusted_uids for _, _, credentials in ancillary
+            ):
+                self._pass_to_callback(data)
 
-    def _hand(self, data: bytes) -> None:
+    def _pass_to_callback(self, data: bytes) -> None:
         try:
-            found = [unpack(kept, body) for kept, body in _LETTERS.decode(data)]
+            replies = [unpack(properties, body) for properties, body in _LETTERS.decode(data)]
         except (msgspec.DecodeError, Malformed) as error:
             _log.warning("unreadable reply: %s", error)
             return
         try:
-            self.on_replies(found)
+            self.on_replies(replies)
         except Exception:  # noqa: BLE001 - the answers of all others must go on
             _log.exception("the callback for replies failed")
 
@@ -108,6 +110,7 @@ class ReplySender:
 
 
 def _portions(messages: Sequence[Message]) -> Iterator[_Letters]:
+    """Yield the encoded replies in groups that each fill one datagram."""
     letters: _Letters = []
     size = 0
     for message in messages:
@@ -123,11 +126,12 @@ def _portions(messages: Sequence[Message]) -> Iterator[_Letters]:
 
 
 def _place(name: str) -> bytes:
+    """Return the address of a listener's socket, in the abstract namespace."""
     return b"\0flowctl-answers-" + name.encode()
 
 
-def _sender(note: bytes) -> int:
-    return int(_CREDENTIALS.unpack(note)[1]) if len(note) == _CREDENTIALS.size else -1
+def _sender_uid(credentials: bytes) -> int:
+    return int(_CREDENTIALS.unpack(credentials)[1]) if len(credentials) == _CREDENTIALS.size else -1
 
 
 def _ignore(_answers: Sequence[Message]) -> None:

@@ -86,10 +86,10 @@ class Transaction:
         Raises:
             NotFound: there is no such queue.
         """
-        found = self.queue(name)
-        if found is None:
+        row = self.queue(name)
+        if row is None:
             raise NotFound("queue", name)
-        return found
+        return row
 
     def forget(self) -> None:
         """Clear the cache of queues, because one was created or deleted."""
@@ -137,14 +137,14 @@ def insert(tx: Transaction, posted: Sequence[NewMessage]) -> dict[str, str]:
     """Insert messages into their queues; return id and reason of refused ones."""
     refused: dict[str, str] = {}
     accepted: list[tuple[NewMessage, QueueRow]] = []
-    for item in posted:
-        row = tx.queue(item.queue)
+    for message in posted:
+        row = tx.queue(message.queue)
         if row is None:
-            refused[item.message_id] = "unroutable"
+            refused[message.message_id] = "unroutable"
         elif 0 < row.spec.max_length <= row.ready:
-            refused[item.message_id] = "full"
+            refused[message.message_id] = "full"
         else:
-            accepted.append((item, row))
+            accepted.append((message, row))
             row.ready += 1
     _write(tx, accepted)
     return refused
@@ -163,7 +163,7 @@ def insert_held(tx: Transaction, session: int, row: int, queue: QueueRow, new: N
 
 
 def claim(tx: Transaction, session: int, number: int, remaining: int, turn: int) -> list[Claimed]:
-    """Claim up to `remaining` messages for a consumer, an equal share of each queue, oldest first."""
+    """Claim up to `remaining` messages for a consumer, equally from its queues, oldest first."""
     queues = tx.execute(
         "SELECT q.id, q.name FROM consumer c JOIN queue q ON q.id = c.queue"
         " WHERE c.session = ? AND c.number = ? AND q.ready > 0 ORDER BY q.id",
@@ -174,22 +174,22 @@ def claim(tx: Transaction, session: int, number: int, remaining: int, turn: int)
     claimed: list[Claimed] = []
     while queues and remaining:
         share = max(1, remaining // len(queues))
-        left = []
+        not_exhausted = []
         for queue in queues:
-            got = _claim_from(tx, session, queue, min(share, remaining))
-            claimed += got
-            remaining -= len(got)
-            if len(got) == share:
-                left.append(queue)
-        queues = left
+            from_queue = _claim_from(tx, session, queue, min(share, remaining))
+            claimed += from_queue
+            remaining -= len(from_queue)
+            if len(from_queue) == share:
+                not_exhausted.append(queue)
+        queues = not_exhausted
     return claimed
 
 
 def remove_done(tx: Transaction, session: int, ids: Sequence[int]) -> None:
     """Delete acknowledged messages of this session."""
-    gone = _received_messages(tx, session, ids)
-    _count_each(tx, "unacked", gone, -1)
-    erase(tx, gone)
+    acknowledged = _received_messages(tx, session, ids)
+    _count_each(tx, "unacked", acknowledged, -1)
+    erase(tx, acknowledged)
 
 
 def release(tx: Transaction, session: int, ids: Sequence[int]) -> None:
@@ -227,12 +227,12 @@ def process_due(tx: Transaction) -> None:
 
 def next_due_time(connection: sqlite3.Connection | Transaction) -> float | None:
     """Return the wall clock time at which `process_due` has work next."""
-    row = connection.execute(
+    rows = connection.execute(
         f"SELECT min(ready_at) FROM message INDEXED BY message_due WHERE owner = {DELAYED}"
         " UNION ALL SELECT min(expires_at) FROM message INDEXED BY message_expiry"
         f" WHERE owner = {READY} AND expires_at IS NOT NULL"
     ).fetchall()
-    return min((moment for (moment,) in row if moment is not None), default=None)
+    return min((moment for (moment,) in rows if moment is not None), default=None)
 
 
 def _read_queue(tx: Transaction, name: str) -> QueueRow | None:
@@ -248,10 +248,10 @@ def _read_queue(tx: Transaction, name: str) -> QueueRow | None:
 def _write(tx: Transaction, accepted: Sequence[tuple[NewMessage, QueueRow]]) -> None:
     messages = []
     contents = []
-    for place, (item, row) in zip(tx.take_ids(len(accepted)), accepted, strict=True):
+    for place, (message, row) in zip(tx.take_ids(len(accepted)), accepted, strict=True):
         expires_at = _expiry(tx, row.spec)
-        messages.append((place, row.id, READY, place, item.message_id, expires_at))
-        contents.append((place, item.properties, item.body))
+        messages.append((place, row.id, READY, place, message.message_id, expires_at))
+        contents.append((place, message.properties, message.body))
         tx.plan(expires_at)
         tx.count("ready", row.id, 1)
         tx.touched.add(row.id)
@@ -292,6 +292,7 @@ def _claim_from(
 
 
 def _promote(tx: Transaction, due: Sequence[tuple[int, int]]) -> None:
+    """Make delayed messages (id, queue) ready."""
     # They are appended to their queue in the order of their due times.
     places = zip(tx.take_ids(len(due)), due, strict=True)
     tx.executemany(
@@ -335,13 +336,13 @@ def transfer(tx: Transaction, rows: Sequence[int], source: int, goal: QueueRow) 
 
 def discard(tx: Transaction, rows: Sequence[int]) -> int:
     """Remove these ready messages and return their number."""
-    gone = tx.execute(
+    messages = tx.execute(
         "SELECT id, queue FROM message WHERE id IN (SELECT value FROM json_each(?))",
         (as_json(rows),),
     ).fetchall()
-    _count_each(tx, "ready", gone, -1)
-    erase(tx, gone)
-    return len(gone)
+    _count_each(tx, "ready", messages, -1)
+    erase(tx, messages)
+    return len(messages)
 
 
 def erase(tx: Transaction, gone: Sequence[tuple[int, int]]) -> None:

@@ -2,8 +2,8 @@
 
 A session locks a file beside the database: the kernel releases the lock when the process dies. A
 hung process keeps its lock, so there is a lease as well. Sleeping sessions are woken through
-datagram sockets named after them. Offers arrive on a socket beside the lock file, so only those who may
-write to the broker can send them.
+datagram sockets named after them. Offers arrive on a socket beside the lock file, so only those who
+may write to the broker can send them.
 """
 
 from __future__ import annotations
@@ -67,7 +67,10 @@ class SessionWaker:
         self._socket.setblocking(False)
 
     def ring(self, sessions: Iterable[int]) -> None:
-        """Wake these sessions, whose queues have new messages; those that are gone or have a pending wake-up are skipped."""
+        """Wake these sessions, whose queues have new messages.
+
+        Those that are gone or have a pending wake-up are skipped.
+        """
         for session in sessions:
             with suppress(OSError):
                 self._socket.sendto(b"n", _address(session))
@@ -89,7 +92,7 @@ def lock_file(path: Path, session: int) -> Path:
 
 @contextmanager
 def offer_address(path: Path, session: int) -> Iterator[str]:
-    """Yield a short path of the socket for offers: the address of a socket is limited to 107 bytes."""
+    """Yield a short path of the socket for offers: a socket's address is limited to 107 bytes."""
     folder = os.open(sessions_folder(path), os.O_PATH | os.O_CLOEXEC)
     try:
         yield f"/proc/self/fd/{folder}/{session:x}{_OFFERS}"
@@ -128,9 +131,10 @@ def is_dead(path: Path, session: int) -> bool:
 
 
 def dead_successors(path: Path, own: int, others: Iterable[int]) -> set[int]:
-    """Return the dead sessions that follow `own` in the ring of all IDs, up to the second living one.
+    """Return the dead sessions after `own` in the ring of all IDs, up to the second living one.
 
-    So two living sessions look after each, and the work of all does not grow with the square of their number.
+    So two living sessions look after each, and the work of all does not grow with the square of
+    their number.
     """
     dead: set[int] = set()
     living = 0

@@ -54,7 +54,7 @@ class Job:
 
     work: Callable[[Transaction], Any]
     deadline: float
-    """`clock.monotonic()` after which the caller no longer waits; `inf`: it must be done eventually."""
+    """`clock.monotonic()` after which the caller stops waiting; `inf`: it must run eventually."""
     future: Future[Any]
     sync: bool
     """Whether the future waits until it is synced to disk."""
@@ -88,7 +88,7 @@ class Writer(FileUser):
         self._waker = SessionWaker()
         self._gate = Gate(sessions_folder(path))
         self.claims: Callable[[Transaction], None] = _claim_nothing
-        """Called at the end of every transaction to claim messages for consumers of this process."""
+        """Called at the end of every transaction to claim messages for this process's consumers."""
 
     def submit(
         self, work: Callable[[Transaction], T], timeout: float = inf, *, sync: bool = True
@@ -123,8 +123,9 @@ class Writer(FileUser):
             ) from error
 
     def run_if_idle(self, work: Callable[[Transaction], object]) -> None:
-        """Run `work` without a sync: in this thread if nothing else is written, which saves two wake-ups.
+        """Run `work` without a sync, in this thread if the writer is idle.
 
+        That saves two wake-ups.
         Only for threads of the broker, and for work that may overtake submitted jobs.
         """
         is_idle = self._started and not (self._jobs or self._closing)
@@ -132,7 +133,8 @@ class Writer(FileUser):
             self.submit(work, sync=False)
             return
         try:
-            was_synced, job = self._unsynced_since is None, Job(work, inf, Future(), sync=False)
+            was_synced = self._unsynced_since is None
+            job = Job(work, inf, Future(), sync=False)
             _start(job)
             if not self._closing:  # else the file may be closed for good
                 self._commit([job])
@@ -228,6 +230,7 @@ class Writer(FileUser):
             raise Unsynced(error.message, remedy=error.remedy) from error.__cause__
 
     def _write(self, jobs: list[Job]) -> tuple[Transaction, list[int]]:
+        """Run jobs in one transaction; return it, and the sessions to wake."""
         connection = self._begin()
         tx = Transaction(connection, self._clock.now().timestamp(), self._clock.monotonic())
         try:
@@ -316,10 +319,12 @@ def _claim_nothing(tx: Transaction) -> None:
 
 
 def _start(job: Job) -> bool:
+    """Mark a job as running; return False if it was cancelled."""
     return job.future.set_running_or_notify_cancel()
 
 
 def _do(job: Job, tx: Transaction) -> None:
+    """Run a job, and store its result or its `FlowError`."""
     job.result = job.error = None
     try:
         job.result = job.work(tx)

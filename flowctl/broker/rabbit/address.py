@@ -37,7 +37,7 @@ _UNUSABLE = (ValueError, TypeError, SyntaxError, OSError)
 
 
 def is_by_network(url: str) -> bool:
-    """Return whether the user of a URL publishes to the exchanges of networks, or to those of sockets.
+    """Return whether the user of a URL publishes to the exchanges of networks or of sockets.
 
     >>> is_by_network("amqp://ana:secret@mq/?exchange=network"), is_by_network("amqp://mq")
     (True, False)
@@ -53,8 +53,8 @@ def is_by_socket(url: str) -> bool:
 def tls_files(url: str) -> tuple[bool, tuple[str, str] | None]:
     """Return whether this server is verified, and the certificate and the key of its clients."""
     tls = _tls_options(url)
-    own = (tls["certificate"], tls.get("key", "")) if "certificate" in tls else None
-    return _is_verified(tls), own
+    client_files = (tls["certificate"], tls.get("key", "")) if "certificate" in tls else None
+    return _is_verified(tls), client_files
 
 
 def tls_context(url: str) -> ssl.SSLContext:
@@ -75,7 +75,7 @@ def _tls_options(url: str) -> dict[str, str]:
 
 
 def _is_verified(tls: Mapping[str, str]) -> bool:
-    """Return whether the certificate of the server is verified: always, unless the URL forbids it."""
+    """Return whether the server's certificate is verified: always, unless the URL forbids it."""
     return tls.get("verify", "").lower() not in _UNVERIFIED
 
 
@@ -137,7 +137,8 @@ def _context(place: str, tls: dict[str, Any]) -> ssl.SSLContext:
             context.load_cert_chain(tls["certificate"], tls.get("key"), tls.get("password"))
     except OSError as error:  # so are the errors of ssl
         raise Misconfigured(
-            f'broker "{redact(place)}": its certificates cannot be loaded: {error.strerror or error}',
+            f'broker "{redact(place)}": its certificates cannot be loaded: '
+            f"{error.strerror or error}",
             remedy="check cacertfile, certfile, keyfile and password",
         ) from None
     if "ca" in tls:

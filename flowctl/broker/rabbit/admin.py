@@ -34,7 +34,7 @@ MAX_MOVED, MOVED_BYTES = 2000, 16_000_000
 MAX_RUN = 32
 """Maximum messages that a quorum queue returns in order for one nack."""
 MAX_NACKS = 16
-"""Maximum nacks that a channel forwards individually; the broker merges more, and the order is lost."""
+"""Maximum nacks that a channel forwards singly; the broker merges more, which loses the order."""
 BACK_TRIES, BACK_PAUSE = 50, 0.02
 """Number of checks, and seconds between them, whether returned messages are ready again."""
 MAX_FETCHED = 5000
@@ -65,7 +65,7 @@ Forward = Callable[[Sequence[FetchedMessage]], Future[None]]
 
 def depths(queues: Iterable[str]) -> Script[dict[str, Depth]]:
     """Return the ready messages and consumers of these queues."""
-    found: dict[str, Depth] = {}
+    by_queue: dict[str, Depth] = {}
     for queue in queues:
         try:
             (frame,) = yield passive(queue)
@@ -74,8 +74,8 @@ def depths(queues: Iterable[str]) -> Script[dict[str, Depth]]:
                 raise refusal(queue, error.reply_code, error.reply_text) from error
         else:
             ok = frame.method
-            found[queue] = Depth(ready=int(ok.message_count), consumers=int(ok.consumer_count))
-    return found
+            by_queue[queue] = Depth(ready=int(ok.message_count), consumers=int(ok.consumer_count))
+    return by_queue
 
 
 def peek(queue: str, limit: int, offset: int) -> Script[list[Message]]:
@@ -97,7 +97,10 @@ def purge(queue: str) -> Script[int]:
 
 
 def delete(queue: str, *, if_empty: bool) -> Script[bool]:
-    """Delete a queue; False if it is missing or another application's, or has ready messages and `if_empty` is set.
+    """Delete a queue, and return whether it was deleted.
+
+    It is not if it is missing or another application's, or if it has ready messages and `if_empty`
+    is set.
 
     Quorum queues do not support `if-empty` (the broker would close the connection), so the depth is
     read first; a message that arrives in between is lost with the queue.
@@ -116,19 +119,19 @@ def remove(queue: str, message_id: str) -> Script[bool]:
     """Remove the first ready message with that id; those before it are held and returned."""
     ready = yield from _ready(queue)
     held: list[FetchedMessage] = []
-    found = None
-    while found is None and len(held) < ready:
+    match = None
+    while match is None and len(held) < ready:
         fresh = yield from fetch_some(queue, min(CHUNK, ready - len(held)))
         held += fresh
-        found = next((raw for raw in fresh if raw.name == message_id), None)
+        match = next((raw for raw in fresh if raw.name == message_id), None)
         if not fresh:
             break
-    if found is not None:
-        yield acknowledge([found])
-        held.remove(found)
+    if match is not None:
+        yield acknowledge([match])
+        held.remove(match)
         held += yield from _touch(queue)
-    yield from give_back(queue, held, last=found)
-    return found is not None
+    yield from give_back(queue, held, last=match)
+    return match is not None
 
 
 def move(source: str, forward: Forward, ids: Collection[str] | None, limit: int) -> Script[int]:
@@ -151,9 +154,9 @@ def move(source: str, forward: Forward, ids: Collection[str] | None, limit: int)
         looked_at += len(fresh)
         chosen = [raw for raw in fresh if ids is None or raw.name in ids][: remaining - moved]
         unseen.difference_update(raw.name for raw in chosen)
-        gone, failure = yield from _forward(chosen, forward)
-        held += [raw for raw in fresh if raw.number not in gone]
-        moved += len(gone)
+        moved_tags, failure = yield from _forward(chosen, forward)
+        held += [raw for raw in fresh if raw.number not in moved_tags]
+        moved += len(moved_tags)
     held += yield from _touch(source)
     yield from give_back(source, held)
     if failure is not None:
@@ -182,17 +185,18 @@ def _forward(
     if error is not None and not isinstance(error, PublishFailed):
         raise error
     refused = error.reasons if error is not None else {}
-    gone = [raw for raw in chosen if raw.name not in refused]
-    yield acknowledge(gone)
-    return {raw.number for raw in gone}, error
+    confirmed = [raw for raw in chosen if raw.name not in refused]
+    yield acknowledge(confirmed)
+    return {raw.number for raw in confirmed}, error
 
 
 def _touch(queue: str) -> Script[list[FetchedMessage]]:
-    """Wait until the queue has processed our acks: pending ones may be lost when a channel closes."""
+    """Wait until the queue has processed our acks: closing a channel may lose pending ones."""
     return (yield from fetch_some(queue, 0))
 
 
 def _ready(queue: str) -> Script[int]:
+    """Return the number of ready messages of a queue."""
     (frame,) = yield from _on(queue, passive(queue))
     return int(frame.method.message_count)
 
@@ -243,9 +247,9 @@ def give_back(
     runs = runs_of(line)
     tries = 0
     for begin in range(0, len(runs), MAX_NACKS):
-        several = runs[begin : begin + MAX_NACKS]
-        present += sum(map(len, several))
-        yield _return(run[-1].number for run in several)
+        group = runs[begin : begin + MAX_NACKS]
+        present += sum(map(len, group))
+        yield _return(run[-1].number for run in group)
         # Consumers may receive them at once, so this may never become true.
         while (yield from _ready(queue)) < present and tries < BACK_TRIES:
             tries += 1
@@ -267,6 +271,8 @@ def runs_of(line: Sequence[FetchedMessage]) -> list[list[FetchedMessage]]:
 
 
 def _return(ends: Iterable[int]) -> Step:
+    """Return the step that requeues all messages up to each of these delivery tags."""
+
     def act(channel: Any) -> None:
         for number in ends:
             channel.basic_nack(number, multiple=True, requeue=True)

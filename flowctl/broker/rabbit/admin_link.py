@@ -1,6 +1,7 @@
 """The connection for administration, which is closed while nobody uses it.
 
-Most workers need it only at their start, and each connection costs the server memory and heartbeats.
+Most workers need it only at their start, and each connection costs the server memory and
+heartbeats.
 """
 
 from __future__ import annotations
@@ -51,7 +52,7 @@ class AdminLink:
     def _check(self) -> None:
         with self._lock:
             link = self.present
-            # One that is down stays: it knows why, and when to try again.
+            # A connection that is down is kept: it holds the reason and the time of the next try.
             self._is_checking = bool(self._users) or self._was_used or link.connection is None
             self._was_used = False
             if self._is_checking:

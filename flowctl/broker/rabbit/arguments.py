@@ -1,12 +1,13 @@
 """Names and arguments of queues in RabbitMQ, delays, and translation of its errors. Pure.
 
-Every queue is a durable quorum queue, reached through the default exchange. Messages that earlier releases
-delayed wait in one queue per delay level (`flowctl.delay.<ms>ms`) and then pass `flowctl.due`, to which every
-queue is bound under its own name. If the target was deleted meanwhile, they go to `flowctl.lost`.
+Every queue is a durable quorum queue, reached through the default exchange. Messages that earlier
+releases delayed wait in one queue per delay level (`flowctl.delay.<ms>ms`) and then pass
+`flowctl.due`, to which every queue is bound under its own name. If the target was deleted
+meanwhile, they go to `flowctl.lost`.
 
 The default exchange reaches every queue. So the accounts of people publish to the exchanges
-`flowctl.network.NAME`, to which only the queues of that network are bound. Topic permissions would not be
-enough: RabbitMQ 3.10 does not apply them to the routing keys in a `CC` header.
+`flowctl.network.NAME`, to which only the queues of that network are bound. Topic permissions would
+not be enough: RabbitMQ 3.10 does not apply them to the routing keys in a `CC` header.
 """
 
 from __future__ import annotations
@@ -39,7 +40,7 @@ DELAY = "flowctl.delay."
 NETWORK = "flowctl.network."
 """Prefix of the exchanges to which only the queues of one network are bound."""
 SOCKET = "flowctl.socket."
-"""Prefix of the exchanges to which only the queue of one socket is bound; they exist only for callers."""
+"""Prefix of the exchanges, only for callers, to which only the queue of one socket is bound."""
 PROBE = "flowctl.probe"
 """The name of a queue and an exchange that are never declared."""
 LEAST_DELAY = 100
@@ -47,7 +48,7 @@ LEAST_DELAY = 100
 LONGEST_DELAY = 2**32 - 1
 """Maximum milliseconds of a delay in RabbitMQ."""
 _DELIVERY_LIMIT = 1_000_000
-"""Disables the limit of RabbitMQ 4, which drops a message after 20 returns; flowctl counts attempts."""
+"""Disables RabbitMQ 4's limit, which drops a message after 20 returns; flowctl counts attempts."""
 
 OVERFLOW, REJECT = "x-overflow", "reject-publish"
 """Without this argument, a length that a policy sets makes the broker drop the oldest messages."""
@@ -84,7 +85,7 @@ def queue_arguments(spec: QueueSpec) -> dict[str, Any]:
 
 
 def earlier_arguments(spec: QueueSpec) -> dict[str, Any]:
-    """Return the arguments with which earlier releases declared a queue; such a queue stays in use."""
+    """Return the arguments with which earlier releases declared a queue; such a queue is kept."""
     arguments = queue_arguments(spec)
     if not (spec.max_length or spec.dead_letter):
         arguments.pop(OVERFLOW, None)
@@ -109,10 +110,10 @@ def socket_exchange(queue: str) -> str:
 
 
 def delay_names(level: int) -> tuple[str, str]:
-    """Return the queue and exchange in which messages wait `level` milliseconds, and its older name.
+    """Return the queue and exchange in which messages wait `level` ms, and its older name.
 
-    Older queues have no limit of deliveries of their own: RabbitMQ 4.0 to 4.2 sends a message on too early
-    when it was looked at 20 times. Older flowctl still uses them.
+    Older queues have no limit of deliveries of their own: RabbitMQ 4.0 to 4.2 sends a message on
+    too early when it was looked at 20 times. Older flowctl still uses them.
     """
     return f"{DELAY}{level}ms", f"{DELAY}{level}"
 
@@ -142,14 +143,19 @@ UNTRUSTED = (
     "and use a host name that is in its certificate"
 )
 """The remedy if the certificate of a server cannot be verified."""
-_LIMITED = "raise the limit (rabbitmqctl set_vhost_limits, set_user_limits), or stop or delete some processors"
+_LIMITED = (
+    "raise the limit (rabbitmqctl set_vhost_limits, set_user_limits), "
+    "or stop or delete some processors"
+)
 
 
 def is_limit(text: str) -> bool:
     """Return whether a message of the broker names a limit of connections, channels or queues.
 
-    >>> is_limit("queue limit in vhost 'a' (1) is reached"), is_limit("inequivalent arg 'x-delivery-limit'")
-    (True, False)
+    >>> is_limit("queue limit in vhost 'a' (1) is reached")
+    True
+    >>> is_limit("inequivalent arg 'x-delivery-limit'")
+    False
     """
     return re.search(r" limit .*is reached|has reached the maximum", text) is not None
 
@@ -177,11 +183,11 @@ class ConnectionLoss(msgspec.Struct, frozen=True):
 
 def mismatch(queue: str, text: str) -> QueueMismatch:
     """Return the error for a queue that exists with other arguments, from the broker's message."""
-    found = _MISMATCH.search(text)
+    match = _MISMATCH.search(text)
     detail = text
-    if found:
-        desired, current = (_value(found[name]) for name in ("wanted", "found"))
-        detail = f"{found['name']} is {current}, expected {desired}"
+    if match:
+        desired, current = (_value(match[name]) for name in ("wanted", "found"))
+        detail = f"{match['name']} is {current}, expected {desired}"
     return QueueMismatch(
         f'queue "{queue}" exists with other arguments: {detail}',
         remedy="stop the processor that reads it for a moment: the scheduler then replaces it; "
@@ -195,8 +201,8 @@ def size_limit(text: str) -> int | None:
     >>> size_limit("PRECONDITION_FAILED - message size 30 is larger than configured max size 20")
     20
     """
-    found = _SIZE.search(text)
-    return int(found[1]) if found else None
+    match = _SIZE.search(text)
+    return int(match[1]) if match else None
 
 
 def refusal(queue: str, code: int, text: str) -> FlowError:
@@ -212,11 +218,12 @@ def refusal(queue: str, code: int, text: str) -> FlowError:
 def permission_error(text: str) -> BrokerDenied:
     """Return the error for a missing permission, from the broker's message.
 
-    >>> permission_error("ACCESS_REFUSED - access to queue 'q' in vhost '/' refused for user 'web'").message
+    >>> refused = "ACCESS_REFUSED - access to queue 'q' in vhost '/' refused for user 'web'"
+    >>> permission_error(refused).message
     "access to queue 'q' in vhost '/' refused for user 'web'"
     """
-    found = _RIGHT.search(text)
-    vhost, user = (quote(found["vhost"]), quote(found["user"])) if found else ("VHOST", "USER")
+    match = _RIGHT.search(text)
+    vhost, user = (quote(match["vhost"]), quote(match["user"])) if match else ("VHOST", "USER")
     return BrokerDenied(
         text.removeprefix("ACCESS_REFUSED - "),
         remedy=f"grant the right: flowctl user update {user} --role ROLE, or without an account "
@@ -230,8 +237,8 @@ def refused_name(text: str) -> str:
     >>> refused_name("access to exchange 'amq.default' in vhost '/' refused for user 'web'")
     ''
     """
-    found = _RIGHT.search(text)
-    return found["name"].removeprefix("amq.default") if found else ""
+    match = _RIGHT.search(text)
+    return match["name"].removeprefix("amq.default") if match else ""
 
 
 def word(server: Mapping[str, Any], key: str) -> str:
@@ -241,7 +248,7 @@ def word(server: Mapping[str, Any], key: str) -> str:
 
 
 def death_of(headers: Mapping[str, Any]) -> tuple[str, str] | None:
-    """Return why the broker made a message a dead letter, and its queue; delay queues do not count."""
+    """Return why the broker made a message a dead letter, and its queue; ignore delay queues."""
     deaths = headers.get("x-death")
     if isinstance(deaths, list) and deaths and isinstance(deaths[0], dict):  # the latest is first
         reason = deaths[0].get("reason")
@@ -255,5 +262,6 @@ def death_of(headers: Mapping[str, Any]) -> tuple[str, str] | None:
 
 
 def _value(text: str) -> str:
-    found = _VALUE.match(text.strip())
-    return f'"{found["value"]}"' if found else text.strip()
+    """Return the value of an argument from its description in a message of the broker."""
+    match = _VALUE.match(text.strip())
+    return f'"{match["value"]}"' if match else text.strip()

@@ -23,7 +23,7 @@ from flowctl.broker.rabbit import admin, export, probe, search
 from flowctl.broker.rabbit.address import is_by_network, is_by_socket, parameters_of
 from flowctl.broker.rabbit.admin_link import AdminLink
 from flowctl.broker.rabbit.arguments import LOST, word
-from flowctl.broker.rabbit.channel_script import Script, Step, run
+from flowctl.broker.rabbit.channel_script import Script, run
 from flowctl.broker.rabbit.connection import RabbitConnection
 from flowctl.broker.rabbit.consume import RabbitSubscription
 from flowctl.broker.rabbit.loop import Loop
@@ -52,7 +52,7 @@ LONG_ANSWER = 600.0
 """Timeout for moving or searching a long queue, in seconds."""
 PUBLISH = 30.0
 LOOKUP = 5.0
-"""Timeout of the request for the reply address in seconds; without one the caller polls the records."""
+"""Timeout in seconds of the request for the reply address; without one, callers poll records."""
 DRAIN = 5.0
 """Seconds that `close` waits for pending publishes."""
 
@@ -87,9 +87,11 @@ class RabbitBroker:
         ]
         self._loop = Loop(name)
         publish, consume, administer = (
-            partial(RabbitConnection, self._loop, one, self._place, passwords) for one in parameters
+            partial(RabbitConnection, self._loop, nodes, self._place, passwords)
+            for nodes in parameters
         )
-        self._publish_link, self._consume_link = publish(), consume()
+        self._publish_link = publish()
+        self._consume_link = consume()
         self._admin_link = AdminLink(self._loop, administer)
         self._topology = Topology(by_network=is_by_network(url), by_socket=is_by_socket(url))
         self._publisher = Publisher(self._loop, self._publish_link, self._topology)
@@ -101,9 +103,9 @@ class RabbitBroker:
     def declare(self, queues: Iterable[QueueSpec]) -> None:
         """Make sure that these queues exist as described.
 
-        A `max_length` is soft: a quorum queue learns of it while messages are under way, so a burst
-        may leave some more in it than that; none is dropped, and all that is refused is told. A
-        new queue takes 1.5 s (`topology.REGISTERED_AFTER` says why).
+        A `max_length` is soft: a quorum queue applies it while messages are in transit, so a burst
+        may exceed it a little; no message is dropped, and every refusal is reported. A new queue
+        takes 1.5 s (see `topology.REGISTERED_AFTER`).
         """
         specs = list(queues)
         known = {spec.name: spec for spec in specs}
@@ -131,7 +133,7 @@ class RabbitBroker:
         return outgoing
 
     def block_reason(self) -> str:
-        """Return the alarm that keeps the broker from accepting messages; empty if there is none."""
+        """Return the alarm that keeps the broker from accepting messages; empty if none does."""
         self._check_open()
         timeout = time_left(min(ANSWER, self._connect_timeout))
         by_network = self._topology.by_network
@@ -166,7 +168,7 @@ class RabbitBroker:
             subscription.close()
             raise subscription.fault
         self._known_queues.update(names)
-        self._subscriptions = [one for one in self._subscriptions if not one.closed]
+        self._subscriptions = [earlier for earlier in self._subscriptions if not earlier.closed]
         self._subscriptions.append(subscription)
         return subscription
 
@@ -183,7 +185,8 @@ class RabbitBroker:
     def reply_address(self, network: str) -> str:
         """Return the address for replies to messages that others send; empty if it is unknown.
 
-        The server reveals it only inside messages, so one is sent to a missing queue and comes back.
+        The server reveals it only inside messages, so one is sent to a missing queue and comes
+        back.
         """
         if not self._publisher.reply_address:
             request = Message.first(CallId(new_id()), Value(b""), reply_to=ADDRESS)
@@ -208,10 +211,12 @@ class RabbitBroker:
         AMQP reports ready messages and consumers only: `unacked` counts the deliveries of this
         object's subscriptions.
         """
-        found = self._read_depths(queues)
-        self._known_queues.update(found)
-        own = self._count_unacked()
-        return {queue: replace(depth, unacked=own.get(queue, 0)) for queue, depth in found.items()}
+        depths = self._read_depths(queues)
+        self._known_queues.update(depths)
+        unacked = self._count_unacked()
+        return {
+            queue: replace(depth, unacked=unacked.get(queue, 0)) for queue, depth in depths.items()
+        }
 
     def _read_depths(self, queues: Iterable[str]) -> dict[str, Depth]:
         names = list(queues)
@@ -239,16 +244,17 @@ class RabbitBroker:
         yield self._run(admin.peek(queue, sys.maxsize, 0), LONG_ANSWER) if is_read else []
 
     def export(self, queues: Iterable[str], take: Callable[[list[Outgoing]], None]) -> None:
-        """Pass copies of all messages of these queues to `take`, and of all delayed messages for them."""
+        """Pass copies of all messages of these queues to `take`, including delayed ones."""
         names = list(queues)
-        # Delayed ones first: one that becomes ready meanwhile would otherwise be missed in both places.
+        # Delayed ones first: one that becomes ready meanwhile would otherwise be missed in both
+        # places.
         self._run(export.export_delayed(frozenset(names), take), LONG_ANSWER)
         for name in names:
             if self._ordered.must_read(name):
                 self._run(export.ready(name, take), LONG_ANSWER)
 
     def take_received(self) -> ReceivedMessages:
-        """Return what the subscriptions of this object hold, and have returned since the last call."""
+        """Return what this object's subscriptions hold, and have returned since the last call."""
         self._check_open()
         if self._subscriptions:
             # Deliveries in transit arrive before the answer, and a broken connection gives none.
@@ -274,13 +280,13 @@ class RabbitBroker:
         """Move ready messages (all, the first `limit`, or those named) and return how many."""
 
         def forward(chosen: Sequence[admin.FetchedMessage]) -> Future[None]:
-            items = [
+            copies = [
                 PendingMessage(target, raw.name, forward_properties(raw.properties), raw.body)
                 for raw in chosen
             ]
-            for item in items:
-                item.repeat()
-            return self._publisher.submit(items, {}, PUBLISH)
+            for message in copies:
+                message.repeat()
+            return self._publisher.submit(copies, {}, PUBLISH)
 
         selected = None if ids is None else set(ids)
         return self._run(admin.move(source, forward, selected, limit), LONG_ANSWER)
@@ -288,15 +294,15 @@ class RabbitBroker:
     def delete(self, queue: str, *, if_empty: bool = True) -> bool:
         """Delete a queue; with `if_empty` refuse (return False) while it holds messages.
 
-        What other processes have unacknowledged cannot be seen: it would be lost if they died.
+        Unacknowledged messages of other processes are invisible, and would be lost if they died.
         """
         if if_empty and self._count_unacked().get(queue, 0):
             return False
-        gone = self._run(admin.delete(queue, if_empty=if_empty))
-        if gone:
+        is_deleted = self._run(admin.delete(queue, if_empty=if_empty))
+        if is_deleted:
             self._topology.specs.pop(queue, None)
             self._known_queues.discard(queue)
-        return gone
+        return is_deleted
 
     def delete_all(self, queues: Iterable[str]) -> int:
         """Delete these queues with their messages; return how many there were."""
@@ -338,16 +344,16 @@ class RabbitBroker:
         """Wait a moment for pending publishes, then fail the remaining ones."""
         done = Event()
 
-        def look(tries: int) -> None:
+        def check(tries: int) -> None:
             if tries == 0 or self._publisher.idle or self._publish_link.connection is None:
                 self._publisher.stop(
                     BrokerUnavailable(f"{self._place}: this connection was closed")
                 )
                 done.set()
             else:
-                self._loop.later(0.05, lambda: look(tries - 1))
+                self._loop.later(0.05, lambda: check(tries - 1))
 
-        self._loop.call(lambda: look(int(DRAIN / 0.05)))
+        self._loop.call(lambda: check(int(DRAIN / 0.05)))
         done.wait(DRAIN + 1)
 
     def _submit(self, messages: Sequence[Outgoing], timeout: float) -> Future[None]:
@@ -381,6 +387,9 @@ class RabbitBroker:
 
 def _server() -> Script[dict[str, Any]]:
     """Return the properties of the server; opening the channel shows that it answers."""
-    step: Step = lambda channel, callback: callback(channel.connection.server_properties)  # noqa: E731
+
+    def step(channel: Any, callback: Callable[..., None]) -> None:
+        callback(channel.connection.server_properties)
+
     (properties,) = yield step
     return dict(properties)

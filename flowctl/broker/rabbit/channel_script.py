@@ -42,6 +42,7 @@ class ScriptRunner:
         self._go(lambda: next(script))
 
     def _go(self, resume: Callable[[], Step]) -> None:
+        """Resume the script and send its next request, or end it with its result or error."""
         self._waiting = False
         try:
             self._request(resume())

@@ -72,7 +72,9 @@ class RabbitConnection:
         self.on_up: list[Callable[[Any], None]] = []
         self.on_down: list[Callable[[str], None]] = []
         self.on_blocked: list[Callable[[], None]] = []
-        self._loop, self._nodes, self._place = loop, list(nodes), place
+        self._loop = loop
+        self._nodes = list(nodes)
+        self._place = place
         self._passwords = passwords
         self._passwords_left: list[str] = []
         """Passwords to try at once if the broker refuses this round of attempts."""
@@ -80,7 +82,7 @@ class RabbitConnection:
         self._attempts: list[tuple[Any, pika.URLParameters]] = []
         self._untried: list[pika.URLParameters] = []
         self._refusal: ConnectionLoss | None = None
-        """Why a node denied us in this round of attempts; it says more than that another is down."""
+        """Why a node denied access in this round; it is reported rather than an outage."""
         self._timer: Any = None
         self._next_node: Any = None
         self._is_opened = False
@@ -128,7 +130,7 @@ class RabbitConnection:
         return len(self._nodes) > 1
 
     def hurry(self) -> float:
-        """Try to connect now instead of after a pause; return the seconds since the present attempts began."""
+        """Try to connect now, without a pause; return the seconds since these attempts began."""
         age = self._clock.monotonic() - self._round_began
         is_due = self._timer is not None or age > SILENT_ROUND
         if self.connection is not None or self.denied or not is_due:
@@ -206,7 +208,8 @@ class RabbitConnection:
         self._loop.forget(self._next_node)
         self._next_node = None
         self._untried = []
-        self._attempts, abandoned = self._attempts[:keep], self._attempts[keep:]
+        abandoned = self._attempts[keep:]
+        self._attempts = self._attempts[:keep]
         for attempt, _ in abandoned:
             if not (attempt.is_closed or attempt.is_closing):
                 attempt.close()
@@ -235,7 +238,8 @@ class RabbitConnection:
         if self._take(connection) is None:
             return
         loss = read_loss(error)
-        self._refusal = loss if loss.denied else self._refusal
+        if loss.denied:
+            self._refusal = loss
         if self._untried:
             self._try_node()
         elif self._attempts:
@@ -315,8 +319,8 @@ def read_loss(error: BaseException) -> ConnectionLoss:
     if isinstance(error, ConnectionClosedByClient):
         return ConnectionLoss("this connection was closed")
     if isinstance(error, AMQPHeartbeatTimeout | StreamLostError):
-        return ConnectionLoss(f"the connection was lost: {_first_words(error)}")
-    return ConnectionLoss(f"no connection: {_first_words(error)}")
+        return ConnectionLoss(f"the connection was lost: {_innermost_cause(error)}")
+    return ConnectionLoss(f"no connection: {_innermost_cause(error)}")
 
 
 def channel_loss(error: BaseException) -> str:
@@ -325,8 +329,8 @@ def channel_loss(error: BaseException) -> str:
     >>> channel_loss(StreamLostError("Stream connection lost: AMQPConnectionError: ('no data',)"))
     'no data'
     """
-    found = _ABORTED.search(str(error))
-    return found[1] if found else str(error)
+    match = _ABORTED.search(str(error))
+    return match[1] if match else str(error)
 
 
 def is_missing(error: BaseException) -> bool:
@@ -377,18 +381,18 @@ def _while_opening(
     return ConnectionLoss("the user has no access to the virtual host", denied=True)
 
 
-def _first_words(error: BaseException) -> str:
+def _innermost_cause(error: BaseException) -> str:
     """Return the innermost cause of nested exceptions."""
-    seen: BaseException = error
-    while inner := _inside(seen):
-        seen = inner
-    if isinstance(seen, socket.gaierror | OSError) and seen.strerror:
-        return seen.strerror.lower()
-    words = str(seen).strip().splitlines()
-    return (words[0] if words else type(seen).__name__)[:200]
+    cause: BaseException = error
+    while inner := _nested_error(cause):
+        cause = inner
+    if isinstance(cause, socket.gaierror | OSError) and cause.strerror:
+        return cause.strerror.lower()
+    lines = str(cause).strip().splitlines()
+    return (lines[0] if lines else type(cause).__name__)[:200]
 
 
-def _inside(error: BaseException) -> BaseException | None:
+def _nested_error(error: BaseException) -> BaseException | None:
     nested = list(getattr(error, "exceptions", ()))
     nested += [getattr(error, "exception", None), *error.args]
-    return next((e for e in reversed(nested) if isinstance(e, BaseException)), None)
+    return next((cause for cause in reversed(nested) if isinstance(cause, BaseException)), None)

@@ -4,8 +4,8 @@ The prefetch is shared among the queues (see `prefetch`). Deliveries beyond it a
 there is room: at most one per idle queue, and those in transit when the prefetch was reduced. They
 count as unacknowledged, and are returned as soon as deliveries are paused.
 
-A quorum queue delivers returned messages in the order of their return, so they are returned oldest first.
-It still shuffles them if there are more than about 32 at once.
+A quorum queue delivers returned messages in the order of their return, so they are returned oldest
+first. It still shuffles them if there are more than about 32 at once.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ MISSING_PAUSE = 2.0
 FLUSH_WITHIN = 3.0
 _REOPEN = 0.5
 _OVERTAKE_AFTER = 0.25
-"""Seconds for which unwanted deliveries wait for the return of earlier ones, which the receiver has."""
+"""Seconds for which unwanted deliveries wait until the receiver has returned the earlier ones."""
 _Tags = Sequence[tuple[int, int]]
 
 _log = logging.getLogger(__name__)
@@ -49,7 +49,7 @@ CLOSE_WITHIN = 3.0
 
 
 class RabbitSubscription:
-    """A consumer of some queues; methods below the line run in the loop's thread."""
+    """A consumer of some queues; its private methods, except `_later`, run in the loop's thread."""
 
     def __init__(
         self,
@@ -213,20 +213,20 @@ class RabbitSubscription:
             return
         generation = self._generation
 
-        def on_found(there: bool | None, error: Exception | None) -> None:
+        def on_found(exists: bool | None, error: Exception | None) -> None:
             if generation == self._generation and self._channel is not None:
                 flow.is_looked_up = False
-                self._on_found(flow, bool(there), error, why)
+                self._on_found(flow, bool(exists), error, why)
 
         spec = self._topology.specs.get(flow.queue)
         ScriptRunner(self._link.connection, ensure(flow.queue, spec, cancelled=cancelled), on_found)
 
     def _on_found(
-        self, flow: QueueConsumers, there: bool, error: Exception | None, why: str
+        self, flow: QueueConsumers, exists: bool, error: Exception | None, why: str
     ) -> None:
         if self._flows.by_queue.get(flow.queue) is not flow:
             return
-        if there:
+        if exists:
             if why or flow.is_reported:
                 self._notify(True, f"{why or flow.queue}; consuming again")
             flow.is_reported = False
@@ -258,7 +258,7 @@ class RabbitSubscription:
             self._seek(flow, why=f'permission to read "{queue}" was granted')
 
     def _share_out(self, *, eager: bool = True) -> None:
-        """Assign each queue its share of the prefetch; if not `eager`, only on large differences."""
+        """Assign each queue its share of the prefetch; unless `eager`, only on large changes."""
         if self._channel is None or not self._channel.is_open:
             return
         ready = [flow for flow in self._flows.by_queue.values() if not flow.is_looked_up]
@@ -342,6 +342,7 @@ class RabbitSubscription:
                 _log.exception("the callback failed; its messages will be redelivered")
 
     def _later(self, done: bool, tags: _Tags) -> None:
+        """Queue acknowledgements (`done`) or returns for the loop's thread."""
         with self._todo_lock:
             self._todo.append((done, tags))
             first = len(self._todo) == 1
@@ -352,10 +353,10 @@ class RabbitSubscription:
         with self._todo_lock:
             todo = self._todo
             self._todo = []
-        done = [tag for finished, tags in todo if finished for tag in tags]
-        back = [tag for finished, tags in todo if not finished for tag in tags]
-        self._acknowledge(done, requeue=False)
-        self._acknowledge(back, requeue=True)
+        acknowledged = [tag for is_acknowledged, tags in todo if is_acknowledged for tag in tags]
+        returned = [tag for is_acknowledged, tags in todo if not is_acknowledged for tag in tags]
+        self._acknowledge(acknowledged, requeue=False)
+        self._acknowledge(returned, requeue=True)
         if self._awaiting:
             self._give_back()
         if self._short:
@@ -366,7 +367,8 @@ class RabbitSubscription:
         numbers = [number for generation, number in tags if generation == self._generation]
         if not numbers or self._channel is None or not self._channel.is_open:
             return
-        self._intake.note_returned(numbers if requeue else ())
+        if requeue:
+            self._intake.note_returned(numbers)
         known = sorted(self._intake.unacked.keys() & numbers) if requeue else []
         upto, alone = self._intake.forget(numbers)
         if requeue:  # RabbitMQ would group a range by its consumers
@@ -377,7 +379,7 @@ class RabbitSubscription:
             self._channel.connection.emit(frames)
 
     def _await_returns(self) -> None:
-        """Give the receiver time to return its deliveries first; it keeps those of running calls."""
+        """Give the receiver time to return deliveries first; it keeps those of running calls."""
 
         def end() -> None:
             self._awaiting -= 1
@@ -388,17 +390,18 @@ class RabbitSubscription:
             self._loop.later(_OVERTAKE_AFTER, end)
 
     def _give_back(self) -> None:
-        """Return what is not wanted: of queues that were dropped, and all while the window is closed.
+        """Return unwanted deliveries: those of dropped queues, and all while the window is closed.
 
-        That waits until its consumer has ended. One that lives, if only until its cancel is sent,
-        would get the same again at once, until it counts as a message that nobody survives.
+        A delivery is returned only after its consumer has ended. A live consumer, even one whose
+        cancel is about to be sent, would receive it again at once, until the message counted as
+        one that crashes its workers.
         """
         intake = self._intake
         if not intake.has_unwanted:
             return
         early = self._flows.ending_queues() | (intake.passed_queues() if self._awaiting else set())
         waiting = {consumer for queue, consumer in intake.unacked.values() if queue in early}
-        numbers = intake.take_back(lambda own: not (own in waiting or self._flows.queue_of(own)))
+        numbers = intake.take_back(lambda tag: not (tag in waiting or self._flows.queue_of(tag)))
         self._acknowledge([(self._generation, number) for number in numbers], requeue=True)
 
     def _close(self, done: Callable[[], None]) -> None:

@@ -34,14 +34,15 @@ Take = Callable[[list[Outgoing]], None]
 def ready(queue: str, take: Take) -> Script[None]:
     """Copy the messages that are ready now; a missing queue has none.
 
-    Only their numbers stay in memory until all are returned at once: to return some earlier would change
-    the order.
+    Only their numbers stay in memory until all are returned at once: to return some earlier would
+    change the order.
     """
     held: list[FetchedMessage] = []
     unnamed: Counter[bytes] = Counter()
     size = CHUNK
     for _ in range(MAX_ROUNDS):
-        # Messages that workers return meanwhile come before the others, which then need another round.
+        # Messages that workers return meanwhile come before the others, which then need another
+        # round.
         known = yield from depths([queue])
         if queue not in known:
             return  # it was deleted, with the messages held here
@@ -61,7 +62,7 @@ def ready(queue: str, take: Take) -> Script[None]:
 
 
 def _message_with_id(queue: str, raw: FetchedMessage, unnamed: Counter[bytes]) -> Message:
-    """Return a message; one without an ID gets the same each time, so that it is recognized later."""
+    """Return a message; a missing ID is derived from its content, to recognize it later."""
     if raw.properties.get("message_id"):
         return readable_message(raw.properties, raw.body)
     content = sha256(raw.body).digest()
@@ -71,7 +72,10 @@ def _message_with_id(queue: str, raw: FetchedMessage, unnamed: Counter[bytes]) -
 
 
 def export_delayed(queues: Collection[str], take: Take, *, remove: bool = False) -> Script[None]:
-    """Copy the delayed messages for these queues, with the rest of their delay; `remove` deletes them."""
+    """Copy the delayed messages for these queues, with the rest of their delay.
+
+    With `remove`, they are deleted as well.
+    """
     now = SystemClock().now()
     seconds = {name: level / 1000 for level in levels() for name in delay_names(level)}
     for name, depth in (yield from depths(seconds)).items():
@@ -81,22 +85,21 @@ def export_delayed(queues: Collection[str], take: Take, *, remove: bool = False)
             if not fresh:
                 break
             left -= len(fresh)
-            mine = [raw for raw in fresh if raw.routing_key in queues]
-            take([with_delay(raw, seconds[name], now) for raw in mine])
+            selected = [raw for raw in fresh if raw.routing_key in queues]
+            take([with_delay(raw, seconds[name], now) for raw in selected])
             if remove:
-                yield acknowledge(mine)
+                yield acknowledge(selected)
         if remove:
-            yield fetch(
-                name, 0
-            )  # acknowledgements can be lost if the channel closes before it is answered
+            # Acknowledgements can be lost if the channel closes before this is answered.
+            yield fetch(name, 0)
         yield return_all
 
 
 def with_delay(raw: Delivered, delay: float, now: datetime) -> Outgoing:
     """Return a delayed message with the rest of its delay.
 
-    RabbitMQ does not say when it received a message. That is known only of first attempts, which are sent
-    at once; others get the whole delay.
+    RabbitMQ does not say when it received a message. That is known only of first attempts, which
+    are sent at once; others get the whole delay.
     """
     message = readable_message(raw.properties, raw.body)
     if message.sent_at and message.attempt == 1 and not message.again:

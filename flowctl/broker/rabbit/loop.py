@@ -37,9 +37,9 @@ class Loop(ProcessBound):
         return self.io.is_mine
 
     def call(self, act: Callable[[], object]) -> None:
-        """Call `act` now in this thread if the loop waits for events, else soon in its thread; thread-safe.
+        """Call `act` now in this thread if the loop waits for events, else soon in its thread.
 
-        Callers must hold no lock that `act` acquires.
+        Thread-safe. Callers must hold no lock that `act` acquires.
         """
         notice()  # a forked child must not use the connections of its parent
         self.io.call(act)

@@ -1,7 +1,8 @@
 """Keeps readers from changing the order of a queue.
 
-RabbitMQ is read by fetching messages and returning them, and meanwhile a consumer receives later ones. The
-consumer of a queue whose order matters stores all messages in the database, so readers let it do that instead.
+RabbitMQ is read by fetching messages and returning them, and meanwhile a consumer receives later
+ones. The consumer of a queue whose order matters stores all messages in the database, so readers
+let it do that instead.
 """
 
 from __future__ import annotations
@@ -36,12 +37,12 @@ class OrderedQueues:
         ]
 
     def may_read(self, queue: str) -> bool:
-        """Return whether a reader that may miss the messages on their way to a consumer reads a queue."""
+        """Return whether to read a queue, for a reader that may miss consumed messages."""
         depth = self._depths([queue]).get(queue)
         return depth is None or not self._is_busy(queue, depth)
 
     def must_read(self, queue: str) -> bool:
-        """Wait while a consumer empties an ordered queue; return False if it has, since nothing is left to read."""
+        """Wait while a consumer empties an ordered queue; return False if it did: none are left."""
         for _ in poll(Backoff(0.02, 0.5), timeout=EMPTIED_WITHIN):
             depth = self._depths([queue]).get(queue)
             if depth is None or not self._is_busy(queue, depth):

@@ -1,6 +1,7 @@
 """Distinguishes queues of flowctl from those of other applications with the same names.
 
-AMQP cannot read the arguments of a queue, but the refusal of a declaration names the first one that differs.
+AMQP cannot read the arguments of a queue, but the refusal of a declaration names the first one that
+differs.
 """
 
 from __future__ import annotations
@@ -25,7 +26,8 @@ _VARIABLE = {
 }
 """The arguments in which queues of flowctl differ from each other."""
 _DIFFERENCE = re.compile(
-    r"inequivalent arg '(?P<name>[^']+)'.* but current is (?:none|(?:the value )?'(?P<value>[^']*)')"
+    r"inequivalent arg '(?P<name>[^']+)'.* but current is "
+    r"(?:none|(?:the value )?'(?P<value>[^']*)')"
 )
 
 
@@ -39,14 +41,16 @@ def is_foreign(queue: str) -> Script[bool]:
             yield declare_queue(queue, arguments)
         except ChannelClosedByBroker as error:
             # With long names, the broker cuts its message short.
-            found = _DIFFERENCE.search(error.reply_text) if is_other(error) else None
-            if found is None:
+            match = _DIFFERENCE.search(error.reply_text) if is_other(error) else None
+            if match is None:
                 return False
-            name, value = found["name"], found["value"]
+            name = match["name"]
+            value = match["value"]
             if name not in _VARIABLE:
                 return True
             arguments = {key: known for key, known in arguments.items() if key != name}
-            arguments |= {} if value is None else {name: _VARIABLE[name](value)}
+            if value is not None:
+                arguments[name] = _VARIABLE[name](value)
         else:
             return False
     return False

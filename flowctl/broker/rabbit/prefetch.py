@@ -77,7 +77,8 @@ class SubscriptionConsumers:
     ) -> None:
         """Set the prefetch of a queue to `share`, counting unsettled deliveries of ended consumers.
 
-        It grows only by at least `least`, and when all cancels are confirmed, to avoid many small consumers.
+        It grows only by at least `least`, and when all cancels are confirmed, to avoid many small
+        consumers.
         """
         allowed = share - count_left_behind(flow, unacked)
         while flow.granted > max(0, allowed):
@@ -137,7 +138,8 @@ class SubscriptionConsumers:
     def _begin(self, channel: Any, flow: QueueConsumers, size: int) -> None:
         self._count += 1
         tag = f"{self._name}:{self._count}"
-        flow.parts[tag], self._queues[tag] = size, flow.queue
+        flow.parts[tag] = size
+        self._queues[tag] = flow.queue
         channel.basic_qos(prefetch_count=size)
         channel.basic_consume(flow.queue, ignore_delivery, consumer_tag=tag)
 

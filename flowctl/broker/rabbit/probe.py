@@ -39,23 +39,23 @@ def publish_probe(*, by_network: bool = False) -> Script[None]:
 
 def refusals(queues: Sequence[QueueSpec], *, by_network: bool) -> Script[list[BrokerDenied]]:
     """Check each permission that flowctl needs; return the refusals."""
-    found: dict[str, BrokerDenied] = {}
+    denials: dict[str, BrokerDenied] = {}
     specs = [[], *([queue] for queue in queues)]
-    acts = [
+    scripts = [
         publish_probe(by_network=by_network),
-        *(declare(some, by_network=by_network) for some in specs),
+        *(declare(selected, by_network=by_network) for selected in specs),
     ]
-    for act in [*acts, *(try_consuming(queue.name) for queue in queues)]:
+    for script in [*scripts, *(try_consuming(queue.name) for queue in queues)]:
         try:
-            yield from act
+            yield from script
         except ChannelClosedByBroker as error:
             if refusal := refusal_of(error):
-                found[refusal] = permission_error(refusal)
+                denials[refusal] = permission_error(refusal)
         except BrokerDenied as error:
-            found[error.message] = error
+            denials[error.message] = error
         except QueueMismatch:
             continue  # it exists, and may be declared
-    return list(found.values())
+    return list(denials.values())
 
 
 def _publish(exchange: str, channel: Any, callback: Callable[..., None]) -> None:

@@ -4,8 +4,8 @@ Callers submit batches; the loop's thread sends as much as the window allows and
 messages. Messages unconfirmed at the end of a connection may have arrived or not: they are sent
 again with the same ids, flagged as repeats, until the deadline of their batch.
 
-The batch of an impatient caller waits only until the outage is `BRIDGED` seconds old. After that, it
-causes one attempt to connect, and fails with that attempt.
+The batch of an impatient caller waits only until the outage is `BRIDGED` seconds old. After that,
+it causes one attempt to connect, and fails with that attempt.
 """
 
 from __future__ import annotations
@@ -92,7 +92,7 @@ class PublishBatch:
             self.unanswered[message_id] -= 1
 
     def end(self, error: FlowError | None) -> None:
-        """Complete the future, whatever is left; the error names the accepted and unconfirmed messages."""
+        """Complete the future at once; the error names the accepted and unconfirmed messages."""
         if self.future.done():
             return
         if error is None:
@@ -175,7 +175,9 @@ class Publisher:
     """Publishes batches over one connection."""
 
     def __init__(self, loop: Loop, link: RabbitConnection, topology: Topology) -> None:
-        self._loop, self._link, self._topology = loop, link, topology
+        self._loop = loop
+        self._link = link
+        self._topology = topology
         self._waiting: deque[PendingMessage] = deque()
         self._waiting_bytes = 0
         self._window: UnconfirmedPublishes[PendingMessage] = UnconfirmedPublishes(
@@ -195,7 +197,7 @@ class Publisher:
         self._watching = False
         self._on_answers: OnAnswers | None = None
         self.reply_address = ""
-        """The address for replies to this channel, which the server reveals in returned messages."""
+        """The address for replies to this channel; the server reveals it in returned messages."""
         self._routes: dict[tuple[str, str], bytes] = {}
         self._frames: list[bytes] = []
         self._frames_size = 0
@@ -215,11 +217,11 @@ class Publisher:
         if not items:
             batch.end(PublishFailed(reasons) if reasons else None)
             return batch.future
-        for item in items:
-            item.batch = batch
+        for message in items:
+            message.batch = batch
         if self._topology.by_network:
-            for item in items:
-                item.exchange = self._topology.exchange_of(item.queue)
+            for message in items:
+                message.exchange = self._topology.exchange_of(message.queue)
         batch.is_patient = is_patient()
         self._loop.call(lambda: self._accept(batch, items, timeout))
         return batch.future
@@ -233,16 +235,16 @@ class Publisher:
 
     def stop(self, error: BrokerUnavailable) -> None:
         """Fail all unconfirmed messages; call it in the loop's thread."""
-        for item in [*self._renewal.reset(), *self._window.pop_all(), *self._waiting]:
-            item.batch.end(error)
+        for message in [*self._renewal.reset(), *self._window.pop_all(), *self._waiting]:
+            message.batch.end(error)
         self._waiting.clear()
         self._waiting_bytes = 0
 
     @property
     def idle(self) -> bool:
         """Whether no caller waits for an unconfirmed message."""
-        is_awaited = any(not item.dead for item in self._waiting)
-        return not is_awaited and self._window.first(lambda item: not item.dead) is None
+        is_awaited = any(not message.dead for message in self._waiting)
+        return not is_awaited and self._window.first(lambda message: not message.dead) is None
 
     @property
     def is_down(self) -> bool:
@@ -254,7 +256,9 @@ class Publisher:
     def _is_usable(self) -> bool:
         return self._link.connection is not None and self._accepted and not self._link.blocked
 
-    def _accept(self, batch: PublishBatch, items: Sequence[PendingMessage], timeout: float) -> None:
+    def _accept(
+        self, batch: PublishBatch, messages: Sequence[PendingMessage], timeout: float
+    ) -> None:
         self._link.open()
         if self._waiting_bytes > MAX_WAITING:
             batch.end(BrokerUnavailable("too many messages wait for the broker"))
@@ -262,8 +266,8 @@ class Publisher:
         if self._link.denied:
             batch.end(self._link.error())
             return
-        self._waiting.extend(items)
-        self._waiting_bytes += sum(len(item.body) for item in items)
+        self._waiting.extend(messages)
+        self._waiting_bytes += sum(len(message.body) for message in messages)
         if batch.is_patient:
             batch.timer = self._loop.later(timeout, lambda: self._expire(batch, timeout))
         else:
@@ -305,7 +309,8 @@ class Publisher:
         self._overdue.discard(batch)
         if not batch.future.done():
             batch.end(late(self._link, batch.left, timeout))
-        # While the broker is unavailable nothing is sent that would remove them: they would accumulate.
+        # While the broker is unavailable nothing is sent that would remove them: they would
+        # accumulate.
         while self._waiting and self._waiting[0].dead:
             self._waiting_bytes -= len(self._waiting.popleft().body)
 
@@ -368,19 +373,19 @@ class Publisher:
         if refusal := refusal_of(error):
             self._deny(refusal)
         elif (limit := size_limit(str(error))) is not None:
-            self._refuse(lambda item: len(item.body) > limit, "too large")
+            self._refuse(lambda message: len(message.body) > limit, "too large")
         elif self._topology.by_network and is_missing(error):  # a network without queues has none
-            self._refuse(lambda item: f"'{item.exchange}'" in str(error), "unroutable")
+            self._refuse(lambda message: f"'{message.exchange}'" in str(error), "unroutable")
         self._loop.later(_REOPEN, lambda: self._reopen(channel.connection))
 
     def _deny(self, text: str) -> None:
         """Fail the messages for the exchange that the broker refused: retrying does not help."""
         exchange = refused_name(text)
-        refused = [item for item in self._waiting if item.exchange == exchange]
-        for item in refused:
-            item.batch.record_refusal(item.id)
-        for item in refused:
-            item.batch.end(permission_error(text))
+        refused = [message for message in self._waiting if message.exchange == exchange]
+        for message in refused:
+            message.batch.record_refusal(message.id)
+        for message in refused:
+            message.batch.end(permission_error(text))
 
     def _reopen(self, connection: Any) -> None:
         # Not on a new connection: it may be opening its own channel, and two would stall this one.
@@ -392,43 +397,45 @@ class Publisher:
         self._channel = None
         self._ready = False
         self.reply_address = ""
-        under_way = [i for i in (*self._renewal.reset(), *self._window.pop_all()) if not i.dead]
-        for item in under_way:
-            item.repeat()
-            self._waiting_bytes += len(item.body)
+        unconfirmed = (*self._renewal.reset(), *self._window.pop_all())
+        under_way = [message for message in unconfirmed if not message.dead]
+        for message in under_way:
+            message.repeat()
+            self._waiting_bytes += len(message.body)
         self._waiting.extendleft(reversed(under_way))
 
     # -- sending ----------------------------------------------------------------------------
 
     def _pump(self) -> None:
+        """Send as many waiting messages as the window allows."""
         while self._waiting and self._ready and self._accepted and not self._link.blocked:
-            item = self._waiting[0]
-            if (is_alive := not item.dead) and not self._window.room(len(item.body)):
+            message = self._waiting[0]
+            if (is_alive := not message.dead) and not self._window.room(len(message.body)):
                 break
             self._waiting.popleft()
-            self._waiting_bytes -= len(item.body)
+            self._waiting_bytes -= len(message.body)
             if is_alive:
-                self._send(item)
+                self._send(message)
         self._emit()
 
-    def _send(self, item: PendingMessage) -> None:
+    def _send(self, message: PendingMessage) -> None:
         if not self._watching:
             self._watch()
-        self._window.add(item, len(item.body))
-        unanswered = item.batch.unanswered
-        unanswered[item.id] = unanswered.get(item.id, 0) + 1
-        self._frames.append(self._encode_frames(item))
+        self._window.add(message, len(message.body))
+        unanswered = message.batch.unanswered
+        unanswered[message.id] = unanswered.get(message.id, 0) + 1
+        self._frames.append(self._encode_frames(message))
         self._frames_size += len(self._frames[-1])
         if self._frames_size > MAX_EMITTED:
             self._emit()
 
-    def _encode_frames(self, item: PendingMessage) -> bytes:
+    def _encode_frames(self, message: PendingMessage) -> bytes:
         number = self._channel.channel_number
-        place = (item.exchange, item.queue)
+        place = (message.exchange, message.queue)
         if (route := self._routes.get(place)) is None:
             route = self._routes[place] = encode_route(number, *place, mandatory=True)
         limit = self._link.connection.body_limit
-        return encode_publish(number, route, item.header, item.body, limit)
+        return encode_publish(number, route, message.header, message.body, limit)
 
     def _emit(self) -> None:
         """Send the collected frames in pieces, as the socket accepts only a part of a long one."""
@@ -457,53 +464,53 @@ class Publisher:
         """Handle an unroutable message; the confirm that follows belongs to it."""
         if message.queue.endswith(NOWHERE):  # others may contain the address of another sender
             self.reply_address = message.properties.get("reply_to", "")
-        item = self._window.first(
-            lambda item: (
-                item.id == message.properties.get("message_id")
-                and item.queue == message.queue
-                and not item.returned
+        pending = self._window.first(
+            lambda pending: (
+                pending.id == message.properties.get("message_id")
+                and pending.queue == message.queue
+                and not pending.returned
             )
         )
-        if item is not None:
-            item.returned = True
+        if pending is not None:
+            pending.returned = True
 
     def _on_confirm(self, confirm: Confirm) -> None:
         self._confirms += 1
-        for item in self._window.pop_confirmed(confirm.number, confirm.multiple):
-            if item.returned:
-                self._finish(item, "unroutable")
+        for message in self._window.pop_confirmed(confirm.number, confirm.multiple):
+            if message.returned:
+                self._finish(message, "unroutable")
             elif not confirm.is_refused:
-                self._renewal.working.add(item.queue)
-                self._finish(item)
-            elif self._renewal.holds(item.queue, item):
-                item.batch.record_refusal(item.id)
+                self._renewal.working.add(message.queue)
+                self._finish(message)
+            elif self._renewal.holds(message.queue, message):
+                message.batch.record_refusal(message.id)
             else:
-                self._finish(item, self._topology.why_refused(item.queue))
+                self._finish(message, self._topology.why_refused(message.queue))
         if self._renewal.is_requested:
             self._ready = False
             if not len(self._window) and self._channel.is_open:
                 self._channel.close()
         self._pump()
 
-    def _finish(self, item: PendingMessage, reason: str = "") -> None:
-        item.batch.record_result(item.id, reason)
-        if not item.batch.left:
-            self._loop.forget(item.batch.timer)
+    def _finish(self, message: PendingMessage, reason: str = "") -> None:
+        message.batch.record_result(message.id, reason)
+        if not message.batch.left:
+            self._loop.forget(message.batch.timer)
 
     def _refuse(self, matches: Callable[[PendingMessage], bool], reason: str) -> None:
-        refused = [item for item in self._waiting if matches(item)]
-        self._waiting = deque(item for item in self._waiting if not matches(item))
-        for item in refused:
-            self._waiting_bytes -= len(item.body)
-            self._finish(item, reason)
+        refused = [message for message in self._waiting if matches(message)]
+        self._waiting = deque(message for message in self._waiting if not matches(message))
+        for message in refused:
+            self._waiting_bytes -= len(message.body)
+            self._finish(message, reason)
 
 
 def encode_messages(messages: Sequence[Outgoing]) -> tuple[list[PendingMessage], dict[str, str]]:
     """Return the encoded messages, and the reasons of those that cannot be encoded."""
-    return encode_all(messages, _item)
+    return encode_all(messages, _pending_message)
 
 
-def _item(outgoing: Outgoing) -> PendingMessage:
+def _pending_message(outgoing: Outgoing) -> PendingMessage:
     message = outgoing.message
     check_short("queue", outgoing.queue)
     return PendingMessage(outgoing.queue, message.id, to_properties(message), message.body)

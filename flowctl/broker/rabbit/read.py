@@ -32,7 +32,7 @@ def parse_delivery(generation: int, queue: str, delivered: Delivered) -> Deliver
         queue=QueueName(queue),
         message=message,
         redelivered=delivered.redelivered,
-        deliveries=_returns(headers) if delivered.redelivered else 0,
+        deliveries=_count_returns(headers) if delivered.redelivered else 0,
     )
 
 
@@ -51,7 +51,7 @@ def forward_properties(properties: dict[str, Any]) -> BasicProperties:
     return BasicProperties(**kept | {"headers": republish_headers(headers)})
 
 
-def _returns(headers: dict[str, Any]) -> int:
+def _count_returns(headers: dict[str, Any]) -> int:
     """Return how often the queue got this message back.
 
     The broker sets the header at the first return; before that it is a copy from another queue.

@@ -23,9 +23,9 @@ class TrackedDeliveries(UnackedDeliveries[Delivery | Broken]):
 
     def note_returned(self, numbers: Iterable[int]) -> None:
         """Remember deliveries that are about to be returned."""
-        for item in map(self.items.get, numbers):
-            if isinstance(item, Delivery) and len(self.returned) < MAX_RETURNED:
-                self.returned[item.message.id] = item.queue
+        for delivery in map(self.items.get, numbers):
+            if isinstance(delivery, Delivery) and len(self.returned) < MAX_RETURNED:
+                self.returned[delivery.message.id] = delivery.queue
 
     def clear(self) -> None:
         """Forget all deliveries; the broker returns them to their queues."""
@@ -39,8 +39,12 @@ def take_received(intakes: Iterable[TrackedDeliveries]) -> ReceivedMessages:
     returned: dict[str, str] = {}
     is_complete = True
     for intake in intakes:
-        deliveries = (item for item in intake.items.values() if isinstance(item, Delivery))
-        messages += [Outgoing(queue=item.queue, message=item.message) for item in deliveries]
+        deliveries = (
+            delivery for delivery in intake.items.values() if isinstance(delivery, Delivery)
+        )
+        messages += [
+            Outgoing(queue=delivery.queue, message=delivery.message) for delivery in deliveries
+        ]
         is_complete &= len(intake.returned) < MAX_RETURNED
         returned |= intake.returned
         intake.returned = {}

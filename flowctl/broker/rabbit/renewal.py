@@ -1,7 +1,8 @@
 """Decides when the publishing channel is replaced because a node of the cluster has died.
 
-A channel looks up the leader of a queue at its first message. If that node is dead and no other is elected
-yet, RabbitMQ 3.10 refuses this message and all later ones of the channel, exactly as for a full queue.
+A channel looks up the leader of a queue at its first message. If that node is dead and no other is
+elected yet, RabbitMQ 3.10 refuses this message and all later ones of the channel, exactly as for a
+full queue.
 """
 
 from __future__ import annotations

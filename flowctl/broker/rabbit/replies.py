@@ -20,7 +20,7 @@ from flowctl.model.calls.messages import Message, Outgoing
 
 ADDRESS = "amq.rabbitmq.reply-to"
 NOWHERE = "no-such-queue"
-"""The queue, in any network, of the message that is returned with the reply address of its sender."""
+"""The queue, in any network, of the message that comes back with its sender's reply address."""
 MAX_WAITING = 1000
 """Maximum replies that wait for a connection; older ones are dropped."""
 
@@ -42,11 +42,11 @@ class ReplySender:
 
     def send_replies(self, answers: Sequence[Outgoing]) -> None:
         """Send replies soon; thread-safe."""
-        letters = [letter for answer in answers if (letter := _encode_reply(answer))]
-        self._loop.call(lambda: self._accept(letters))
+        replies = [reply for answer in answers if (reply := _encode_reply(answer))]
+        self._loop.call(lambda: self._accept(replies))
 
-    def _accept(self, letters: Sequence[_EncodedReply]) -> None:
-        self._waiting.extend(letters)
+    def _accept(self, replies: Sequence[_EncodedReply]) -> None:
+        self._waiting.extend(replies)
         self._link.open()
         self._pump()
 
@@ -57,11 +57,11 @@ class ReplySender:
         if self._link.blocked:
             self._waiting.clear()
         elif self._channel is not None:
-            letters = list(self._waiting)
+            replies = list(self._waiting)
             number = self._channel.channel_number
             self._waiting.clear()
             connection.emit(
-                b"".join(_encode_frames(number, letter, connection) for letter in letters)
+                b"".join(_encode_frames(number, reply, connection) for reply in replies)
             )
         elif not self._opening:
             self._opening = True
@@ -90,7 +90,7 @@ def _encode_reply(answer: Outgoing) -> _EncodedReply | None:
     return answer.queue, header, answer.message.body
 
 
-def _encode_frames(channel: int, letter: _EncodedReply, connection: Any) -> bytes:
-    address, header, body = letter
+def _encode_frames(channel: int, reply: _EncodedReply, connection: Any) -> bytes:
+    address, header, body = reply
     route = encode_route(channel, "", address, mandatory=False)
     return encode_publish(channel, route, header, body, connection.body_limit)

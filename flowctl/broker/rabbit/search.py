@@ -22,7 +22,7 @@ MAX_SEARCHED = 10_000
 
 
 def locate(message_id: str, queues: Iterable[str]) -> Script[QueuePosition | None]:
-    """Return where a message is: in one of these queues, or delayed, as far as this user may read them."""
+    """Return where a message is, in these queues or delayed, as far as this user may read them."""
     for queue in (yield from _nonempty_queues(queues)):
         messages = yield from _if_permitted(admin.peek(queue, MAX_SEARCHED, 0), [])
         for ahead, message in enumerate(messages):
@@ -30,8 +30,8 @@ def locate(message_id: str, queues: Iterable[str]) -> Script[QueuePosition | Non
                 return QueuePosition(queue=QueueName(queue), message=message, ahead=ahead)
     names = (name for level in levels() for name in delay_names(level))
     for queue in (yield from _if_permitted(_nonempty_queues(names), [])):
-        if found := (yield from _if_permitted(_search_delayed(message_id, queue), None)):
-            return found
+        if position := (yield from _if_permitted(_search_delayed(message_id, queue), None)):
+            return position
     return None
 
 

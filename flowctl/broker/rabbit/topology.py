@@ -39,14 +39,15 @@ from flowctl.errors import FlowError
 REGISTERED_AFTER = 1.5
 """Seconds after which RabbitMQ has reliably saved the name of a new quorum queue.
 
-It saves names (`names.dets`) half a second after the last change. If it crashes before that, it starts the
-queue again without the messages that it had confirmed, so a declaration returns only after this time.
+It saves names (`names.dets`) half a second after the last change. If it crashes before that, it
+starts the queue again without the messages that it had confirmed, so a declaration returns only
+after this time.
 """
 APPEARANCE_CHECKS, APPEARANCE_PAUSE = 50, 0.1
 """Number of checks for an object that the scheduler declares, and seconds between them."""
 _DOTS_OF_SOCKETS = 2
 DELETION_CHECKS, DELETION_PAUSE = 10, 0.1
-"""Number of checks, and seconds between them, whether a queue whose consumers were cancelled is deleted."""
+"""Number of checks, and seconds between them, for a queue's deletion after consumers' cancels."""
 
 
 class Topology:
@@ -75,7 +76,7 @@ def declare(specs: Sequence[QueueSpec], *, by_network: bool = False) -> Script[N
     """
     for exchange in sorted({network_exchange(spec.name) for spec in specs}):
         yield from _network_exchange(exchange, by_network=by_network)
-    fresh = False if by_network else (yield from _due())
+    fresh = False if by_network else (yield from _declare_due_route())
     errors: list[FlowError] = []
     for spec in specs:
         try:
@@ -95,7 +96,7 @@ def declare(specs: Sequence[QueueSpec], *, by_network: bool = False) -> Script[N
 
 
 def _is_foreign(queue: str, error: ChannelClosedByBroker) -> Script[bool]:
-    """Return whether a queue with other arguments is another application's; raise other refusals."""
+    """Return whether a queue with other arguments is another application's, or raise a refusal."""
     if not is_other(error):
         raise refusal(queue, error.reply_code, error.reply_text) from error
     return (yield from is_foreign(queue))
@@ -104,8 +105,8 @@ def _is_foreign(queue: str, error: ChannelClosedByBroker) -> Script[bool]:
 def ensure(queue: str, spec: QueueSpec | None, *, cancelled: bool = False) -> Script[bool]:
     """Return whether `queue` exists, after declaring it as `spec` if it did not.
 
-    Where the broker has `cancelled` its consumers, the queue is probably being deleted: it exists for some
-    moments more, and consuming from it then would close the channel.
+    Where the broker has `cancelled` its consumers, the queue is probably being deleted: it exists
+    for some moments more, and consuming from it then would close the channel.
     """
     for _ in range(DELETION_CHECKS if cancelled else 0):
         if not (yield from _exists(queue)):
@@ -133,8 +134,9 @@ def _exists(queue: str) -> Script[bool]:
 
 
 def _bind(queue: str, *, by_network: bool) -> Script[None]:
-    for exchange in (network_exchange(queue), DUE)[: 1 if by_network else 2]:
-        yield bind(queue, exchange, queue)
+    yield bind(queue, network_exchange(queue), queue)
+    if not by_network:
+        yield bind(queue, DUE, queue)
 
 
 def _bind_for_callers(queue: str) -> Script[None]:
@@ -207,8 +209,8 @@ def _network_exchange(name: str, *, by_network: bool) -> Script[None]:
     yield declare_exchange(name, "direct")
 
 
-def _due() -> Script[bool]:
-    """Declare the route on which messages arrive that earlier releases delayed; True if it is new."""
+def _declare_due_route() -> Script[bool]:
+    """Declare the route for messages that earlier releases delayed; return True if it is new."""
     yield declare_exchange(DUE, "direct", {"alternate-exchange": LOST})
     yield declare_exchange(LOST, "fanout")
     fresh = yield from _create(LOST, queue_arguments(QueueSpec(name=LOST)))

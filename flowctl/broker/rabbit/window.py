@@ -46,7 +46,7 @@ class UnconfirmedPublishes(Generic[T]):
         return [item for n in numbers if (item := self._pop(n)) is not None]
 
     def first(self, matches: Callable[[T], bool]) -> T | None:
-        """Return the oldest message that is `matches`, without removing it."""
+        """Return the oldest message for which `matches` is true, without removing it."""
         return next((item for item, _ in self._items.values() if matches(item)), None)
 
     def pop_all(self) -> list[T]:
@@ -111,20 +111,20 @@ class UnackedDeliveries(Generic[T]):
 
     def take_back(self, has_ended: Callable[[str], bool]) -> list[int]:
         """Return parked deliveries, and those held while paused, of ended consumers."""
-        back = [n for n in self._parked if has_ended(self.unacked[n][1])]
-        if back:
-            gone = set(back)
-            self._parked = [n for n in self._parked if n not in gone]
+        taken = [number for number in self._parked if has_ended(self.unacked[number][1])]
+        if taken:
+            taken_set = set(taken)
+            self._parked = [number for number in self._parked if number not in taken_set]
         if self.window == 0:
-            back += self._pick(lambda _queue, consumer: has_ended(consumer))
-        return back
+            taken += self._pick(lambda _queue, consumer: has_ended(consumer))
+        return taken
 
     def _pick(self, is_meant: Callable[[str, str], bool]) -> list[int]:
         """Remove the matching held deliveries and return their numbers."""
-        chosen = [n for n, _ in self._held if is_meant(*self.unacked[n])]
+        chosen = [number for number, _ in self._held if is_meant(*self.unacked[number])]
         if chosen:
-            gone = set(chosen)
-            self._held = deque(pair for pair in self._held if pair[0] not in gone)
+            chosen_set = set(chosen)
+            self._held = deque(pair for pair in self._held if pair[0] not in chosen_set)
         return chosen
 
     def forget(self, numbers: Iterable[int]) -> tuple[int, list[int]]:

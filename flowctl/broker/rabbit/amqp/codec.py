@@ -29,7 +29,7 @@ from flowctl.broker.rabbit.amqp.fields import (
 
 END = b"\xce"
 SMALL = 128 * 1024
-"""Maximum body size up to which an incomplete delivery stays in the buffer until the rest arrives."""
+"""Maximum body size up to which an incomplete delivery stays in the buffer to await the rest."""
 
 _FRAME = struct.Struct(">BHL")
 _METHOD = struct.Struct(">BHLL")
@@ -164,6 +164,7 @@ def _short(text: str) -> bytes:
 
 
 def _table(headers: Mapping[str, Any]) -> bytes:
+    """Encode a table of headers, preceded by its size."""
     body = b"".join(starmap(_entry, headers.items()))
     size: bytes = _SIZE.pack(len(body))
     return size + body
@@ -176,6 +177,7 @@ def _entry(name: str, value: Any) -> bytes:
 
 
 def _value(value: Any) -> bytes:
+    """Encode the value of a header, preceded by the letter of its type."""
     kind = type(value)
     if kind is str:
         data: bytes = value.encode()
@@ -221,8 +223,8 @@ def _decode(data: bytes, at: int) -> Whole:
     header = at + size + 8
     if len(data) < header + _CONTENT.size:
         raise _Partial
-    kind, same, length, class_, _, body_size, flags = _CONTENT.unpack_from(data, header)
-    if (kind, same, class_) != (2, channel, _BASIC):
+    kind, header_channel, length, class_, _, body_size, flags = _CONTENT.unpack_from(data, header)
+    if (kind, header_channel, class_) != (2, channel, _BASIC):
         raise _NotDecodable
     start = header + length + 8
     body, end = _read_body(data, start, channel, body_size)
@@ -232,10 +234,10 @@ def _decode(data: bytes, at: int) -> Whole:
     number, redelivered = _NUMBER.unpack_from(data, at)
     properties = read_properties(data, header + _CONTENT.size, start - 1, flags)
     place = data[at + _NUMBER.size : header - 1]
-    found = Delivered(
+    delivery = Delivered(
         channel, str(consumer), number, bool(redelivered & 1), properties, body, place
     )
-    return found, end
+    return delivery, end
 
 
 def _read_body(data: bytes, at: int, channel: int, size: int) -> tuple[bytes, int]:
@@ -248,8 +250,8 @@ def _read_body(data: bytes, at: int, channel: int, size: int) -> tuple[bytes, in
     while left > 0:
         if len(data) < at + _FRAME.size:
             raise _Partial if size <= SMALL else _NotDecodable
-        kind, same, length = _FRAME.unpack_from(data, at)
-        if kind != 3 or same != channel or length > left:
+        kind, frame_channel, length = _FRAME.unpack_from(data, at)
+        if kind != 3 or frame_channel != channel or length > left:
             raise _NotDecodable
         end = at + _FRAME.size + length
         if len(data) <= end:
@@ -263,7 +265,7 @@ def _read_body(data: bytes, at: int, channel: int, size: int) -> tuple[bytes, in
 
 
 def decode_confirm(data: bytes, at: int) -> Confirm | None:
-    """Return the confirm in the frame at this offset, which is complete; None if it contains none."""
+    """Return the confirm in the complete frame at this offset; None if it contains none."""
     if len(data) < at + _ACK_FRAME.size:
         return None
     kind, channel, _, method, number, flags, _ = _ACK_FRAME.unpack_from(data, at)
@@ -316,11 +318,11 @@ class Contents:
 class _Begun:
     """An incomplete content."""
 
-    __slots__ = ("left", "method", "parts", "properties", "words")
+    __slots__ = ("arguments", "left", "method", "parts", "properties")
 
-    def __init__(self, method: int, words: bytes) -> None:
+    def __init__(self, method: int, arguments: bytes) -> None:
         self.method = method
-        self.words = words
+        self.arguments = arguments
         self.left = 0
         self.properties: dict[str, Any] = {}
         self.parts: list[bytes] = []
@@ -328,13 +330,14 @@ class _Begun:
     def content(self, channel: int) -> Delivered | Returned:
         """Return the complete content."""
         if self.method == _RETURN_METHOD:
-            _, at = read_short(self.words, 2)  # after the code: its text, the exchange, the queue
-            _, at = read_short(self.words, at)
-            return Returned(channel, str(read_short(self.words, at)[0]), self.properties)
-        consumer, at = read_short(self.words, 0)
-        number, redelivered = _NUMBER.unpack_from(self.words, at)
+            # After the code come its text, the exchange and the queue.
+            _, at = read_short(self.arguments, 2)
+            _, at = read_short(self.arguments, at)
+            return Returned(channel, str(read_short(self.arguments, at)[0]), self.properties)
+        consumer, at = read_short(self.arguments, 0)
+        number, redelivered = _NUMBER.unpack_from(self.arguments, at)
         body = b"".join(self.parts)
-        place = self.words[at + _NUMBER.size :]
+        place = self.arguments[at + _NUMBER.size :]
         return Delivered(
             channel, str(consumer), number, bool(redelivered & 1), self.properties, body, place
         )

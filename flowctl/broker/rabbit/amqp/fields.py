@@ -76,7 +76,7 @@ def _read_stamp(data: bytes, at: int) -> tuple[int, int]:
 
 
 def _read_headers(data: bytes, at: int) -> tuple[dict[str | bytes, Any], int]:
-    """Decode a table, unless it is the last one again: the messages of one send have the same headers."""
+    """Decode a table, unless it repeats the last: all messages of a send have the same headers."""
     encoded, table = _last_headers[0]
     if not data.startswith(encoded, at):
         table, end = _read_table(data, at)
@@ -146,6 +146,7 @@ def _read_decimal(data: bytes, at: int) -> tuple[Decimal, int]:
 
 
 def _number(form: str) -> _Read:
+    """Return the reader of a number with this `struct` format."""
     packed = struct.Struct(form)
     unpack = packed.unpack_from
     size = packed.size

@@ -30,7 +30,8 @@ class EventSelector:
 
     def __init__(self) -> None:
         self._selector = selectors.DefaultSelector()
-        self.unregister, self.close = self._selector.unregister, self._selector.close
+        self.unregister = self._selector.unregister
+        self.close = self._selector.close
 
     def register(self, number: int, events: int) -> None:
         """Wait for the events of a descriptor from the next `poll` on."""
@@ -42,8 +43,8 @@ class EventSelector:
 
     def poll(self, seconds: float) -> list[tuple[int, int]]:
         """Return descriptors with their events, after waiting for one."""
-        found = self._selector.select(seconds)
-        return [(key.fd, _convert(events, _FROM_SELECTOR)) for key, events in found]
+        ready = self._selector.select(seconds)
+        return [(key.fd, _convert(events, _FROM_SELECTOR)) for key, events in ready]
 
 
 _TO_SELECTOR = (
@@ -54,6 +55,7 @@ _FROM_SELECTOR = tuple((selector_flag, ours) for ours, selector_flag in _TO_SELE
 
 
 def _convert(events: int, table: tuple[tuple[int, int], ...]) -> int:
+    """Translate event flags with a table of (source flag, target flag)."""
     return sum(meaning for event, meaning in table if events & event)
 
 
@@ -119,7 +121,7 @@ class IOLoop:
             self._waker.wake()
 
     def start(self) -> None:
-        """Run until `stop`; an exception of a callback ends it, too, and it may be started again."""
+        """Run until `stop`, or until a callback raises; it may be started again after that."""
         self._turn.take()
         try:
             while not self._is_stopping:
@@ -135,7 +137,8 @@ class IOLoop:
 
     def close(self) -> None:
         """Release all resources; later calls have no effect."""
-        self._handlers.clear()  # the descriptors are free for others, and a fork severs `descriptors`
+        # The descriptors are free for others, and a fork severs `descriptors`.
+        self._handlers.clear()
         self._epoll.close()
         self._waker.close()
 

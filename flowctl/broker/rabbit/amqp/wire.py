@@ -125,7 +125,8 @@ class Stream(AbstractStreamProtocol):
     def write(self, frames: bytes) -> None:
         """Send frames now as far as the socket accepts them, and the rest as soon as it does.
 
-        pika first waits until the socket is writable, which delays each message by a turn of the loop.
+        pika first waits until the socket is writable, which delays each message by a turn of the
+        loop.
         """
         if self.socket is not None and not self.transport.get_write_buffer_size():
             try:
@@ -136,15 +137,14 @@ class Stream(AbstractStreamProtocol):
         if frames:
             self.transport.write(frames)
             if not self.transport.get_write_buffer_size():
-                self.socket = (
-                    None  # the connection is ending, and nothing may follow a part of a frame
-                )
+                # The connection is ending, and nothing may follow a part of a frame.
+                self.socket = None
 
     def read(self, by_pika: Callable[[], object]) -> None:
         """Receive what the socket has; `by_pika` does it for encrypted ones, and at their end.
 
-        pika reads until the socket is empty. A thread that was woken by a content would run during that
-        last call, and find the loop busy.
+        pika reads until the socket is empty. A thread that was woken by a content would run during
+        that last call, and find the loop busy.
         """
         try:
             if self.socket is not None and (data := self.socket.recv(_CHUNK)):
@@ -175,8 +175,8 @@ class Stream(AbstractStreamProtocol):
         data = self._came + data if self._came else data
         at = done = 0
         try:
-            while at < len(data) and (found := self._next(data, at)):
-                content, end = found
+            while at < len(data) and (decoded := self._next(data, at)):
+                content, end = decoded
                 if content is not False:
                     start = done
                     done = end
@@ -198,7 +198,7 @@ class Stream(AbstractStreamProtocol):
     def _next(
         self, data: bytes, at: int
     ) -> tuple[Delivered | Returned | Confirm | bool, int] | None:
-        """Return the result of `Contents.take` for the next frame, or what it contains, and its end."""
+        """Return the next frame's content, or the result of `Contents.take` for it, and its end."""
         whole = decode_delivery(data, at)
         if isinstance(whole, tuple):
             return whole

@@ -1,4 +1,7 @@
-"""Users and policies of RabbitMQ, accessed over its HTTP API (https://www.rabbitmq.com/docs/management)."""
+"""Users and policies of RabbitMQ, accessed over its HTTP API.
+
+See https://www.rabbitmq.com/docs/management.
+"""
 
 from __future__ import annotations
 
@@ -86,13 +89,14 @@ class RabbitAccounts:
         if other := self.other_installation(name):
             raise Conflict(
                 f"RabbitMQ user {name} belongs to the installation in virtual host {other}",
-                remedy="add an account with another name; if that installation is no longer in use: "
+                remedy="add an account with another name; "
+                "if that installation is no longer in use: "
                 f"rabbitmqctl clear_permissions -p {other} {name}",
             )
         return SavedUser(user, self._request("GET", "permissions", self._vhost, name))
 
     def other_installation(self, name: str) -> str:
-        """Return the virtual host of another installation of flowctl that a user serves; else empty."""
+        """Return the virtual host of another flowctl installation that a user serves, if any."""
         hosts = sorted(
             row["vhost"] for row in self._request("GET", "users", name, "permissions") or []
         )
@@ -108,7 +112,9 @@ class RabbitAccounts:
         return next((host for host in others if self._vhost not in hosts or has_flowctl(host)), "")
 
     def remove(self, name: str) -> str:
-        """Delete a user; if another installation uses it, only revoke its permissions and return that one.
+        """Delete a user, unless another installation uses it.
+
+        In that case, only revoke its permissions here, and return the virtual host of the other.
 
         Raises:
             Conflict: flowctl did not create it.
@@ -145,17 +151,18 @@ class RabbitAccounts:
             self._request("PUT", "exchanges", self._vhost, exchange, json=_DIRECT)
             self._request("POST", "bindings", self._vhost, "e", exchange, "q", queue, json=key)
         granted = permissions_of(account)
-        login = (
-            {"password": password}
-            if password
-            else _login(self._request("GET", "users", account.name) or {})
-        )
-        tags = [_MARK, *([_ADMINISTRATOR] if granted.is_administrator else [])]
+        if password:
+            login = {"password": password}
+        else:
+            login = _login(self._request("GET", "users", account.name) or {})
+        tags = [_MARK]
+        if granted.is_administrator:
+            tags.append(_ADMINISTRATOR)
         self._put_user(account.name, login, tags)
         self._permit(account.name, **{key: getattr(granted, key) for key in _PATTERNS})
 
     def outdated_accounts(self, accounts: Iterable[Account]) -> list[str]:
-        """Return the accounts that have other permissions here than they should; those without any are omitted."""
+        """Return the accounts whose permissions here are wrong; those without any are omitted."""
         rows = self._request("GET", "vhosts", self._vhost, "permissions") or []
         present = {row["user"]: [row[key] for key in _PATTERNS] for row in rows}
         return [
@@ -199,18 +206,20 @@ class RabbitAccounts:
 
         queues = list_objects("queues", "name")
         exchanges = list_objects("exchanges", "name")
-        # flowctl binds each of its queues to its exchanges; this also finds those of deleted networks.
+        # flowctl binds each of its queues to its exchanges; this also finds those of deleted
+        # networks.
         bindings = list_objects("bindings", "source,destination")
-        own = {row["destination"] for row in bindings if row["source"].startswith(_OWN)}
+        flowctl_queues = {row["destination"] for row in bindings if row["source"].startswith(_OWN)}
         names = [row["name"] for row in exchanges if row["name"]]
         return (
-            [row["name"] for row in queues if row["name"] not in own],
+            [row["name"] for row in queues if row["name"] not in flowctl_queues],
             [name for name in names if not name.startswith((_OWN, "amq."))],
         )
 
     def policies(self) -> list[QueuePolicy]:
         """Return each queue with the policies that apply to it."""
-        # The policies that the server reports for a queue are statistics, which may be late or disabled.
+        # The policies that the server reports for a queue are statistics, which may be late or
+        # disabled.
         kinds = [
             self._request("GET", kind, self._vhost) or []
             for kind in ("policies", "operator-policies")
@@ -247,7 +256,8 @@ class RabbitAccounts:
         except (http_exchange.NoResponse, ValueError) as error:
             if isinstance(error.__cause__, ssl.SSLError):
                 raise BrokerUnavailable(
-                    f"no secure connection to the management API of RabbitMQ at {self._base}: {error}",
+                    f"no secure connection to the management API of RabbitMQ at {self._base}: "
+                    f"{error}",
                     remedy=UNTRUSTED,
                 ) from error
             if self._others:  # all requests may be repeated
@@ -273,7 +283,8 @@ class RabbitAccounts:
     def _permission_error(self, why: str) -> BrokerDenied:
         return BrokerDenied(
             f"user {self._user} {why} by the management API of RabbitMQ at {self._base}",
-            remedy=f"use the URL of an administrator, or: rabbitmqctl set_user_tags {self._user} administrator",
+            remedy="use the URL of an administrator, or: "
+            f"rabbitmqctl set_user_tags {self._user} administrator",
         )
 
 
@@ -289,6 +300,7 @@ def _default_address(node: str) -> str:
 
 
 def _login(user: dict[str, Any]) -> dict[str, str]:
+    """Return the fields with which a user keeps its password."""
     return {key: user[key] for key in ("password_hash", "hashing_algorithm") if key in user}
 
 

@@ -1,11 +1,13 @@
 """The permissions of accounts at RabbitMQ, as patterns of names of queues and exchanges. Pure.
 
-People and the HTTP API only send, through the exchanges of networks (`arguments.network_exchange`); agents and
-schedulers use the default exchange, which reaches every queue. RabbitMQ cannot distinguish reading messages from
-removing them, and knows no locks, so the scheduler does all else with queues for people (`requested_queues.py`).
+People and the HTTP API only send, through the exchanges of networks (`arguments.network_exchange`);
+agents and schedulers use the default exchange, which reaches every queue. RabbitMQ cannot
+distinguish reading messages from removing them, and knows no locks, so the scheduler does all else
+with queues for people (`requested_queues.py`).
 
-No pattern keeps daemons from the queues of other applications in the virtual host. Replies to senders need
-the default exchange, and any name with a dot may be that of a plug in a network that is created later.
+No pattern keeps daemons from the queues of other applications in the virtual host. Replies to
+senders need the default exchange, and any name with a dot may be that of a plug in a network that
+is created later.
 """
 
 from __future__ import annotations
@@ -62,8 +64,8 @@ def permissions_of(account: Account) -> Permissions:
     sending = (rf"{re.escape(NETWORK)}{network}$", rf"{re.escape(PROBE)}$")
     return Permissions(
         configure=NOTHING,
-        # Writing to a queue only binds it to exchanges that the user may read. From 4.2.6 on, RabbitMQ
-        # reports the length of a queue only to users with some permission for it.
+        # Writing to a queue only binds it to exchanges that the user may read. From 4.2.6 on,
+        # RabbitMQ reports the length of a queue only to users with some permission for it.
         write=_pattern(rf"{network}\.", *(sending if Right.SEND in account.rights else ())),
         read=NOTHING,
     )
@@ -75,18 +77,18 @@ def queues_of(account: Account) -> list[str]:
 
 
 def usable(granted: Permissions, queues: Iterable[str], exchanges: Iterable[str]) -> list[str]:
-    """Return the names of those queues and exchanges whose messages a user can read, add or delete."""
+    """Return those queues and exchanges whose messages a user can read, add or delete."""
 
     def matches(name: str, *patterns: str) -> bool:
         return any(re.search(pattern, name) for pattern in patterns)
 
     reaches_all = matches("amq.default", granted.write)
     # Writing to a queue only binds it.
-    found = [
+    usable_queues = [
         name for name in queues if reaches_all or matches(name, granted.configure, granted.read)
     ]
     patterns = (granted.configure, granted.write, granted.read)
-    return sorted({*found, *(name for name in exchanges if matches(name, *patterns))})
+    return sorted({*usable_queues, *(name for name in exchanges if matches(name, *patterns))})
 
 
 def is_unlimited(account: Account) -> bool:

@@ -1,4 +1,7 @@
-"""What policies of RabbitMQ do to the messages of a queue (https://www.rabbitmq.com/docs/policies). Pure."""
+"""What policies of RabbitMQ do to the messages of a queue. Pure.
+
+See https://www.rabbitmq.com/docs/policies.
+"""
 
 from __future__ import annotations
 
@@ -33,7 +36,7 @@ class Effect(Struct, frozen=True):
 def policy_of(
     queue: str, arguments: dict[str, Any], *kinds: Sequence[dict[str, Any]]
 ) -> QueuePolicy:
-    """Return what applies to a quorum queue: of each kind, the matching policy with the highest priority."""
+    """Return what applies to a quorum queue: of each kind, the match with the highest priority."""
     names: list[str] = []
     definition: dict[str, Any] = {}
     for policies in kinds:
@@ -59,25 +62,25 @@ def _applies(policy: dict[str, Any], queue: str) -> bool:
 
 def effects(policy: QueuePolicy) -> Iterator[Effect]:
     """Yield how a policy limits a queue."""
-    given = policy.definition
+    definition = policy.definition
     # The overflow of a policy takes precedence over that of the queue.
-    refuses = given.get("overflow", policy.arguments.get(OVERFLOW)) == REJECT
+    refuses = definition.get("overflow", policy.arguments.get(OVERFLOW)) == REJECT
     for key in ("max-length", "max-length-bytes"):
-        if key in given and refuses:
+        if key in definition and refuses:
             yield Effect(key, "further messages are refused", loses_messages=False)
-        elif key in given:
+        elif key in definition:
             yield Effect(key, "the oldest messages are dropped")
-    if "overflow" in given and not refuses and "x-max-length" in policy.arguments:
+    if "overflow" in definition and not refuses and "x-max-length" in policy.arguments:
         yield Effect("overflow", "the oldest messages are dropped")
     is_kept = "x-dead-letter-routing-key" in policy.arguments
     consequence = "become dead letters" if is_kept else "are dropped"
-    if "message-ttl" in given:
+    if "message-ttl" in definition:
         yield Effect("message-ttl", f"older messages {consequence}", not is_kept)
-    if given.get("delivery-limit", -1) >= 0:
+    if definition.get("delivery-limit", -1) >= 0:
         yield Effect(
             "delivery-limit",
             f"messages that were often read or returned {consequence}",
             not is_kept,
         )
-    if "expires" in given:
+    if "expires" in definition:
         yield Effect("expires", "unused queues are deleted with their messages")
