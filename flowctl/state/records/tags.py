@@ -1,7 +1,14 @@
 """The tags of runs, and the search for runs by tags and idempotency keys.
 
-Keys are not stored: the ID of a call follows from its key and its socket, so the search derives the ID for each
-socket. No query for few runs names a table twice, since the scope of a token would then read all of it.
+A tag is a row of `run_tag`. A value that the sender gave is in `value`; one that was taken from the
+input is in `input_value`, which accounts with hidden payloads cannot read.
+
+Keys are not stored: the ID of a call follows from its key and its socket, so the search derives the
+ID for each socket.
+
+A selector is a list of terms, all of which a run must match. If one term matches at most `FEW`
+runs, only those runs are checked against the other terms. These queries never name a table twice,
+since the scope of a token would then read all of it. Otherwise each term becomes a subquery.
 """
 
 from __future__ import annotations
@@ -10,7 +17,7 @@ from collections import defaultdict
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from datetime import datetime, timedelta
 from functools import reduce
-from operator import and_, attrgetter
+from operator import and_, attrgetter, or_
 from typing import Any
 
 from peewee import SQL, Case, fn
@@ -43,7 +50,7 @@ _READS_INPUTS = "SELECT has_column_privilege('run_tag', 'input_value', 'SELECT')
 _REUSED = "SELECT first_id, call_id FROM reused_key WHERE first_id = {0}"
 _HAS_NO_CALL = ~fn.EXISTS(CallRow.select(SQL("1")).where(CallRow.run_id == RunTagRow.run_id))
 _RENAMED_WITHIN = timedelta(days=1)
-"""The age up to which tags of unrecorded runs follow a renamed network; to check all would take long."""
+"""The age up to which tags of unrecorded runs follow a renamed network; checking all is slow."""
 
 
 class Tags(Repository):
@@ -55,7 +62,10 @@ class Tags(Repository):
         _insert(self.database, rows, at)
 
     def add_new(self, rows: Sequence[TagRow], at: datetime) -> None:
-        """Do the same as `add` for runs that hardly exist yet: to expect conflicts costs Postgres half as much again."""
+        """Do the same as `add`, for runs that are unlikely to have tags yet.
+
+        It first tries a plain INSERT: a conflict rule costs Postgres 50% more time.
+        """
         try:
             self._add_new(rows, at)
         except Conflict:
@@ -63,74 +73,81 @@ class Tags(Repository):
 
     @idempotent_writing
     def _add_new(self, rows: Sequence[TagRow], at: datetime) -> None:
-        insert_rows(self.database, "run_tag", _COLUMNS, _stored(rows, at))
+        insert_rows(self.database, "run_tag", _COLUMNS, _rows_with_time(rows, at))
 
     @telemetry_writing
     def add_ahead(self, rows: Sequence[TagRow], at: datetime) -> None:
-        """Do the same as `add` without waiting for the disk, for tags that a later commit makes durable."""
+        """Do the same as `add` without waiting for the disk; a later commit makes them durable."""
         _insert(self.database, rows, at)
 
     @writing
     def withdraw(self, runs: Sequence[str], at: datetime) -> None:
         """Delete the tags that were added at this time for runs that have not begun."""
-        for some in chunks(runs):
-            forget_tags(self.database, some, RunTagRow.at == at)
+        for chunk in chunks(runs):
+            forget_tags(self.database, chunk, RunTagRow.at == at)
 
     @writing
     def copy(
         self, inherited: Mapping[str, Mapping[str, Mapping[Tag, str]]], network: str, socket: str
     ) -> None:
-        """Give new runs at a socket some tags of their sources; tags of other networks stay in them.
+        """Give new runs at a socket some tags of the runs that they derive from.
 
-        `inherited` has each tag with the call that received it, by source and new run.
+        `inherited[source run][new run]` maps each tag to the call that received it. A tag that
+        belongs to another existing network stays in that network.
         """
         database = self.database
-        row = RunTagRow
-        others = {name for (name,) in select(database, [NetworkRow.name])} - {network}
-        fields = [row.network, row.name, row.value, *[row.input_value] * _reads_inputs(database)]
+        other_networks = {name for (name,) in select(database, [NetworkRow.name])} - {network}
+        fields = [RunTagRow.network, RunTagRow.name, *_readable_value_columns(database)]
         rows: list[TagRow] = []
-        for source, targets in inherited.items():
-            stored = defaultdict[Tag, set[tuple[str, str, str, str]]](set)
-            for home, name, value, *rest in select(database, fields, row.run_id == source):
-                from_input = "".join(rest)
-                place = home if home in others else network
-                stored[Tag(name, value + from_input)].add((name, value, from_input, place))
-            rows += [
-                (target, *columns, socket, receiver)
-                for target, tags in targets.items()
-                for tag, receiver in tags.items()
-                for columns in stored[tag]
-            ]
+        for source_run, new_runs in inherited.items():
+            columns_by_tag = defaultdict[Tag, set[tuple[str, str, str, str]]](set)
+            source_rows = select(database, fields, RunTagRow.run_id == source_run)
+            for source_network, name, value, *input_values in source_rows:
+                input_value = "".join(input_values)  # empty if the account cannot read it
+                tag_network = source_network if source_network in other_networks else network
+                columns = (name, value, input_value, tag_network)
+                columns_by_tag[Tag(name, value + input_value)].add(columns)
+            for new_run, receivers in new_runs.items():
+                for tag, receiver in receivers.items():
+                    rows += [(new_run, *stored, socket, receiver) for stored in columns_by_tag[tag]]
         _insert(database, rows, database.clock.now())
 
     @reading
     def of_run(self, run_id: str, limit: int) -> list[Tag]:
         """Return the tags of a run that this account may read, by name."""
         row = RunTagRow
-        fields = [row.name, row.value, *[row.input_value] * _reads_inputs(self.database)]
+        fields = [row.name, *_readable_value_columns(self.database)]
         query = row.select(*fields).where(row.run_id == run_id).distinct()
         rows = self.database.rows(query.order_by(*fields).limit(limit))
         # A tag that is both given and in the input counts as given: its row is the later one.
-        found = {(name, "".join(values)): not values[0] for name, *values in rows if any(values)}
-        return sorted(Tag(name, value, from_input) for (name, value), from_input in found.items())
+        is_from_input: dict[tuple[str, str], bool] = {}
+        for name, *values in rows:
+            if any(values):
+                is_from_input[name, "".join(values)] = not values[0]
+        return sorted(Tag(name, value, flag) for (name, value), flag in is_from_input.items())
 
     @reading
     def receivers(self, run_id: str) -> list[tuple[Tag, str]]:
-        """Return each tag of a run that this account may read with a call that received it; empty if unknown."""
+        """Return each tag of a run that this account may read, with a call that received it.
+
+        The call is empty if it is unknown.
+        """
         row = RunTagRow
-        values = [row.value, row.input_value] if _reads_inputs(self.database) else [row.value]
-        rows = select(self.database, [row.call_id, row.name, *values], row.run_id == run_id)
-        return [(Tag(name, "".join(own)), call_id) for call_id, name, *own in rows if any(own)]
+        fields = [row.call_id, row.name, *_readable_value_columns(self.database)]
+        rows = select(self.database, fields, row.run_id == run_id)
+        return [
+            (Tag(name, "".join(values)), call_id) for call_id, name, *values in rows if any(values)
+        ]
 
     @reading
     def known_runs(self, runs: Sequence[str]) -> set[str]:
         """Return those of these runs that have a tag or a recorded call."""
-        return {
-            run_id
-            for some in chunks(runs)
-            for column in (RunTagRow.run_id, CallRow.run_id)
-            for (run_id,) in select(self.database, [column], column.in_(some))
-        }
+        known: set[str] = set()
+        for chunk in chunks(runs):
+            for column in (RunTagRow.run_id, CallRow.run_id):
+                rows = select(self.database, [column], column.in_(chunk))
+                known.update(run_id for (run_id,) in rows)
+        return known
 
     @reading
     def matches(self, selector: Selector, network: str, limit: int) -> list[Match]:
@@ -145,7 +162,10 @@ class Tags(Repository):
     def expire(
         self, before: datetime, network: str, sockets: Collection[str] | None = None
     ) -> None:
-        """Delete the older tags of runs without a call; with `sockets`, only of these `network.processor.socket`."""
+        """Delete the older tags of runs without a call.
+
+        `sockets` restricts that to these sockets, given as `network.processor.socket`.
+        """
         where = [_HAS_NO_CALL, *within(RunTagRow, network=network)]
         if sockets is not None:
             where.append(RunTagRow.network.concat(".").concat(RunTagRow.socket).in_(list(sockets)))
@@ -154,6 +174,7 @@ class Tags(Repository):
 
     @writing
     def _expire(self, before: datetime, where: Sequence[Any]) -> bool:
+        """Delete some of the older tags; return whether none is left."""
         return expire(self.database, RunTagRow, before, *where)[1]
 
     @reading
@@ -169,7 +190,10 @@ def forget_tags(database: Database, runs: Collection[str], *where: Any) -> None:
 
 
 def rename_network(database: Database, old: str, new: str) -> None:
-    """Move the tags of runs that will be recorded under the new name; others stay with their calls."""
+    """Move the tags of runs that will be recorded under the new name.
+
+    The tags of other runs stay with their calls, under the former name.
+    """
     now = database.clock.now()
     where = [RunTagRow.at > now - _RENAMED_WITHIN, RunTagRow.network == old, _HAS_NO_CALL]
     # Before a network took its name, that name meant another one.
@@ -181,114 +205,135 @@ def rename_network(database: Database, old: str, new: str) -> None:
 
 
 def calls_tagged(database: Database, selector: Selector, others: Sequence[Any]) -> list[Any]:
-    """Return the conditions that a call belongs to a run that matches a selector, and meets the `others`."""
+    """Return the conditions that a call's run matches a selector, and the call meets `others`."""
     search = _Search(database, selector)
     # Hidden from the planner, which would read all calls of a network by its index.
     where = [Case(None, [(reduce(and_, others), 1)], 0) == 1] if others else []
-    if (few := search.few()) is not None:
-        return [*where, CallRow.run_id.in_(sorted({match.run_id for match in few}))]
-    return where + [search.includes(term, CallRow.run_id) for term in selector]
+    matches = search.all_matches_if_few()
+    if matches is not None:
+        return [*where, CallRow.run_id.in_(sorted({match.run_id for match in matches}))]
+    return where + [search.run_condition(term, CallRow.run_id) for term in selector]
 
 
 def _insert(database: Database, rows: Sequence[TagRow], at: datetime) -> None:
-    insert_new(database, "run_tag", _COLUMNS, _stored(rows, at))
+    insert_new(database, "run_tag", _COLUMNS, _rows_with_time(rows, at))
 
 
-def _stored(rows: Sequence[TagRow], at: datetime) -> list[Row]:
+def _rows_with_time(rows: Sequence[TagRow], at: datetime) -> list[Row]:
     """Return the rows with their time, sorted so that transactions lock them in the same order."""
     return [(*row, micros(at)) for row in sorted(rows)]
 
 
 def _reads_inputs(database: Database) -> bool:
+    """Return whether the present account may read the column `input_value`."""
     return not database.driver.has_accounts or database.execute(_READS_INPUTS).fetchone()[0]
 
 
+def _readable_value_columns(database: Database) -> list[Any]:
+    """Return the column `value`, followed by `input_value` if the account may read it."""
+    if _reads_inputs(database):
+        return [RunTagRow.value, RunTagRow.input_value]
+    return [RunTagRow.value]
+
+
 class _Search:
-    """The queries for one selector."""
+    """The queries for one selector. A run matches a term by a tag, or by the key of a call."""
 
     def __init__(self, database: Database, selector: Selector) -> None:
         self._database = database
         self._selector = selector
         reads_inputs = _reads_inputs(database)
-        self._columns = ("value", "input_value") if reads_inputs else ("value",)
-        self._keyed = {
+        self._value_columns = ("value", "input_value") if reads_inputs else ("value",)
+        self._key_matches = {
             term: list(_key_matches(database, term, with_webhooks=reads_inputs))
             for term in selector
         }
 
     def newest(self, network: str, limit: int) -> list[Match]:
-        """Return the newest matches, one for each run."""
-        first, *others = self._selector
+        """Return the newest matches, one for each run; an empty `network` means all."""
+        first_term, *other_terms = self._selector
         history = name_changes.history(self._database)
-        names = [
-            network,
-            *(span.name.removesuffix(".") for span in history.spans(queue_prefix(network))),
-        ]
-        found = self.few() if others or network else None
-        if found is None:
-            where = [self.includes(term, RunTagRow.run_id) for term in others]
-            where += [RunTagRow.network.in_(names)] if network else []
-            found = self._of_runs(first, limit, *where)
-            found += [] if others else self._keyed[first]
+        spans = history.spans(queue_prefix(network))
+        network_names = [network, *(span.name.removesuffix(".") for span in spans)]
+        matches = self.all_matches_if_few() if other_terms or network else None
+        if matches is None:
+            where = [self.run_condition(term, RunTagRow.run_id) for term in other_terms]
+            if network:
+                where.append(RunTagRow.network.in_(network_names))
+            matches = self._tag_matches_of_newest_runs(first_term, limit, *where)
+            if not other_terms:
+                matches += self._key_matches[first_term]
         if network:
-            found = [m for m in found if _is_in(history, m, network)]
-        by_run = {match.run_id: match for match in found}  # the match of a key comes later
+            matches = [match for match in matches if _is_in_network(history, match, network)]
+        # The match of a key comes later, and so replaces that of a tag.
+        by_run = {match.run_id: match for match in matches}
         return sorted(by_run.values(), key=attrgetter("at", "run_id"), reverse=True)[:limit]
 
-    def few(self) -> list[Match] | None:
-        """Return all matches; None if each part of the selector has more than `FEW`."""
-        parts = {term: self._tagged(term, FEW + 1) for term in self._selector}
-        rarest = min(parts, key=lambda term: len(parts[term]))
-        if len(parts[rarest]) > FEW:
+    def all_matches_if_few(self) -> list[Match] | None:
+        """Return all matches; None if each term of the selector has more than `FEW`."""
+        by_term = {term: self._tag_matches(term, FEW + 1) for term in self._selector}
+        rarest = min(by_term, key=lambda term: len(by_term[term]))
+        if len(by_term[rarest]) > FEW:
             return None
-        found = parts[rarest] + self._keyed[rarest]
-        for term in parts.keys() - {rarest}:
-            kept = self._among(term, sorted({match.run_id for match in found}))
-            found = [match for match in found if match.run_id in kept]
-        return found
+        matches = by_term[rarest] + self._key_matches[rarest]
+        for term in by_term.keys() - {rarest}:
+            candidates = sorted({match.run_id for match in matches})
+            matching_runs = self._matching_runs(term, candidates)
+            matches = [match for match in matches if match.run_id in matching_runs]
+        return matches
 
-    def includes(self, term: str, run_id: Any) -> Any:
-        """Return the condition that the run in a column matches a part of the selector."""
+    def run_condition(self, term: str, run_id: Any) -> Any:
+        """Return the condition that the run in the column `run_id` matches a term."""
         row = RunTagRow.alias()
-        first, *other = (_has(row, column, term) for column in self._columns)
-        is_tagged = run_id.in_(row.select(row.run_id).where(first | other[0] if other else first))
-        keyed = [match.run_id for match in self._keyed[term]]
-        return is_tagged | run_id.in_(keyed) if keyed else is_tagged
+        has_tag = reduce(or_, [_tag_condition(row, column, term) for column in self._value_columns])
+        is_tagged = run_id.in_(row.select(row.run_id).where(has_tag))
+        keyed_runs = [match.run_id for match in self._key_matches[term]]
+        if keyed_runs:
+            return is_tagged | run_id.in_(keyed_runs)
+        return is_tagged
 
-    def _of_runs(self, term: str, runs: int, *where: Any) -> list[Match]:
-        """Return the newest matches of so many runs; each may have the value in several tags or networks."""
-        rows = runs + FEW
+    def _tag_matches_of_newest_runs(self, term: str, runs: int, *where: Any) -> list[Match]:
+        """Return the newest matches, enough to cover so many runs.
+
+        A run may have the value in several tags or networks, so the limit grows until it suffices.
+        """
+        limit = runs + FEW
         while True:
-            found = self._tagged(term, rows, *where)
-            if len(found) < rows or len({match.run_id for match in found}) >= runs:
-                return found
-            rows *= 4
+            matches = self._tag_matches(term, limit, *where)
+            if len(matches) < limit or len({match.run_id for match in matches}) >= runs:
+                return matches
+            limit *= 4
 
-    def _tagged(self, term: str, limit: int, *where: Any) -> list[Match]:
-        found = []
-        for column in self._columns:
-            query = RunTagRow.select(*_MATCH).where(_has(RunTagRow, column, term), *where)
-            found += self._database.rows(query.order_by(RunTagRow.at.desc()).limit(limit))
-        return [Match(*row) for row in found]
+    def _tag_matches(self, term: str, limit: int, *where: Any) -> list[Match]:
+        """Return the newest tags that match a term, up to `limit` for each readable column."""
+        rows = []
+        for column in self._value_columns:
+            query = RunTagRow.select(*_MATCH).where(_tag_condition(RunTagRow, column, term), *where)
+            rows += self._database.rows(query.order_by(RunTagRow.at.desc()).limit(limit))
+        return [Match(*row) for row in rows]
 
-    def _among(self, term: str, runs: Sequence[str]) -> set[str]:
-        """Return those of few runs that match a part; by their own rows, since it may match millions."""
+    def _matching_runs(self, term: str, candidates: Sequence[str]) -> set[str]:
+        """Return the candidates with a tag that matches a term, and all runs with it as key.
+
+        It reads the tags of the candidates, since the term may match millions of runs.
+        """
         name, value = split_term(term)
-        fields = [RunTagRow.run_id, *(getattr(RunTagRow, column) for column in self._columns)]
-        where = RunTagRow.run_id.in_(runs), *within(RunTagRow, name=name)
+        fields = [RunTagRow.run_id, *(getattr(RunTagRow, column) for column in self._value_columns)]
+        where = RunTagRow.run_id.in_(candidates), *within(RunTagRow, name=name)
         rows = select(self._database, fields, *where)
         tagged = {run_id for run_id, *values in rows if value in values}
-        return tagged | {match.run_id for match in self._keyed[term]}
+        return tagged | {match.run_id for match in self._key_matches[term]}
 
 
-def _is_in(history: NameHistory, match: Match, network: str) -> bool:
+def _is_in_network(history: NameHistory, match: Match, network: str) -> bool:
     """Return whether a match is in a network, perhaps under a former name of it."""
-    return network == match.network or history.present(
-        queue_prefix(match.network), match.at
-    ) == queue_prefix(network)
+    if match.network == network:
+        return True
+    return history.present(queue_prefix(match.network), match.at) == queue_prefix(network)
 
 
-def _has(row: Any, column: str, term: str) -> Any:
+def _tag_condition(row: Any, column: str, term: str) -> Any:
+    """Return the condition that a tag has a term's value in a column, and its name if given."""
     name, value = split_term(term)
     # SQLite uses a partial index only for queries that repeat its condition.
     has_value = (getattr(row, column) == value) & SQL(f"{column} <> ''")
@@ -300,36 +345,42 @@ def _key_matches(database: Database, key: str, *, with_webhooks: bool) -> Iterat
     timer = TimerRow
     held = HeldCallRow
     ids = {call.id for call in _keyed_calls(database, key, with_webhooks=with_webhooks)}
-    for some in chunks(sorted(ids)):
+    for chunk in chunks(sorted(ids)):
         delayed = [timer.run_id, timer.queue, timer.due_at]
-        rows = select(database, delayed, timer.message_id.in_(some), SQL("in_trash + 0 = 0"))
-        is_held = held.call_id.in_(some), SQL("reason <> 'ended'")
+        rows = select(database, delayed, timer.message_id.in_(chunk), SQL("in_trash + 0 = 0"))
+        is_held = held.call_id.in_(chunk), SQL("reason <> 'ended'")
         rows += select(database, [held.run_id, held.socket, held.since], *is_held)
         for run_id, queue, at in rows:
             network, socket = split_queue(queue)
             yield Match(run_id, network, socket, at, key)
         recorded = [CallRow.run_id, CallRow.network, CallRow.socket, CallRow.at]
-        for run_id, network, socket, at in select(database, recorded, CallRow.id.in_(some)):
+        for run_id, network, socket, at in select(database, recorded, CallRow.id.in_(chunk)):
             yield Match(run_id, network, socket, at, key)
 
 
 def _keyed_calls(database: Database, key: str, *, with_webhooks: bool) -> list[KeyedCall]:
-    """Derive the calls of a key from all scopes of `call_ids`. The keys of webhooks may be fields of inputs."""
+    """Return the calls that a key would have started, in each scope that `call_ids` uses.
+
+    The keys of webhooks may be fields of inputs, so they count only `with_webhooks`.
+    """
     row = SocketRow
+    # Each scope comes with the queue to which its calls are sent.
     scopes = list[tuple[str, str]]()
     tasks = select(database, [TaskRow.network, TaskRow.processor, TaskRow.name, TaskRow.module])
     modules = {task[:3]: task[3] for task in tasks}
     history = name_changes.history(database)
     fields = [row.network, row.processor, row.task, row.queue, row.key_scope]
     sockets = select(database, fields)
-    homes = {network: history.network_scope(network) for network in {own[0] for own in sockets}}
+    networks = {network for network, *_ in sockets}
+    network_scopes = {network: history.network_scope(network) for network in networks}
     for network, processor, task, queue, scope in sockets:
-        scopes += [(scope or queue, queue), (f"{homes[network]}.canvas", "")]
+        scopes += [(scope or queue, queue), (f"{network_scopes[network]}.canvas", "")]
         if module := modules.get((network, processor, task)):
-            places = "", homes[network]
+            places = "", network_scopes[network]
             scopes += [(f"function/{place}/{module}.{task}", queue) for place in places]
     if with_webhooks:
         scopes += select(database, [row.id, row.queue], SQL("spec").contains('"webhook":{'))
+    # Where a renaming changed the scope, earlier calls have IDs from the former name.
     for change in reversed(history.renamings):
         if not change.keeps_keys:
             scopes += {
