@@ -29,7 +29,8 @@ class DiskSpace(Repository):
         """Shrink the file and its write-ahead log; return the number of bytes by which they shrank.
 
         Raises:
-            Refused: the file of an earlier version must be rewritten once, which is not possible now.
+            Refused: the file of an earlier version must be rewritten once, which is not possible
+                now.
         """
         if self.database.driver.shared:
             return 0

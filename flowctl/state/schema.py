@@ -2,8 +2,9 @@
 
 All pending migrations run in one transaction, so a database is never between two versions.
 
-Daemons of earlier versions keep running on a migrated database, and may start on it. A migration after which
-they cannot has the oldest schema version whose programs can in its name: `0031_split_calls_needs_0030.sql`.
+Daemons of earlier versions keep running on a migrated database, and may start on it. A migration
+after which they cannot has the oldest schema version whose programs can in its name:
+`0031_split_calls_needs_0030.sql`.
 """
 
 from __future__ import annotations
@@ -41,14 +42,14 @@ _TABLE = re.compile(r"CREATE TABLE (\w+)")
 _FUNCTION = re.compile(r"CREATE (?:OR REPLACE )?FUNCTION (\w+\([^)]*\))")
 _COMMENT = re.compile(r"--.*")
 _LEFTOVER = re.compile(r"DROP \w+ IF EXISTS flowctl_previous_release_")
-"""Finds the statements that drop the triggers and functions that releases before 0.6.0 added to a schema."""
+"""Finds the statements that drop the triggers and functions of releases before 0.6.0."""
 
 
 @cache
 def migrations() -> tuple[tuple[int, str], ...]:
     """Return number and file name of all migrations, in order."""
-    found = (_FILE.fullmatch(entry.name) for entry in _FOLDER.iterdir())
-    return tuple(sorted((int(match[1]), match[0]) for match in found if match))
+    matches = (_FILE.fullmatch(entry.name) for entry in _FOLDER.iterdir())
+    return tuple(sorted((int(match[1]), match[0]) for match in matches if match))
 
 
 def required_version() -> int:
@@ -62,8 +63,8 @@ def needs(name: str) -> int:
     >>> needs("0031_split_calls_needs_0030.sql"), needs("0016_tokens.sql")
     (30, 0)
     """
-    found = _NEEDS.search(name)
-    return int(found[1]) if found else 0
+    match = _NEEDS.search(name)
+    return int(match[1]) if match else 0
 
 
 _REVISION = "SELECT value FROM counter WHERE name = 'revision'"
@@ -110,7 +111,7 @@ class Schema(Repository):
 
     @snapshot
     def is_compatible(self) -> bool:
-        """Return whether the schema has all that this program needs, and no change that excludes it."""
+        """Return whether the schema has all that this program needs, and nothing to exclude it."""
         if self._version() < required_version():
             return False
         names = self.database.execute(f"SELECT name FROM {_VERSIONS}").fetchall()
@@ -123,7 +124,7 @@ class Schema(Repository):
 
     @snapshot
     def own_tables(self) -> set[str]:
-        """Return the existing tables that migrations have created; others may have the same names."""
+        """Return the existing tables that migrations created; others may have the same names."""
         return set(self._created_objects(_TABLE)) & self.database.driver.tables(
             self.database.cursor()
         )
@@ -133,20 +134,20 @@ class Schema(Repository):
         """Return whether other applications have tables beside those of flowctl."""
         from flowctl.state.requests import sent_messages
 
-        own = {*self.own_tables(), *sent_messages.tables(self.database), _VERSIONS}
-        return not self.database.driver.tables(self.database.cursor()) <= own
+        own_tables = {*self.own_tables(), *sent_messages.tables(self.database), _VERSIONS}
+        return not self.database.driver.tables(self.database.cursor()) <= own_tables
 
     @writing
     def drop(self) -> None:
-        """Drop the tables and functions that flowctl has created, and the login roles of accounts."""
+        """Drop the tables and functions that flowctl created, and the login roles of accounts."""
         from flowctl.state.accounts import account_sql
         from flowctl.state.requests import sent_messages
 
         if not self._version():
             return
         self.database.driver.confine(self.database.cursor())
-        own = self.own_tables()
-        if table_name(tables.AccountRow) in own:
+        own_tables = self.own_tables()
+        if table_name(tables.AccountRow) in own_tables:
             account_sql.remove(self.database)
         sent_messages.remove(self.database)
         for _, name in migrations():
@@ -155,7 +156,7 @@ class Schema(Repository):
         for function in self._created_objects(_FUNCTION):
             self.database.execute(f"DROP FUNCTION IF EXISTS {function}")
         for name in reversed(self._created_objects(_TABLE)):
-            if name in own:
+            if name in own_tables:
                 self.database.execute(f'DROP TABLE "{name}"')
         self.database.execute(f"DROP TABLE {_VERSIONS}")
 
@@ -236,40 +237,42 @@ class Schema(Repository):
     def _created_objects(self, pattern: re.Pattern[str]) -> list[str]:
         """Return the tables or functions that the applied migrations have created."""
         present = self._version()
-        return [
-            found
-            for number, name in migrations()
-            if number <= present
-            for statement in _statements(name, self.database.driver)
-            for found in pattern.findall(statement)
-        ]
+        created: list[str] = []
+        for number, name in migrations():
+            if number <= present:
+                for statement in _statements(name, self.database.driver):
+                    created += pattern.findall(statement)
+        return created
 
     def _apply(self, number: int, name: str) -> str:
         driver = self.database.driver
         for statement in _statements(name, driver):
             self.database.cursor().execute(statement)  # without parameters, % is no placeholder
-        one = driver.parameter
+        mark = driver.parameter
         self.database.execute(
-            f"INSERT INTO {_VERSIONS} (version, name, applied_at) VALUES ({one}, {one}, {one})",
+            f"INSERT INTO {_VERSIONS} (version, name, applied_at) VALUES ({mark}, {mark}, {mark})",
             (number, name, micros(self.database.clock.now())),
         )
         return name.removesuffix(".sql")
 
 
 def _statements(migration: str, driver: Driver) -> list[str]:
-    words = driver.words | {"fresh": ""}
-    words |= {f"{name}_refers": value_tables.contains(driver, name) for name in ("input", "body")}
+    substitutions = driver.words | {"fresh": ""}
+    substitutions |= {
+        f"{name}_refers": value_tables.contains(driver, name) for name in ("input", "body")
+    }
     if driver.has_procedures:
         from flowctl.state.db import postgres_commit
 
-        words["fresh"] = postgres_commit.procedure({})
-    return _substituted(_FOLDER / migration, tuple(words.items()))
+        substitutions["fresh"] = postgres_commit.procedure({})
+    return _substituted(_FOLDER / migration, tuple(substitutions.items()))
 
 
 @cache
-def _substituted(migration: Path, words: tuple[tuple[str, str], ...]) -> list[str]:
+def _substituted(migration: Path, substitutions: tuple[tuple[str, str], ...]) -> list[str]:
     lines = migration.read_text().splitlines()
     text = "\n".join(line for line in lines if not line.startswith("--"))
-    statements = (Template(part).substitute(dict(words)) for part in text.split(";"))
-    # A line for the other database system has become a comment, and Postgres refuses an empty statement.
+    statements = (Template(part).substitute(dict(substitutions)) for part in text.split(";"))
+    # A line for the other database system has become a comment, and Postgres refuses an empty
+    # statement.
     return [statement for statement in statements if _COMMENT.sub("", statement).strip()]

@@ -84,10 +84,10 @@ class _once(Generic[T]):  # noqa: N801 - used like `property`
 
     def __get__(self, store: Store | Traffic, _owner: type) -> T:
         with store.opening:
-            made = store.__dict__
-            if self._name not in made:
-                made[self._name] = self._make(store)
-            return made[self._name]  # type: ignore[no-any-return]
+            cached = store.__dict__
+            if self._name not in cached:
+                cached[self._name] = self._make(store)
+            return cached[self._name]  # type: ignore[no-any-return]
 
 
 def _repository(module: str, name: str) -> Any:
@@ -158,8 +158,8 @@ def open_store(
 ) -> Store:
     """Return the store at a URL; it connects at its first use, and never migrates automatically.
 
-    Workers with the same folder `shared` use the same connections to Postgres, and leave the last ones of the
-    server to daemons and commands.
+    Workers with the same folder `shared` use the same connections to Postgres, and leave the last
+    ones of the server to daemons and commands.
 
     Raises:
         Misconfigured: the URL is not supported.
@@ -267,9 +267,9 @@ class Store:
 
         scope = tuple(sorted(networks))
         if scope not in self._limited:
-            made = Store(self._url, self._clock)
-            made.__dict__["_database"] = ScopedDatabase(self._database, scope)
-            self._limited[scope] = made
+            limited = Store(self._url, self._clock)
+            limited.__dict__["_database"] = ScopedDatabase(self._database, scope)
+            self._limited[scope] = limited
         return self._limited[scope]
 
     def migrate(self) -> list[str]:
@@ -298,16 +298,16 @@ class Store:
         Raises:
             SchemaMismatch: it does not.
         """
-        found, required = self.schema()
-        if found != required:
-            raise SchemaMismatch(found, required)
+        present, required = self.schema()
+        if present != required:
+            raise SchemaMismatch(present, required)
 
     def prepare_decoders(self) -> None:
-        """Make the decoders of stored values now instead of at their first use; needs no connection."""
+        """Make the decoders of stored values now, not at their first use; needs no connection."""
         self._schema.prepare_decoders()
 
     def check_compatible(self) -> None:
-        """Check the schema version for a daemon, which also works with a newer one that only added things.
+        """Check the schema version for a daemon, which accepts a newer one that only adds things.
 
         Raises:
             SchemaMismatch: the schema is older, or a later migration excludes this program.
@@ -322,7 +322,8 @@ class Store:
         """Check the schema version for a sender, which also works with that of 0.6.0.
 
         Raises:
-            SchemaMismatch: the schema is older than that, or a later migration excludes this program.
+            SchemaMismatch: the schema is older than that, or a later migration excludes this
+                program.
         """
         try:
             self.check_compatible()

@@ -23,26 +23,26 @@ def explain_denial(error: Any, place: str) -> StateDenied:
     cursor = error.cursor
     user = cursor.connection.info.user if cursor is not None else "the database role"
     query = (getattr(cursor, "query", None) or b"").decode(errors="replace")
-    found = _TABLE.search(message)
-    if found is None or (rule := RULES.get(found[1] or found[2])) is None:
-        other = "connect as the owner of the tables, or use an account with another role"
-        remedy = error.diag.message_hint or other
+    match = _TABLE.search(message)
+    if match is None or (rule := RULES.get(match[1] or match[2])) is None:
+        default_remedy = "connect as the owner of the tables, or use an account with another role"
+        remedy = error.diag.message_hint or default_remedy
         return StateDenied(f"{place}: {message}", remedy=remedy)
-    if found[2]:
+    if match[2]:
         return StateDenied(
             f"{user} is limited to other networks",
             remedy="name one of your networks with --network (flowctl whoami)",
         )
-    payloads = payloads_of(found[1]).columns
+    payloads = payloads_of(match[1]).columns
     is_payload = any(re.search(f'"{column}"(?! AS)', query) for column in payloads)
-    is_payload |= found[1] in PARTLY_VISIBLE and PARTLY_VISIBLE[found[1]].function in query
+    is_payload |= match[1] in PARTLY_VISIBLE and PARTLY_VISIBLE[match[1]].function in query
     if is_payload and query.startswith("SELECT"):
-        return PayloadsHidden(found[1], user)
+        return PayloadsHidden(match[1], user)
     right = _missing_right(rule, query)
     verb = _VERBS.get(query.partition(" ")[0], "read")
     if not right:
         return StateDenied(
-            f"{user} may not {verb} the table {found[1]} of {place}",
+            f"{user} may not {verb} the table {match[1]} of {place}",
             remedy="use an account with another role (flowctl user update)",
         )
     name, _, everywhere = right.partition(" ")

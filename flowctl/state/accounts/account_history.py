@@ -1,4 +1,4 @@
-"""The SQL with which Postgres records changes that a client made without an entry in the history."""
+"""The SQL with which Postgres records changes that a client made without a history entry."""
 
 FUNCTIONS = """
 -- Deferred, because flowctl writes its entry after the change, in the same transaction.
@@ -18,23 +18,28 @@ BEGIN
     ELSIF TG_TABLE_NAME = 'network' THEN
         place := changed ->> 'name';
     ELSIF TG_TABLE_NAME = 'object_lock' THEN
-        names := ARRAY[(changed ->> 'kind') || '/' || COALESCE(NULLIF(changed ->> 'name', ''), place)];
+        names := ARRAY[(changed ->> 'kind') || '/' \
+|| COALESCE(NULLIF(changed ->> 'name', ''), place)];
     END IF;
     IF TG_TABLE_NAME = 'processor' AND TG_OP = 'UPDATE' THEN
         -- Compared with its present row: later statements may have changed it again.
         SELECT COALESCE(jsonb_agg(jsonb_build_object(
-            'kind', part.kind, 'name', present.name, 'before', part.before, 'after', part.after)), '[]')
+            'kind', part.kind, 'name', present.name, 'before', part.before, 'after', \
+part.after)), '[]')
         INTO parts
         FROM processor AS present, LATERAL (VALUES
-            ('processor', '@defaults'::jsonb || OLD.spec::jsonb, '@defaults'::jsonb || present.spec::jsonb),
+            ('processor', '@defaults'::jsonb || OLD.spec::jsonb, \
+'@defaults'::jsonb || present.spec::jsonb),
             ('requested', to_jsonb(OLD.requested_status), to_jsonb(present.requested_status)),
             ('gate', to_jsonb(flowctl_gate(OLD.closed)), to_jsonb(flowctl_gate(present.closed)))
         ) AS part (kind, before, after)
-        WHERE present.network = place AND present.name = changed ->> 'name' AND part.before <> part.after;
+        WHERE present.network = place AND present.name = changed ->> 'name' \
+AND part.before <> part.after;
         IF parts = '[]' AND OLD.restarts = NEW.restarts THEN
             RETURN NULL;
         END IF;
-    ELSIF TG_OP = 'UPDATE' AND changed - '{receipt,updated_at}'::text[] = to_jsonb(OLD) - '{receipt,updated_at}'::text[] THEN
+    ELSIF TG_OP = 'UPDATE' \
+AND changed - '{receipt,updated_at}'::text[] = to_jsonb(OLD) - '{receipt,updated_at}'::text[] THEN
         RETURN NULL;
     END IF;
     IF NOT flowctl_is_recorded(names, parts) THEN
@@ -71,7 +76,8 @@ LANGUAGE sql STABLE SET search_path = @schema, pg_temp AS $$
                 SELECT 1 FROM jsonb_array_elements(parts) AS part
                 WHERE NOT COALESCE(
                     NULLIF(entry.differences, '[]'),
-                    (SELECT undone.differences FROM journal AS undone WHERE undone.id = entry.undoes), '[]'
+                    (SELECT undone.differences FROM journal AS undone \
+WHERE undone.id = entry.undoes), '[]'
                 )::jsonb @> jsonb_build_array(part - '{before,after}'::text[])
             ))
     )
@@ -81,5 +87,6 @@ REVOKE EXECUTE ON FUNCTION flowctl_add_entry, flowctl_is_recorded FROM PUBLIC;
 """
 
 REMOVED = """
-DROP FUNCTION IF EXISTS flowctl_complete_history, flowctl_add_entry, flowctl_gate, flowctl_is_recorded CASCADE;
+DROP FUNCTION IF EXISTS flowctl_complete_history, flowctl_add_entry, flowctl_gate, \
+flowctl_is_recorded CASCADE;
 """

@@ -43,9 +43,11 @@ $$;
 CREATE OR REPLACE FUNCTION flowctl_check_host() RETURNS trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = @schema, pg_temp AS $$
 DECLARE
-    reported text := CASE TG_TABLE_NAME WHEN 'node' THEN regexp_replace(NEW.name, '[.]node$', '') ELSE NEW.name END;
+    reported text := CASE TG_TABLE_NAME WHEN 'node' \
+THEN regexp_replace(NEW.name, '[.]node$', '') ELSE NEW.name END;
 BEGIN
-    IF EXISTS (SELECT 1 FROM account_host WHERE account = session_user::text AND host = reported) THEN
+    IF EXISTS (SELECT 1 FROM account_host \
+WHERE account = session_user::text AND host = reported) THEN
         RETURN NEW;
     END IF;
     -- A new account may replace the one that a host had before.
@@ -76,5 +78,6 @@ REVOKE EXECUTE ON FUNCTION flowctl_release_hosts FROM PUBLIC;
 """
 
 REMOVED = """
-DROP FUNCTION IF EXISTS flowctl_check_host, flowctl_hosts, flowctl_is_free_host, flowctl_release_hosts CASCADE;
+DROP FUNCTION IF EXISTS flowctl_check_host, flowctl_hosts, flowctl_is_free_host, \
+flowctl_release_hosts CASCADE;
 """

@@ -1,4 +1,4 @@
-"""Which records an account reads: these keep the names that their network and socket had at their time."""
+"""Which records an account reads; records keep the earlier names of their network and socket."""
 
 from __future__ import annotations
 
@@ -12,12 +12,14 @@ DECLARE
     present text := name;
     change record;
 BEGIN
-    FOR change IN SELECT at, old, new, right(old, 1) = '.' AS is_prefix FROM name_change ORDER BY seq LOOP
+    FOR change IN SELECT at, old, new, right(old, 1) = '.' AS is_prefix FROM name_change \
+ORDER BY seq LOOP
         IF change.new <> '' THEN
             IF present = change.old OR change.is_prefix AND starts_with(present, change.old) THEN
                 present := change.new || substr(present, length(change.old) + 1);
             END IF;
-        ELSIF change.at < moment AND (name = change.old OR change.is_prefix AND starts_with(name, change.old)) THEN
+        ELSIF change.at < moment \
+AND (name = change.old OR change.is_prefix AND starts_with(name, change.old)) THEN
             present := name;
         END IF;
     END LOOP;
@@ -29,24 +31,31 @@ $$;
 CREATE OR REPLACE FUNCTION flowctl_periods() RETURNS TABLE (name text, since bigint, until bigint)
 LANGUAGE sql STABLE SECURITY DEFINER ROWS 2 COST 1 SET search_path = @schema, pg_temp AS $$
     WITH changes AS (
-        SELECT rtrim(old, '.') AS name, new, at FROM name_change WHERE old = replace(old, '.', '') || '.'
+        SELECT rtrim(old, '.') AS name, new, at FROM name_change \
+WHERE old = replace(old, '.', '') || '.'
     ), ends AS (
         SELECT name, at AS until FROM changes WHERE new = ''
         UNION SELECT name, 9223372036854775807 FROM changes
         UNION SELECT unnest(flowctl_networks()), 9223372036854775807
     ), periods AS (
-        SELECT name, COALESCE(lag(until) OVER (PARTITION BY name ORDER BY until), -1) AS since, until FROM ends
+        SELECT name, COALESCE(lag(until) OVER (PARTITION BY name ORDER BY until), -1) AS since, \
+until FROM ends
     )
     SELECT * FROM periods
-    WHERE rtrim(flowctl_present_name(name || '.', until), '.') = ANY ((SELECT flowctl_networks())::text[])
+    WHERE rtrim(flowctl_present_name(name || '.', until), '.') \
+= ANY ((SELECT flowctl_networks())::text[])
 $$;
 
--- The periods in which these names meant deleted networks. None for daemons, which continue the calls left by those.
-CREATE OR REPLACE FUNCTION flowctl_deleted_periods() RETURNS TABLE (name text, since bigint, until bigint)
+-- The periods in which these names meant deleted networks. None for daemons, \
+which continue the calls left by those.
+CREATE OR REPLACE FUNCTION flowctl_deleted_periods() \
+RETURNS TABLE (name text, since bigint, until bigint)
 LANGUAGE plpgsql STABLE SECURITY DEFINER ROWS 1 COST 1 SET search_path = @schema, pg_temp AS $$
 BEGIN
-    IF EXISTS (SELECT 1 FROM deleted_network) AND flowctl_networks() IS NOT NULL AND flowctl_is_person() THEN
-        RETURN QUERY SELECT deleted.name::text, deleted.since, deleted.until FROM deleted_network AS deleted
+    IF EXISTS (SELECT 1 FROM deleted_network) AND flowctl_networks() IS NOT NULL \
+AND flowctl_is_person() THEN
+        RETURN QUERY SELECT deleted.name::text, deleted.since, deleted.until \
+FROM deleted_network AS deleted
         WHERE deleted.name IN (SELECT own.name FROM flowctl_periods() AS own);
     END IF;
 END
@@ -68,7 +77,8 @@ CREATE OR REPLACE FUNCTION flowctl_was_own_socket(name text, moment bigint) RETU
 LANGUAGE sql STABLE SECURITY DEFINER SET search_path = @schema, pg_temp AS $$
     SELECT regexp_replace(flowctl_present_name(name, moment), '[.]', '/') = ANY (flowctl_sockets())
         AND NOT EXISTS (SELECT 1 FROM flowctl_deleted_periods() AS deleted
-            WHERE deleted.name = split_part($1, '.', 1) AND moment > deleted.since AND moment <= deleted.until)
+            WHERE deleted.name = split_part($1, '.', 1) AND moment > deleted.since \
+AND moment <= deleted.until)
 $$;
 
 REVOKE EXECUTE ON FUNCTION flowctl_present_name FROM PUBLIC;

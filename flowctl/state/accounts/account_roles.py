@@ -1,7 +1,8 @@
 """The SQL that creates, changes and drops the login roles of accounts.
 
-Roles belong to the whole server, so each is managed by one installation, which its comment names. A copy
-of that installation grants such a role privileges on its own tables, and changes nothing else of it.
+Roles belong to the whole server, so each is managed by one installation, which its comment names. A
+copy of that installation grants such a role privileges on its own tables, and changes nothing else
+of it.
 """
 
 MARK = "flowctl account"
@@ -38,7 +39,8 @@ $$;
 CREATE OR REPLACE FUNCTION flowctl_can_change_role(who text) RETURNS boolean
 LANGUAGE sql STABLE SECURITY DEFINER SET search_path = @schema, pg_temp AS $$
     SELECT current_setting('server_version_num')::int < 160000 OR NOT EXISTS (
-        SELECT 1 FROM pg_roles WHERE rolname = who AND NOT pg_has_role(oid, 'MEMBER WITH ADMIN OPTION'))
+        SELECT 1 FROM pg_roles \
+WHERE rolname = who AND NOT pg_has_role(oid, 'MEMBER WITH ADMIN OPTION'))
 $$;
 
 -- The statement with which a superuser lets the owner change all roles; NULL if none is needed.
@@ -72,7 +74,8 @@ BEGIN
     ELSIF flowctl_role_manager(who) IS NOT NULL OR NOT flowctl_can_change_role(who) THEN
         RETURN;
     END IF;
-    IF NOT pg_has_role(who, 'MEMBER WITH ADMIN OPTION') THEN  -- needed after an upgrade to Postgres 16
+    IF NOT pg_has_role(who, 'MEMBER WITH ADMIN OPTION') \
+THEN  -- needed after an upgrade to Postgres 16
         EXECUTE format('GRANT %I TO CURRENT_USER WITH ADMIN OPTION', who);
     END IF;
     EXECUTE format('COMMENT ON ROLE %I IS %L', who, flowctl_role_mark());
@@ -87,7 +90,8 @@ LANGUAGE sql STABLE SET search_path = @schema, pg_temp AS $$
         shobj_description(to_regrole(quote_ident(who)), 'pg_authid') ~ '^@mark( of |$)', FALSE)
 $$;
 
--- Not DROP OWNED: it also revokes privileges on other databases, and drops tables of other applications.
+-- Not DROP OWNED: it also revokes privileges on other databases, \
+and drops tables of other applications.
 CREATE OR REPLACE FUNCTION flowctl_revoke(who text) RETURNS void
 LANGUAGE plpgsql SET search_path = @schema, pg_temp AS $$
 DECLARE
@@ -95,8 +99,10 @@ DECLARE
 BEGIN
     FOR object IN
         WITH tables AS (
-            SELECT oid FROM pg_class WHERE relnamespace = to_regnamespace(quote_ident(current_schema()))
-                AND relname IN (SELECT target FROM json_to_recordset('@rules') AS rules (target text))
+            SELECT oid FROM pg_class \
+WHERE relnamespace = to_regnamespace(quote_ident(current_schema()))
+                AND relname IN (SELECT target \
+FROM json_to_recordset('@rules') AS rules (target text))
         )
         SELECT 'TABLE ' || oid::regclass FROM tables
         UNION ALL SELECT 'SEQUENCE ' || pg_get_serial_sequence(oid::regclass::text, attname)
@@ -110,7 +116,8 @@ BEGIN
 END
 $$;
 
--- If others have granted privileges to the role, it remains; with `locks_out` it cannot log in any more.
+-- If others have granted privileges to the role, it remains; \
+with `locks_out` it cannot log in any more.
 DROP FUNCTION IF EXISTS flowctl_drop(text);
 CREATE OR REPLACE FUNCTION flowctl_drop(who text, locks_out boolean DEFAULT TRUE) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = @schema, pg_temp AS $$
@@ -157,7 +164,8 @@ BEGIN
     END IF;
     IF flowctl_role_manager(who) IS NOT NULL THEN
         RAISE insufficient_privilege USING
-            MESSAGE = format('role %s belongs to the installation in %s', who, flowctl_role_manager(who)),
+            MESSAGE = format('role %s belongs to the installation in %s', who, \
+flowctl_role_manager(who)),
             HINT = 'set its password there';
     END IF;
     PERFORM flowctl_check_can_change(who);

@@ -1,4 +1,7 @@
-"""Completes the rights that `db/catalogue.py` declares; `account_sql.py` turns them into grants and policies."""
+"""Completes the rights declared in `db/catalogue.py`, for `account_sql.py`.
+
+That module turns them into grants and policies.
+"""
 
 from __future__ import annotations
 
@@ -39,7 +42,7 @@ def _complete(declared: Declaration) -> Rights:
 
 
 def _rows_of_own_networks(declared: Declaration) -> str:
-    """Return the condition that a row belongs to a network of the account; empty if rows belong to none."""
+    """Return the condition that a row is in a network of the account; empty if rows have none."""
     match declared.network:
         case InColumn(column=column):
             return in_networks(column)

@@ -1,10 +1,10 @@
 """The SQL with which Postgres enforces accounts: functions, triggers, grants and policies.
 
-It is installed by the first account, not by a migration, so databases without accounts do not have it.
-The owner of the tables and database roles without an account are not restricted.
+It is installed by the first account, not by a migration, so databases without accounts do not have
+it. The owner of the tables and database roles without an account are not restricted.
 
-Each account is a login role. Triggers on the table `account` create, change and drop these roles with
-the privileges of the owner, so administrators need no privileges of Postgres.
+Each account is a login role. Triggers on the table `account` create, change and drop these roles
+with the privileges of the owner, so administrators need no privileges of Postgres.
 """
 
 from __future__ import annotations
@@ -37,7 +37,8 @@ LOCK = "LOCK TABLE account IN SHARE ROW EXCLUSIVE MODE;"
 _FUNCTIONS = """
 CREATE OR REPLACE FUNCTION flowctl_rights_of(account) RETURNS text[]
 LANGUAGE sql STABLE SET search_path = @schema, pg_temp AS $$
-    SELECT COALESCE(array_agg(name), '{}') FROM (  -- with NULL, `flowctl_may` would permit everything
+    SELECT COALESCE(array_agg(name), '{}') \
+FROM (  -- with NULL, `flowctl_may` would permit everything
         (SELECT jsonb_array_elements_text('@rights'::jsonb -> $1.role)
         UNION SELECT jsonb_array_elements_text($1.granted::jsonb))
         EXCEPT SELECT jsonb_array_elements_text($1.revoked::jsonb)
@@ -75,7 +76,8 @@ BEGIN
         SELECT 1 FROM (
             SELECT call_id, body FROM result UNION ALL SELECT call_id, body FROM stream_value
         ) AS returned JOIN call ON call.id = call_id
-        WHERE position('"$flowctl"' IN body) > 0 AND position(convert_to(value_id, 'UTF8') IN body) > 0
+        WHERE position('"$flowctl"' IN body) > 0 \
+AND position(convert_to(value_id, 'UTF8') IN body) > 0
             AND flowctl_was_own_socket(call.network || '.' || call.socket, call.at)
     );
 END
@@ -104,7 +106,8 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = @schema, pg_temp AS $$
         SELECT 'account ' || name AS login, networks FROM account
         UNION ALL SELECT 'token ' || name, networks FROM token
     ) AS logins
-    WHERE networks::jsonb ? wanted AND flowctl_may('develop') AND COALESCE(wanted = ANY (flowctl_networks()), TRUE)
+    WHERE networks::jsonb ? wanted AND flowctl_may('develop') \
+AND COALESCE(wanted = ANY (flowctl_networks()), TRUE)
     ORDER BY login
 $$;
 
@@ -133,7 +136,8 @@ BEGIN
     FOR rule IN SELECT * FROM json_to_recordset('@rules')
         AS rules (target text, reads text, payloads text[], message text, writes jsonb)
     LOOP
-        SELECT pg_get_serial_sequence(quote_ident(rule.target), attname) INTO numbers FROM pg_attribute
+        SELECT pg_get_serial_sequence(quote_ident(rule.target), attname) INTO numbers \
+FROM pg_attribute
         WHERE attrelid = to_regclass(quote_ident(rule.target)) AND attidentity <> '';
         IF numbers IS NOT NULL AND 'administer' = ANY (held) THEN  -- for dumps
             EXECUTE format('GRANT SELECT ON SEQUENCE %s TO %I', numbers, who.name);
@@ -141,7 +145,8 @@ BEGIN
         IF rule.reads = ANY (held) OR rule.reads = '' THEN
             hidden := CASE
                 WHEN who.hides_payloads THEN rule.payloads
-                WHEN rule.message <> '' AND NOT flowctl_reads_messages(held) THEN ARRAY[rule.message]
+                WHEN rule.message <> '' AND NOT flowctl_reads_messages(held) \
+THEN ARRAY[rule.message]
                 ELSE '{}'
             END;
             SELECT string_agg(quote_ident(attname), ', ') INTO readable FROM pg_attribute
@@ -193,7 +198,8 @@ FOR EACH ROW EXECUTE FUNCTION flowctl_follow_account();
 
 _REMOVE = """
 DROP FUNCTION IF EXISTS flowctl_follow_account, flowctl_enter_author, flowctl_hides_payloads,
-    flowctl_may, flowctl_networks, flowctl_sockets, flowctl_was_returned, flowctl_limited_to CASCADE;
+    flowctl_may, flowctl_networks, flowctl_sockets, flowctl_was_returned, \
+flowctl_limited_to CASCADE;
 DROP FUNCTION IF EXISTS flowctl_grant(account), flowctl_rights_of(account) CASCADE;
 """
 _REMOVED = "".join(
@@ -226,20 +232,21 @@ def install(database: Database) -> None:
         Refused: accounts are impossible here; the remedy says what to change.
     """
     place = database.driver.place
-    owner, is_mine = _owner(database)
+    owner, is_owner = _owner(database)
     if _installed_version(database):
         return
-    if not is_mine:
+    if not is_owner:
         raise Refused(
             "only the owner of the tables can add the first account",
             remedy=f"connect to {place} as {owner}",
         )
     # Otherwise accounts could add functions that run with the privileges of the owner.
-    if found := database.execute(_OPEN_SCHEMA).fetchone():
+    if open_schema := database.execute(_OPEN_SCHEMA).fetchone():
         raise Refused(
-            f"every role may create objects in the schema {found[0]} of {place}",
-            remedy=f"as a superuser of Postgres: REVOKE CREATE ON SCHEMA {found[0]} FROM PUBLIC;"
-            f' GRANT CREATE ON SCHEMA {found[0]} TO "{owner}"',
+            f"every role may create objects in the schema {open_schema[0]} of {place}",
+            remedy=f"as a superuser of Postgres: REVOKE CREATE ON SCHEMA {open_schema[0]} "
+            "FROM PUBLIC;"
+            f' GRANT CREATE ON SCHEMA {open_schema[0]} TO "{owner}"',
         )
     _install(database)
 
@@ -276,20 +283,20 @@ def remove(database: Database) -> None:
 
 def _owner(database: Database) -> tuple[str, bool]:
     """Return the owner of the tables, and whether the present role has its privileges."""
-    owner, is_mine, is_able = database.execute(_OWNER).fetchone()
-    if not is_able:
+    owner, is_owner, may_create_roles = database.execute(_OWNER).fetchone()
+    if not may_create_roles:
         raise Refused(
             f"the owner of the tables, {owner}, may not create roles in {database.driver.place}",
             remedy=f'as a superuser of Postgres: ALTER ROLE "{owner}" CREATEROLE',
         )
-    return owner, is_mine
+    return owner, is_owner
 
 
 def _installed_version(database: Database) -> str | None:
     """Return the version of the installed SQL."""
     query = "SELECT obj_description(to_regprocedure('flowctl_may(text)'))"
-    found: str | None = database.execute(query).fetchone()[0]
-    return found
+    version: str | None = database.execute(query).fetchone()[0]
+    return version
 
 
 def _install(database: Database) -> None:
@@ -352,16 +359,19 @@ def _fill_template(text: str, schema: str) -> str:
         "@cancelled": BY_USER,
     }
     for name, value in values.items():
-        plain = value if isinstance(value, str) else msgspec.json.encode(value).decode()
-        text = text.replace(name, plain.replace("'", "''") if not isinstance(value, str) else plain)
+        if isinstance(value, str):
+            replacement = value
+        else:
+            replacement = msgspec.json.encode(value).decode().replace("'", "''")
+        text = text.replace(name, replacement)
     return text
 
 
 def _defaults() -> dict[str, object]:
     """Return the defaults of a processor: specs written by earlier versions lack new fields."""
     spec = ProcessorSpec(name="", source=Source(kind=SourceKind.CODE))
-    found = msgspec.to_builtins(spec)
-    return {name: found[name] for name in found if name != "name"}
+    fields = msgspec.to_builtins(spec)
+    return {name: fields[name] for name in fields if name != "name"}
 
 
 def _of_tables() -> Iterator[str]:

@@ -1,7 +1,8 @@
 """Triggers that check writes of people's accounts where grants and row-level security cannot.
 
 They compare a row with what it was, with locks, and with the objects that it describes. Each has a
-condition that daemons and the owner fail without a query, so they cost nothing where calls are recorded.
+condition that daemons and the owner fail without a query, so they cost nothing where calls are
+recorded.
 """
 
 from __future__ import annotations
@@ -25,7 +26,8 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = @schema, pg_temp AS $$
         SELECT 1 FROM account WHERE name = session_user::text
             -- In its own networks, an administrator who is limited to them ignores locks, too.
             -- The HTTP API acts for others; flowctl checks who locked the object.
-            AND '{administer,api}' && flowctl_rights_of(jsonb_populate_record(account, '{"networks": "[]"}'))
+            AND '{administer,api}' && flowctl_rights_of(jsonb_populate_record(account, \
+'{"networks": "[]"}'))
     )
 $$;
 
@@ -33,7 +35,8 @@ $$;
 CREATE OR REPLACE FUNCTION flowctl_subject(changed_table name, changed jsonb) RETURNS jsonb
 LANGUAGE sql STABLE SET search_path = @schema, pg_temp AS $$
     SELECT CASE changed_table
-        WHEN 'counter' THEN (SELECT to_jsonb(socket) FROM socket WHERE 'paused/' || id = changed ->> 'name')
+        WHEN 'counter' \
+THEN (SELECT to_jsonb(socket) FROM socket WHERE 'paused/' || id = changed ->> 'name')
         ELSE changed
     END
 $$;
@@ -54,7 +57,8 @@ BEGIN
         FOREACH changed IN ARRAY ARRAY[to_jsonb(OLD), to_jsonb(NEW)] LOOP
             changed := flowctl_subject(TG_TABLE_NAME, changed);
             place := COALESCE(changed ->> 'network', changed ->> 'name');
-            names := ARRAY(SELECT split_part(changed ->> field, '.', 1) FROM unnest(TG_ARGV) AS field);
+            names := ARRAY(SELECT split_part(changed ->> field, '.', 1) \
+FROM unnest(TG_ARGV) AS field);
             IF TG_TABLE_NAME = 'secret' THEN
                 names := ARRAY(
                     SELECT name FROM processor
@@ -86,7 +90,8 @@ LANGUAGE plpgsql SECURITY DEFINER SET search_path = @schema, pg_temp AS $$
 DECLARE
     address text := OLD.network || '/' || OLD.name;
 BEGIN
-    IF NOT EXISTS (SELECT 1 FROM socket WHERE network = OLD.network AND name = OLD.name) AND EXISTS (
+    IF NOT EXISTS (SELECT 1 FROM socket WHERE network = OLD.network AND name = OLD.name) \
+AND EXISTS (
         SELECT 1 FROM plug
         WHERE source = target AND address IN (spec::jsonb ->> 'source', spec::jsonb ->> 'target')
     ) THEN
@@ -103,17 +108,20 @@ LANGUAGE plpgsql SECURITY DEFINER SET search_path = @schema, pg_temp AS $$
 DECLARE
     was jsonb := to_jsonb(OLD);
     used text := COALESCE(was ->> 'network', was ->> 'name');
-    -- In the specification of a processor that stands for the network, or of a copy of the processor.
+    -- In the specification of a processor that stands for the network, \
+or of a copy of the processor.
     mention jsonb := CASE TG_TABLE_NAME
         WHEN 'network' THEN jsonb_build_object('network', used)
-        ELSE jsonb_build_object('original', jsonb_build_object('network', used, 'name', was -> 'name'))
+        ELSE jsonb_build_object('original', \
+jsonb_build_object('network', used, 'name', was -> 'name'))
     END;
 BEGIN
     IF was -> 'name' IS DISTINCT FROM to_jsonb(NEW) -> 'name'
         AND EXISTS (SELECT 1 FROM processor WHERE spec::jsonb @> mention)
     THEN
         RAISE insufficient_privilege USING
-            MESSAGE = format('%s %s cannot be deleted or renamed: another network uses %s as a processor',
+            MESSAGE = format('%s %s cannot be deleted or renamed: \
+another network uses %s as a processor',
                 TG_TABLE_NAME, was ->> 'name', used),
             HINT = 'ask an administrator which network uses it';
     END IF;
@@ -168,7 +176,8 @@ BEGIN
             flowctl_unscaled(OLD.spec::jsonb),
             -- The scheduler withdraws a canary.
             (SELECT flowctl_unscaled(OLD.spec::jsonb || jsonb_object_agg(key, value))
-                FROM jsonb_each(OLD.stable::jsonb) WHERE '@code'::jsonb ? key AND flowctl_may('scheduler'))
+                FROM jsonb_each(OLD.stable::jsonb) \
+WHERE '@code'::jsonb ? key AND flowctl_may('scheduler'))
         )
         AND (NEW.requested_status <> 'removed' OR OLD.requested_status = 'removed')
     THEN
@@ -207,8 +216,10 @@ DECLARE
             AND NEW.error IN (OLD.error, 'its socket was removed',
                 concat_ws(': ', '@cancelled'::jsonb ->> 'type', '@cancelled'::jsonb ->> 'message'))
         -- A value stays in its join if its socket returns while it is being moved.
-        WHEN NEW.status = 'waiting' AND OLD.status = 'queued' THEN OLD.worker = '' AND flowctl_may('develop')
-        WHEN NEW.status IN ('queued', 'received', 'waiting') THEN OLD.status IN ('failed', 'cancelled')
+        WHEN NEW.status = 'waiting' AND OLD.status = 'queued' \
+THEN OLD.worker = '' AND flowctl_may('develop')
+        WHEN NEW.status IN ('queued', 'received', 'waiting') \
+THEN OLD.status IN ('failed', 'cancelled')
             AND NEW.finished_at IS NULL AND NEW.failure IS NULL AND NEW.error = ''
         -- The retry of a step closes the report that its canvas has failed.
         WHEN NEW.status = 'superseded' THEN OLD.status = 'failed'
@@ -224,7 +235,8 @@ BEGIN
         outcome := outcome || '{worker}';
     END IF;
     IF NOT flowctl_is_person()
-        -- An administrator deletes messages without the scheduler, and ends their calls as it would.
+        -- An administrator deletes messages without the scheduler, \
+and ends their calls as it would.
         OR flowctl_may('administer') AND flowctl_networks() IS NULL AND OLD.status <> 'finished'
             AND (NEW.worker = '' OR OLD.status = 'waiting' AND NEW.status <> 'waiting')
         OR is_permitted AND to_jsonb(OLD) - outcome = to_jsonb(NEW) - outcome
@@ -296,21 +308,27 @@ $$;
 CREATE OR REPLACE FUNCTION flowctl_is_operation(entry journal, claimed jsonb) RETURNS boolean
 LANGUAGE sql STABLE SET search_path = @schema, pg_temp AS $$
     SELECT entry.action <> ALL ('{apply,update,add,delete,rename}')
-        AND (flowctl_may('send') OR flowctl_may('operate') OR entry.action = ANY ('{approve,reject}'))
+        AND (flowctl_may('send') OR flowctl_may('operate') \
+OR entry.action = ANY ('{approve,reject}'))
         AND (claimed <> '[]' OR entry.version = 0)
         AND (claimed = '[]' OR flowctl_may('operate'))
         AND NOT EXISTS (
             SELECT 1 FROM jsonb_array_elements(claimed) AS item
-            LEFT JOIN processor ON processor.network = entry.network AND processor.name = item ->> 'name'
+            LEFT JOIN processor ON processor.network = entry.network \
+AND processor.name = item ->> 'name'
             WHERE CASE item ->> 'kind'
-                WHEN 'processor' THEN flowctl_unscaled(spec::jsonb) IS DISTINCT FROM flowctl_unscaled(item -> 'before')
-                    OR flowctl_unscaled(spec::jsonb) IS DISTINCT FROM flowctl_unscaled(item -> 'after')
+                WHEN 'processor' \
+THEN flowctl_unscaled(spec::jsonb) IS DISTINCT FROM flowctl_unscaled(item -> 'before')
+                    OR flowctl_unscaled(spec::jsonb) \
+IS DISTINCT FROM flowctl_unscaled(item -> 'after')
                 WHEN 'requested' THEN requested_status IS DISTINCT FROM item ->> 'after'
                 WHEN 'gate' THEN closed IS DISTINCT FROM (item ->> 'after' = 'closed')
                 WHEN 'pause' THEN NOT EXISTS (
-                    SELECT 1 FROM socket WHERE socket.network = entry.network AND socket.name = item ->> 'name'
+                    SELECT 1 FROM socket \
+WHERE socket.network = entry.network AND socket.name = item ->> 'name'
                         AND (item ->> 'after' = 'paused')
-                            = EXISTS (SELECT 1 FROM counter WHERE counter.name = 'paused/' || socket.id)
+                            = EXISTS (SELECT 1 FROM counter \
+WHERE counter.name = 'paused/' || socket.id)
                 )
                 WHEN 'serving' THEN item ->> 'after' IS DISTINCT FROM
                     (SELECT agent.requested_status FROM agent WHERE agent.name = item ->> 'name')
@@ -331,8 +349,10 @@ DROP FUNCTION IF EXISTS flowctl_is_operation(journal, jsonb) CASCADE;
 """
 
 _PEOPLE = "NOT has_table_privilege(session_user, '@responses', 'INSERT')"
-"""Daemons and the owner may respond to requests: for them no function is called. Rows deleted by a cascade are
-written as the owner, but by the same session user."""
+"""Daemons and the owner may respond to requests: for them no function is called.
+
+Rows deleted by a cascade are written as the owner, but by the same session user.
+"""
 _AGENTS = (
     "has_table_privilege(session_user, '@nodes', 'INSERT')"
     " AND NOT has_table_privilege(session_user, '@nodes', 'TRUNCATE')"
@@ -350,7 +370,7 @@ class _Trigger(NamedTuple):
 
 
 def _lock_trigger(table: str, events: str, *columns: str) -> _Trigger:
-    """Return the trigger that protects locked objects; the columns name processors, or their sockets."""
+    """Return the trigger that protects locked objects; columns name processors or their sockets."""
     arguments = ", ".join(f"'{column}'" for column in columns)
     return _Trigger(table, f"AFTER {events}", f"flowctl_check_locks({arguments})")
 
@@ -379,7 +399,8 @@ _TRIGGERS = {
         _Trigger("event", "AFTER DELETE", "flowctl_check_deleted_event()"),
         _Trigger("journal", "BEFORE INSERT OR UPDATE", "flowctl_check_entry()"),
     ),
-    # Schedulers change these columns only when they end a rollout. With an argument, the function admits only developers.
+    # Schedulers change these columns only when they end a rollout. With an argument, the function
+    # admits only developers.
     "flowctl_check_version": (
         _Trigger(
             "processor",
@@ -453,10 +474,11 @@ _TRIGGERS = {
 
 def triggers() -> Iterator[str]:
     """Yield the statements that create all triggers, or replace them."""
-    for name, found in _TRIGGERS.items():
-        for table, events, function, condition in found:
-            is_last = events.startswith("AFTER")
-            kind, time = ("CONSTRAINT ", "DEFERRABLE INITIALLY DEFERRED") if is_last else ("", "")
+    for name, definitions in _TRIGGERS.items():
+        for table, events, function, condition in definitions:
+            is_deferred = events.startswith("AFTER")
+            kind = "CONSTRAINT " if is_deferred else ""
+            time = "DEFERRABLE INITIALLY DEFERRED" if is_deferred else ""
             yield f"DROP TRIGGER IF EXISTS {name} ON {table};"
             yield (
                 f"CREATE {kind}TRIGGER {name} {events} ON {table} {time}"

@@ -48,7 +48,10 @@ class Accounts(Repository):
 
     @reading
     def limited_to(self, network: str) -> list[str]:
-        """Return the accounts and tokens that name a network, as `token NAME`; none unless the user may develop it."""
+        """Return the accounts and tokens that name a network, as `token NAME`.
+
+        None are returned unless the user may develop that network.
+        """
         has_rules = "SELECT to_regprocedure('flowctl_limited_to(text)') IS NOT NULL"
         if self._is_served and self.database.execute(has_rules).fetchone()[0]:
             rows = self.database.unlimited.execute("SELECT flowctl_limited_to(%s)", (network,))
@@ -73,7 +76,9 @@ class Accounts(Repository):
 
     @writing
     def run_locked(self, work: Callable[[], T]) -> T:
-        """Call `work` in one transaction, after all other changes of accounts; it may be called repeatedly.
+        """Call `work` in one transaction, after all other changes of accounts.
+
+        It may be called repeatedly.
 
         Raises:
             Refused: the rules in the database are those of another version.
@@ -83,14 +88,15 @@ class Accounts(Repository):
         self.database.execute(f"SET LOCAL lock_timeout = '25s'; {account_sql.LOCK}")
         if not account_sql.is_current(self.database):
             raise Refused(
-                f"{self.database.driver.place} has the rules for accounts of another version of flowctl",
+                f"{self.database.driver.place} has the rules for accounts of another version of "
+                "flowctl",
                 remedy="as the owner of the tables: flowctl db migrate",
             )
         return work()
 
     @reading
     def manager(self, name: str) -> str:
-        """Return where another installation manages the role of an account, such as `database shop`; else empty."""
+        """Return where another installation manages an account's role (`database shop`), if any."""
         return self.database.execute("SELECT flowctl_role_manager(%s)", (name,)).fetchone()[0] or ""
 
     @reading
@@ -101,7 +107,7 @@ class Accounts(Repository):
 
     @reading
     def missing_grant(self) -> str:
-        """Return the statement without which the owner cannot change all roles of accounts; else empty."""
+        """Return the statement that the owner needs to change all roles of accounts, if any."""
         return self.database.execute("SELECT flowctl_missing_grant()").fetchone()[0] or ""
 
     @reading
@@ -123,13 +129,13 @@ class Accounts(Repository):
             InvalidInput: the server does not accept the name.
             Refused: the database has no accounts, or its owner may not create roles.
         """
-        from flowctl.state.accounts import (
-            account_sql,  # large, and changes ask for the present account
-        )
+        # Imported late: it is large, and every change reads the present account from this module.
+        from flowctl.state.accounts import account_sql
 
         if not self._is_served:
             raise Refused(
-                f"{self.database.driver.place} has no accounts: whoever can open this file may do everything",
+                f"{self.database.driver.place} has no accounts: "
+                "whoever can open this file may do everything",
                 remedy="move to Postgres: `flowctl backup` and `flowctl recover`",
             )
         account_sql.install(self.database)
@@ -221,6 +227,7 @@ class Accounts(Repository):
 
     @property
     def _is_served(self) -> bool:
+        """Whether the database is on a server, which supports accounts."""
         return self.database.driver.has_accounts
 
     def _find(self, name: str) -> Account | None:

@@ -55,7 +55,7 @@ class Tokens(Repository):
 
     @writing
     def follow_sockets(self, old: str, new: str) -> None:
-        """Rename sockets in tokens: those of a network (`shop/`), of a processor (`shop/price.`), or one."""
+        """Rename in tokens one socket, or all of a network (`shop/`) or processor (`shop/x.`)."""
         for token in load(self.database.unlimited, Token, TokenRow):
             names = tuple(_renamed(name, old, new) for name in token.sockets)
             if names != token.sockets:
@@ -80,5 +80,5 @@ class Tokens(Repository):
 
 
 def _renamed(socket: str, old: str, new: str) -> str:
-    is_meant = socket.startswith(old) if old.endswith(("/", ".")) else socket == old
-    return new + socket.removeprefix(old) if is_meant else socket
+    is_affected = socket.startswith(old) if old.endswith(("/", ".")) else socket == old
+    return new + socket.removeprefix(old) if is_affected else socket

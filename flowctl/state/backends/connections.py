@@ -1,8 +1,8 @@
 """The limits of Postgres on connections, and how many of them workers may take.
 
-The workers of an agent need one connection together, and open more while they are busy. If workers took the
-last ones, no command could stop them. So a worker closes a new connection again unless enough remain for
-daemons and commands.
+The workers of an agent need one connection together, and open more while they are busy. If workers
+took the last ones, no command could stop them. So a worker closes a new connection again unless
+enough remain for daemons and commands.
 """
 
 from __future__ import annotations
@@ -35,15 +35,18 @@ _SESSIONS = f"""
 WITH session AS (
     SELECT usesysid, datname = current_database() AS is_here,
         right(application_name, {len(WORKER)}) = '{WORKER}' AS is_worker,
-        application_name = regexp_replace(current_setting('application_name'), '{WORKER}$', '') AS is_ours
-    FROM pg_stat_activity WHERE datid IS NOT NULL AND usesysid IS NOT NULL AND pid <> pg_backend_pid()
+        application_name = regexp_replace(current_setting('application_name'), '{WORKER}$', '') \
+AS is_ours
+    FROM pg_stat_activity \
+WHERE datid IS NOT NULL AND usesysid IS NOT NULL AND pid <> pg_backend_pid()
 )
 SELECT usesysid, is_here, count(*), count(*) FILTER (WHERE is_here AND is_worker),
     count(*) FILTER (WHERE is_here AND is_ours)
 FROM session GROUP BY 1, 2
 """
 _SERVER = """
-SELECT current_setting('max_connections')::int - current_setting('superuser_reserved_connections')::int
+SELECT current_setting('max_connections')::int - \
+current_setting('superuser_reserved_connections')::int
         - COALESCE(current_setting('reserved_connections', TRUE)::int, 0),
     datname, datconnlimit, (SELECT count(*) FROM agent WHERE status NOT IN ('lost', 'stopped'))
 FROM pg_database WHERE datname = current_database()
@@ -80,7 +83,10 @@ class ConnectionLimit(Struct, frozen=True, kw_only=True):
 
     @property
     def per_agent(self) -> int:
-        """Most connections of the busy workers of one agent; half of the room stays for clients and new agents."""
+        """Most connections of the busy workers of one agent.
+
+        Half of the room stays free for clients and new agents.
+        """
         return max(1, self.room // (2 * max(1, self.agents)))
 
 
@@ -111,7 +117,10 @@ class Connections(Repository):
 
 
 def of_daemons(agents: int) -> int:
-    """Return the connections of agents and schedulers; several agents are assumed to have two schedulers."""
+    """Return the connections of agents and schedulers.
+
+    Several agents are assumed to have two schedulers.
+    """
     return PER_DAEMON * (agents + 2 if agents > 1 else 2)
 
 
@@ -132,12 +141,12 @@ def shortage(cursor: Any, connect: Callable[[], Any]) -> str:
     """Return why a worker may not keep its new connection; empty if it may."""
     if is_pooled(cursor):
         return _shortage_of_pooler(connect, cursor.connection.OperationalError)
-    found = _tightest_limit(cursor, is_worker=True)
-    if found.workers < found.room:
+    tightest = _tightest_limit(cursor, is_worker=True)
+    if tightest.workers < tightest.room:
         return ""
     return (
-        f"too many connections: {found.name} allows {found.limit}, of which workers may take"
-        f" {found.room}; the rest is kept for daemons, commands and other applications"
+        f"too many connections: {tightest.name} allows {tightest.limit}, of which workers may take"
+        f" {tightest.room}; the rest is kept for daemons, commands and other applications"
     )
 
 
@@ -150,7 +159,10 @@ def _shortage_of_pooler(connect: Callable[[], Any], refusal: type[Exception]) ->
     except refusal as error:
         if not TOO_MANY.search(str(error)):
             raise
-        return "too many connections: the last ones of the pooler (max_client_conn) are kept for commands"
+        return (
+            "too many connections: the last ones of the pooler (max_client_conn) "
+            "are kept for commands"
+        )
     return ""
 
 
@@ -161,29 +173,36 @@ def _tightest_limit(cursor: Any, *, is_worker: bool) -> ConnectionLimit:
     of_server, database, of_database, agents = cursor.fetchone()
     daemons = of_daemons(agents)  # also if they are about to reconnect
     # A command may use another role than the workers.
-    used = [] if is_worker else [group.role for group in sessions if group.workers]
-    cursor.execute(_ROLES, (used, not used))
+    worker_roles = [] if is_worker else [group.role for group in sessions if group.workers]
+    cursor.execute(_ROLES, (worker_roles, not worker_roles))
     ids, names, superusers, limits, owners = zip(*cursor.fetchall(), strict=True)
-    found = [_share("the server (max_connections)", of_server, sessions, daemons, agents)]
+    candidates = [_share("the server (max_connections)", of_server, sessions, daemons, agents)]
     if of_database >= 0 and not any(superusers):
         here = [group for group in sessions if group.is_here]
         name = f"database {database} (CONNECTION LIMIT)"
-        found.append(_share(name, of_database, here, daemons, agents))
+        candidates.append(_share(name, of_database, here, daemons, agents))
     if min(limits) >= 0 and not any(superusers):
         name = f"role {', '.join(sorted(names))} (CONNECTION LIMIT)"
-        own = [group for group in sessions if group.role in ids]
+        of_roles = [group for group in sessions if group.role in ids]
         # An account may serve only some of the daemons.
-        found.append(_share(name, sum(limits), own, daemons if any(owners) else 0, agents))
-    return min(found, key=lambda limit: limit.room)
+        candidates.append(
+            _share(name, sum(limits), of_roles, daemons if any(owners) else 0, agents)
+        )
+    return min(candidates, key=lambda limit: limit.room)
 
 
 def _share(
     name: str, limit: int, sessions: list[_Sessions], needed: int, agents: int
 ) -> ConnectionLimit:
+    """Return how a limit is shared among workers, daemons and other applications."""
     workers = sum(group.workers for group in sessions)
     daemons = sum(group.daemons for group in sessions)
     others = sum(group.total for group in sessions) - workers - daemons
     return ConnectionLimit(
-        name=name, limit=limit, workers=workers, daemons=max(daemons, needed), others=others,
+        name=name,
+        limit=limit,
+        workers=workers,
+        daemons=max(daemons, needed),
+        others=others,
         agents=agents,
-    )  # fmt: skip
+    )

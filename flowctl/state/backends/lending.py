@@ -1,7 +1,7 @@
-"""A connection to Postgres that one worker keeps, and that others borrow for one unit of work at a time.
+"""A connection to Postgres that one worker keeps, and others borrow for single units of work.
 
-The lender executes their statements and returns the rows. To a borrower, the end of its lender is a lost
-connection like any other; the transaction of a borrower that ends is rolled back.
+The lender executes their statements and returns the rows. To a borrower, the end of its lender is a
+lost connection like any other; the transaction of a borrower that ends is rolled back.
 """
 
 from __future__ import annotations
@@ -148,7 +148,7 @@ class BorrowedConnection:
         self.number = number
 
     def begin(self, timeout: float) -> bool:
-        """Keep the connection until `end`; return False if it is lost, or in use for `timeout` seconds."""
+        """Keep the connection until `end`; False if it is lost, or busy for `timeout` seconds."""
         try:
             self._channel.set_timeout(time_left(timeout))
             self._channel.send(_BEGIN)

@@ -289,10 +289,11 @@ class PostgresDriver(Driver):
     def last_number(self, cursor: Any, table: str) -> int:
         """Return the last value of the table's identity column; 0 if there is none."""
         cursor.execute(f"SELECT pg_get_serial_sequence{_IDENTITY}", (table,) * 2)
-        if not (found := cursor.fetchone()):
+        if not (sequence := cursor.fetchone()):
             return 0
-        # Not pg_sequence_last_value: from Postgres 18 on, it returns NULL to roles without the privilege.
-        cursor.execute(f"SELECT CASE WHEN is_called THEN last_value END FROM {found[0]}")
+        # Not pg_sequence_last_value: from Postgres 18 on, it returns NULL to roles without the
+        # privilege.
+        cursor.execute(f"SELECT CASE WHEN is_called THEN last_value END FROM {sequence[0]}")
         return int(cursor.fetchone()[0] or 0)
 
     def continue_after(self, cursor: Any, table: str, number: int) -> None:
@@ -314,18 +315,18 @@ class PostgresDriver(Driver):
     def transaction_outcome(self, cursor: Any, transaction: str) -> bool | None:
         """Query the commit log of the server.
 
-        A server that crashed, or a standby that was promoted, assigns the numbers of transactions that
-        it never received again. There, a committed one of this number may be another.
+        A server that crashed, or a standby that was promoted, assigns the numbers of transactions
+        that it never received again. There, a committed one of this number may be another.
         """
         number, started = transaction.split()
         try:
             cursor.execute(f"SELECT pg_xact_status(%s::xid8), {_STARTED}", (number,))
         except self._driver.errors.InvalidParameterValue:  # "is in the future"
             return False
-        word, present = cursor.fetchone()
-        if word == "in progress" or (word == "committed" and present != started):
+        status, present_start = cursor.fetchone()
+        if status == "in progress" or (status == "committed" and present_start != started):
             return None
-        return bool(word == "committed")
+        return bool(status == "committed")
 
     def is_usable(self, connection: Any) -> bool:
         """Return whether the connection is open and outside of a transaction."""
@@ -351,7 +352,7 @@ class PostgresDriver(Driver):
             return DriverError(Kind.LOST, StateUnavailable(text, remedy=remedy))
         if code == "42501" and not _NO_SCHEMA.search(text):
             return DriverError(Kind.FINAL, account_errors.explain_denial(error, self.place))
-        return DriverError(Kind.FINAL, _final(code, text))
+        return DriverError(Kind.FINAL, _permanent_error(code, text))
 
     def insert(
         self, cursor: Any, table: str, columns: Sequence[str], rows: Sequence[Any], rule: str
@@ -389,7 +390,8 @@ class PostgresDriver(Driver):
         values = ", ".join(f"%s::{kind}[]" for kind in kinds)
         lookup = query.format(*(f"look.{name}" for name in names))
         cursor.execute(
-            f"SELECT found.* FROM unnest({values}) AS look ({', '.join(names)}), LATERAL ({lookup}) AS found",
+            f"SELECT found.* FROM unnest({values}) AS look ({', '.join(names)}), "
+            f"LATERAL ({lookup}) AS found",
             [_array(column) for column in zip(*looks, strict=True)],
         )
         rows: list[Any] = cursor.fetchall()
@@ -404,7 +406,8 @@ class PostgresDriver(Driver):
         """Return the names of the columns of a table, in order; none if it does not exist."""
         cursor.execute(
             "SELECT attname FROM pg_attribute WHERE attnum > 0 AND NOT attisdropped"
-            " AND attrelid = to_regclass(quote_ident(current_schema()) || '.' || %s) ORDER BY attnum",
+            " AND attrelid = to_regclass(quote_ident(current_schema()) || '.' || %s) "
+            "ORDER BY attnum",
             (table,),
         )
         return [name for (name,) in cursor.fetchall()]
@@ -427,7 +430,10 @@ class PostgresDriver(Driver):
 
 
 def _array(values: Sequence[Any]) -> str | list[Any]:
-    """Return the parameter for an array: if possible one text, since the server would parse and plan each element."""
+    """Return the parameter for an array.
+
+    If possible it is one text, since the server would otherwise parse and plan each element.
+    """
     if bytes in map(type, values):
         values = [f"\\x{value.hex()}" if type(value) is bytes else value for value in values]
     text = msgspec.json.encode(values).decode()
@@ -436,7 +442,7 @@ def _array(values: Sequence[Any]) -> str | list[Any]:
     return list(values) if has_controls else f"{{{text[1:-1]}}}"
 
 
-def _final(code: str, text: str) -> FlowError:
+def _permanent_error(code: str, text: str) -> FlowError:
     if code.startswith("23") or code == _DUPLICATE:
         return Conflict(text)
     if code in _CONFLICTS:

@@ -18,7 +18,9 @@ def with_defaults(options: Mapping[str, Any]) -> dict[str, Any]:
     ({'target_session_attrs': 'read-write', 'host': 'db1,db2'}, {'host': 'db'})
     """
     is_list = any("," in options.get(name, "") for name in _LISTS)
-    return {**({"target_session_attrs": "read-write"} if is_list else {}), **options}
+    if is_list:
+        return {"target_session_attrs": "read-write", **options}
+    return dict(options)
 
 
 def prefer_host(options: dict[str, Any], host: str, port: int) -> dict[str, Any]:
@@ -29,9 +31,8 @@ def prefer_host(options: dict[str, Any], host: str, port: int) -> dict[str, Any]
     """
     lists = {name: options[name].split(",") for name in _LISTS if "," in options.get(name, "")}
     hosts = lists.get("host") or lists.get("hostaddr", [])
-    for at, (name, number) in enumerate(
-        zip(hosts, lists.get("port") or [""] * len(hosts), strict=False)
-    ):
+    ports = lists.get("port") or [""] * len(hosts)
+    for at, (name, number) in enumerate(zip(hosts, ports, strict=False)):
         if name == host and number in ("", str(port)):
             return options | {key: ",".join(all_[at:] + all_[:at]) for key, all_ in lists.items()}
     return options
@@ -45,8 +46,10 @@ def reasons(message: str) -> str:
     'a:1: timeout expired; b:2: session is read-only'
     """
     parts = _ATTEMPT.split(message.replace(_HINT, ""))[1:]
-    found = {
+    by_host = {
         f"{host}:{port}": why.strip()
         for host, port, why in zip(parts[::3], parts[1::3], parts[2::3], strict=True)
     }
-    return "; ".join(f"{place}: {why}" for place, why in found.items()) if len(found) > 1 else ""
+    return (
+        "; ".join(f"{place}: {why}" for place, why in by_host.items()) if len(by_host) > 1 else ""
+    )

@@ -1,8 +1,9 @@
 """The driver of workers: those of one agent share their connections to Postgres.
 
-The first worker connects, and the others borrow its connection. A worker with much to record opens another
-one, as far as the limits of the server allow, and closes it when it is calm again. If a lender ends, the next
-worker that needs the database takes its place. The agent has no part in this, so it may restart at any time.
+The first worker connects, and the others borrow its connection. A worker with much to record opens
+another one, as far as the limits of the server allow, and closes it when it is calm again. If a
+lender ends, the next worker that needs the database takes its place. The agent has no part in this,
+so it may restart at any time.
 """
 
 from __future__ import annotations
@@ -31,7 +32,7 @@ REVIEW_INTERVAL = 1.0
 CALM_AFTER = 10.0
 """Seconds after which a worker that is no longer busy closes a further connection."""
 FIRST_WAIT, LONGEST_WAIT = 2.0, 15.0
-"""Seconds that a borrower waits for its turn: before it tries another connection, and then at that one."""
+"""Seconds that a borrower waits for its turn: at its present connection, and then at another."""
 _GLANCE = 0.1
 """Seconds for the answer of another lender, while the present connection works."""
 _PAUSES = Backoff(0.002, 0.1)
@@ -56,7 +57,7 @@ class SharedPostgresDriver(PostgresDriver):
         self._is_loaded = False
 
     def connect(self) -> Any:
-        """Return what stands for the connection: each unit of work finds one when it begins."""
+        """Return a placeholder: each unit of work finds a connection when it begins."""
         return self
 
     def cursor(self) -> Any:
@@ -101,14 +102,16 @@ class SharedPostgresDriver(PostgresDriver):
         for _ in poll(_PAUSES, timeout=time_left(LONGEST_WAIT), jitter=0.5):
             self._change_to(None)
             is_late = _now() - self._began >= FIRST_WAIT
-            self._change_to(found := self._find(failed, is_late=is_late))
-            if found and found.begin(LONGEST_WAIT if is_late else FIRST_WAIT):
-                return found
-            failed = found.number if found else None
+            connection = self._find(failed, is_late=is_late)
+            self._change_to(connection)
+            if connection and connection.begin(LONGEST_WAIT if is_late else FIRST_WAIT):
+                return connection
+            failed = connection.number if connection else None
         self._change_to(None)
         raise OperationalError("the connections that the workers of this agent share do not answer")
 
     def _find(self, failed: int | None, *, is_late: bool) -> Connection | None:
+        """Borrow or open a connection; the one with the number `failed` is tried last."""
         # A lender may be suspended or blocked, so a second connection is always allowed.
         allowed = [0, 1] if is_late else [0]
         with suppress(self.errors):
@@ -133,17 +136,18 @@ class SharedPostgresDriver(PostgresDriver):
         if not (present.number or wants_own):
             return
         limit = 1 if is_calm else _limit(present)
-        found: Connection | None = None
+        replacement: Connection | None = None
         if wants_own:
             numbers = range(limit)
             other = {random.choice(numbers)} - {present.number}
-            found = self._open(numbers) or self._borrow(other, _GLANCE)
+            replacement = self._open(numbers) or self._borrow(other, _GLANCE)
         elif present.number >= limit:
             lower = [number for number in self._sockets.numbers() if number < present.number]
-            found = self._borrow(lower, _GLANCE)
-            self._review_at += 0.0 if found else CALM_AFTER
-        if found:
-            self._change_to(found)
+            replacement = self._borrow(lower, _GLANCE)
+            if not replacement:
+                self._review_at += CALM_AFTER
+        if replacement:
+            self._change_to(replacement)
 
     def _borrow(self, numbers: Iterable[int], timeout: float) -> Connection | None:
         for number in numbers:
@@ -165,6 +169,7 @@ class SharedPostgresDriver(PostgresDriver):
 
 
 def _limit(connection: Connection) -> int:
+    """Return how many connections the workers of this agent may have."""
     if not connection.begin(FIRST_WAIT):
         connection.close()
         raise OperationalError("the connection does not answer")

@@ -224,10 +224,8 @@ class SqliteDriver(Driver):
 
     def last_number(self, cursor: Any, table: str) -> int:
         """Return the last number of an AUTOINCREMENT column; 0 if there is none."""
-        found = cursor.execute(
-            "SELECT seq FROM sqlite_sequence WHERE name = ?", (table,)
-        ).fetchone()
-        return int(found[0]) if found else 0
+        row = cursor.execute("SELECT seq FROM sqlite_sequence WHERE name = ?", (table,)).fetchone()
+        return int(row[0]) if row else 0
 
     def continue_after(self, cursor: Any, table: str, number: int) -> None:
         """Set the last number of an AUTOINCREMENT column, if it is higher than that of the rows."""
@@ -270,12 +268,12 @@ class SqliteDriver(Driver):
             return DriverError(Kind.FINAL, StateUnavailable(text, remedy="put the file back"))
         if not is_there or str(error).startswith(("no such table", "no such column")):
             return DriverError(Kind.SCHEMA, StateUnavailable(text))
-        return DriverError(Kind.FINAL, _final(code, error, text))
+        return DriverError(Kind.FINAL, _permanent_error(code, error, text))
 
     def insert(
         self, cursor: Any, table: str, columns: Sequence[str], rows: Sequence[Any], rule: str
     ) -> None:
-        """Insert rows under a conflict rule; many in blocks, which bind a value that all share only once."""
+        """Insert rows under a conflict rule; many go in blocks, which bind a shared value once."""
         names = tuple(columns)
         rest = len(rows) % _BLOCK
         if whole := len(rows) - rest:
@@ -323,14 +321,15 @@ class SqliteDriver(Driver):
 
     def describe(self, cursor: Any) -> str:
         """Return one line that describes this database."""
-        (word,) = cursor.execute("PRAGMA quick_check(1)").fetchone()
-        return f"SQLite {sqlite3.sqlite_version} at {self.path}: {word}"
+        (verdict,) = cursor.execute("PRAGMA quick_check(1)").fetchone()
+        return f"SQLite {sqlite3.sqlite_version} at {self.path}: {verdict}"
 
 
 @lru_cache
 def _insert(table: str, columns: tuple[str, ...], rule: str, sizes: tuple[int, ...] = ()) -> str:
-    """Return the statement for one row, or for a block with so many parameters for each column in turn."""
-    count, sizes = (_BLOCK, sizes) if sizes else (1, (1,) * len(columns))
+    """Return the statement for one row, or for a block with `sizes` parameters per column."""
+    count = _BLOCK if sizes else 1
+    sizes = sizes or (1,) * len(columns)
     places = list(zip(accumulate(sizes, initial=1), sizes, strict=False))
     rows = (",".join(f"?{first + row % size}" for first, size in places) for row in range(count))
     names = ", ".join(f'"{name}"' for name in columns)
@@ -342,7 +341,7 @@ def _is_shared(column: Sequence[Any]) -> bool:
     return type(first) in (str, int) and first == column[-1] and column.count(first) == len(column)
 
 
-def _final(code: int, error: Exception, text: str) -> FlowError:
+def _permanent_error(code: int, error: Exception, text: str) -> FlowError:
     if isinstance(error, sqlite3.IntegrityError):
         return Conflict(text)
     if code in {sqlite3.SQLITE_NOTADB, sqlite3.SQLITE_CORRUPT}:
@@ -358,6 +357,7 @@ def _final(code: int, error: Exception, text: str) -> FlowError:
 
 
 def _parse(url: str) -> tuple[Path, str]:
+    """Return the file and the `synchronous` level of a URL."""
     rest, _, option = url.removeprefix("sqlite:").partition("?synchronous=")
     level = option.lower() or "full"
     path = "/" + rest.lstrip("/")

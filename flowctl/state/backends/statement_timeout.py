@@ -30,7 +30,8 @@ class StatementTimeout:
     def attach(self, line: socket.socket) -> None:
         """Watch this connection instead of the previous one."""
         self.detach()
-        self._line, self._over = line, threading.Event()
+        self._line = line
+        self._over = threading.Event()
         threading.Thread(
             target=self._look, args=(line, self._over), name="database-watch", daemon=True
         ).start()
@@ -48,7 +49,8 @@ class StatementTimeout:
         """Reset in a forked child, which does not have the thread."""
         line = self._line
         self._line = None
-        self._lock, self._over = threading.Lock(), threading.Event()
+        self._lock = threading.Lock()
+        self._over = threading.Event()
         if line is not None:
             line.close()
 
@@ -61,6 +63,7 @@ class StatementTimeout:
         self._until = inf
 
     def _look(self, line: socket.socket, over: threading.Event) -> None:
+        """Cut the connection whenever its deadline has passed, until `over` is set."""
         while not over.wait(min(1.0, LIMIT / 4)):
             if self._clock.monotonic() > self._until:
                 self._cut(line)

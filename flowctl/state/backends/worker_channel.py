@@ -1,7 +1,7 @@
 """Numbered Unix sockets at which the workers of one agent reach each other.
 
-User code may run as the same user, and must not get at the database this way. So both ends prove that they
-know the URL of the database before they exchange anything else.
+User code may run as the same user, and must not get at the database this way. So both ends prove
+that they know the URL of the database before they exchange anything else.
 """
 
 from __future__ import annotations
@@ -44,14 +44,14 @@ class WorkerChannel:
         self._reader = line.makefile("rb")
 
     def authenticate(self, key: bytes, timeout: float) -> None:
-        """Exchange proofs of the key; they include both process IDs, so that a third cannot pass them on."""
+        """Exchange proofs of the key; they include both process IDs, so nobody can relay them."""
         self._line.settimeout(timeout)
         credentials = self._line.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, 12)
-        mine = struct.pack("i", os.getpid())
-        theirs = credentials[:4]
+        own_pid = struct.pack("i", os.getpid())
+        peer_pid = credentials[:4]
         self._line.sendall(challenge := os.urandom(_PROOF))
-        self._line.sendall(hmac.digest(key, mine + theirs + self._read(_PROOF), "sha256"))
-        expected = hmac.digest(key, theirs + mine + challenge, "sha256")
+        self._line.sendall(hmac.digest(key, own_pid + peer_pid + self._read(_PROOF), "sha256"))
+        expected = hmac.digest(key, peer_pid + own_pid + challenge, "sha256")
         if not hmac.compare_digest(self._read(_PROOF), expected):
             raise PermissionError("not a worker of this database")
 

@@ -104,15 +104,15 @@ class DumpReader:
         except msgspec.MsgspecError as error:
             raise self.damage_error(f"not a line of `flowctl db dump`: {error}") from error
 
-    def end(self, line: str, found: int) -> None:
+    def end(self, line: str, rows_read: int) -> None:
         """Check the last line, and that no other line follows.
 
         Raises:
             InvalidInput: another number of rows was written.
         """
         written = self.read(line, End).rows
-        if written != found:
-            raise self.damage_error(f"it has {found:,} rows, {written:,} were written")
+        if written != rows_read:
+            raise self.damage_error(f"it has {rows_read:,} rows, {written:,} were written")
         # Also reads the checksum at the end of a compressed file.
         if next(self._lines, None) is not None:
             raise self.damage_error("the dump continues after its last line")

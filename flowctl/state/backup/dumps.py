@@ -72,7 +72,8 @@ class Dumps(Repository):
     ) -> dict[str, int]:
         """Write a dump with the messages of all queues, and return the number of rows by table.
 
-        The messages were read before, while `keep_sent` was in effect. `flowctl` is the present version.
+        The messages were read before, while `keep_sent` was in effect. `flowctl` is the present
+        version.
         """
         header = Header(
             dump=FORMAT,
@@ -100,10 +101,11 @@ class Dumps(Repository):
         replace: bool = False,
         check: Callable[[], object] = bool,
     ) -> Loaded:
-        """Load a dump or backup into a database without content, or with `replace` instead of the content.
+        """Load a dump or backup into an empty database, or with `replace` over its content.
 
-        Either everything is loaded or nothing; `name` is that of the dump in error messages. `check` is called
-        at the end, when the new content can be read, and may still raise an error.
+        Either everything is loaded or nothing; `name` is that of the dump in error messages.
+        `check` is called at the end, when the new content can be read, and may still raise an
+        error.
 
         Raises:
             InvalidInput: a line is damaged, or the dump ends too early.
@@ -135,19 +137,22 @@ class Dumps(Repository):
             self.database.driver.lift_idle_limit(self.database.cursor())
             put(header)
             for table in ALL:
-                part = self._part(table)
-                put(part)
-                rows[part.table] = 0
+                table_header = self._table_header(table)
+                put(table_header)
+                rows[table_header.table] = 0
                 for page in self._content(table, messages, read_value):
                     write(encoder.encode_lines(page))
-                    rows[part.table] += len(page)
+                    rows[table_header.table] += len(page)
             put(End(sum(rows.values())))
         return rows
 
     def _content(
         self, table: type[Table], messages: MessageSpool | None, read_value: ReadValue | None
     ) -> Iterator[Sequence[Any]]:
-        """Yield the rows of a table. Values of other stores become values of the database, so a dump is complete."""
+        """Yield the rows of a table.
+
+        Values of other stores become values of the database, so that a dump is complete.
+        """
         if messages and table is OutboxRow:
             yield from self._messages(messages)
         elif read_value and table is StoredValueRow:
@@ -161,7 +166,7 @@ class Dumps(Repository):
             for value in load(self.database, StoredValue, StoredValueRow, *where, order=order):
                 yield from ([(value.id, *chunk)] for chunk in enumerate(read_value(value)))
 
-    def _part(self, table: type[Table]) -> TableHeader:
+    def _table_header(self, table: type[Table]) -> TableHeader:
         name = table_name(table)
         fields = table._meta.columns  # noqa: SLF001
         return TableHeader(
@@ -193,17 +198,17 @@ class Dumps(Repository):
         for name in (table_name(OutboxRow), SENT):
             for page in self._pages(OutboxRow, name):
                 messages.add(page)
-        status = "SELECT id, status FROM call WHERE id = {0}"
+        status_query = "SELECT id, status FROM call WHERE id = {0}"
         for page in messages.pages():
-            known: dict[str, str] = dict(
-                look_up(self.database, status, [(row[0],) for row in page])
+            statuses: dict[str, str] = dict(
+                look_up(self.database, status_query, [(row[0],) for row in page])
             )
-            if left := [row for row in page if not _is_over(row[3], known.get(row[0]))]:
-                yield left
+            if pending := [row for row in page if not _is_over(row[3], statuses.get(row[0]))]:
+                yield pending
 
     @contextmanager
     def once(self) -> Iterator[None]:
-        """Raise errors of the driver as ours: a stream cannot be repeated as other units of work."""
+        """Translate errors of the driver: unlike other units of work, a stream is not repeated."""
         try:
             yield
         except self.database.driver.errors as error:
@@ -268,19 +273,20 @@ class _Loading:
             if self._database.execute(f'SELECT 1 FROM "{table}" LIMIT 1').fetchone():
                 raise Refused(
                     f"{driver.place} is not empty: its table {table} has rows",
-                    remedy="use a new database, or replace this one: flowctl recover FILE --replace",
+                    remedy="use a new database, or replace this one: "
+                    "flowctl recover FILE --replace",
                 )
 
     def _load_tables(self) -> None:
         driver = self._database.driver
         line = self._reader.next()
         while not line.startswith('{"rows"'):
-            part = self._reader.read(line, TableHeader)
-            self._check(part)
-            self._database.execute(f'DELETE FROM "{part.table}"')  # rows of the migrations
-            places = [part.columns.index(column) for column in part.binary]
-            line = self._load_rows(part, places)
-            driver.continue_after(self._database.cursor(), part.table, part.last)
+            table_header = self._reader.read(line, TableHeader)
+            self._check(table_header)
+            self._database.execute(f'DELETE FROM "{table_header.table}"')  # rows of the migrations
+            binary_places = [table_header.columns.index(column) for column in table_header.binary]
+            line = self._load_rows(table_header, binary_places)
+            driver.continue_after(self._database.cursor(), table_header.table, table_header.last)
         self._reader.end(line, sum(self._rows.values()))
 
     def _load_rows(self, part: TableHeader, places: Sequence[int]) -> str:

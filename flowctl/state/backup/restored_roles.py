@@ -31,14 +31,14 @@ def record_new(database: Database, before: list[int]) -> None:
         "SELECT name, session_user FROM account JOIN pg_roles ON rolname = name"
         " WHERE oid <> ALL (%s::oid[]) ORDER BY name"
     )
-    if found := database.execute(query, (before,)).fetchall():
+    if created := database.execute(query, (before,)).fetchall():
         entry = Entry(
             at=database.clock.now(),
-            who=found[0][1],
+            who=created[0][1],
             interface="cli",
             command="flowctl restore",
             action=_RESET,
-            objects=tuple(f"{_PREFIX}{name}" for name, _ in found),
+            objects=tuple(f"{_PREFIX}{name}" for name, _ in created),
             result="accounts restored without their passwords",
         )
         Journal(database).add(entry)
@@ -51,5 +51,8 @@ def without_password(database: Database) -> set[str]:
     fields = [JournalRow.action, JournalRow.objects]
     for action, objects in select(database, fields, *relevant, order=[JournalRow.id]):
         named = {name.removeprefix(_PREFIX) for name in objects if name.startswith(_PREFIX)}
-        names = names | named if action == _RESET else names - named
+        if action == _RESET:
+            names |= named
+        else:
+            names -= named
     return names

@@ -27,8 +27,8 @@ _NO_DELAY = '%"delay":0.0}'
 class Numbers(NamedTuple):
     """The last numbers that a replaced database has given.
 
-    The restored one continues after them. A daemon that still knows the former state would otherwise take a
-    new revision, term or event for one that it has seen.
+    The restored one continues after them. A daemon that still knows the former state would
+    otherwise take a new revision, term or event for one that it has seen.
     """
 
     revision: int
@@ -83,10 +83,10 @@ def continue_readers(database: Database) -> None:
 
 
 def release(database: Database, at: datetime) -> int:
-    """Free what daemons held at the moment `at` of the backup; return the number of calls without a message.
+    """Free what daemons held at the backup's time `at`; return how many calls have no message.
 
-    Such calls were accepted after the backup had begun. Their records are deleted, so that a repeated
-    message runs.
+    Such calls were accepted after the backup had begun. Their records are deleted, so that a
+    repeated message runs.
     """
     for declared in catalogue.with_fate(Backup.EMPTIED):
         database.execute(f'DELETE FROM "{declared.name}"')
@@ -95,7 +95,8 @@ def release(database: Database, at: datetime) -> int:
     update(database, LeaseRow, [_LEADER], expires_at=0)
     # They count as running again with their next heartbeat.
     database.execute("UPDATE agent SET status = 'suspect' WHERE status = 'running'")
-    # A claim contains the message of its call, which was perhaps still queued when the queues were read.
+    # A claim contains the message of its call, which was perhaps still queued when the queues were
+    # read.
     database.execute("DELETE FROM outbox WHERE message_id IN (SELECT call_id FROM call_owner)")
     # The scheduler returns claims without a worker to their queues.
     database.execute("UPDATE call_owner SET worker = '', expires_at = 0")
@@ -113,7 +114,7 @@ def release(database: Database, at: datetime) -> int:
 
 
 def _set_timers(database: Database, at: datetime) -> None:
-    """Convert the delayed messages of earlier releases, whose delays count from the backup, to timers."""
+    """Convert the delayed messages of earlier releases to timers; delays count from the backup."""
     fields = (OutboxRow.message_id, OutboxRow.attempt, OutboxRow.queue)
     # Only the keys are read at once: each message may have megabytes.
     for key in select(database, fields, ~(OutboxRow.outgoing**_NO_DELAY)):
@@ -124,11 +125,12 @@ def _set_timers(database: Database, at: datetime) -> None:
 
 
 def _delete_incomplete(database: Database) -> int:
+    """Delete the active calls whose message is in no table, and return their number."""
     missing = " AND ".join(
         f"NOT EXISTS (SELECT 1 FROM {table} WHERE {declared.messages.call_column} = call.id)"
         for table, declared in catalogue.TABLES.items()
         if declared.messages
     )
     statuses = ", ".join(f"'{status}'" for status in ACTIVE)
-    found = database.execute(f"DELETE FROM call WHERE status IN ({statuses}) AND {missing}")
-    return int(found.rowcount)
+    cursor = database.execute(f"DELETE FROM call WHERE status IN ({statuses}) AND {missing}")
+    return int(cursor.rowcount)

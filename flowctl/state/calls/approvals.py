@@ -1,9 +1,9 @@
 """Approvals: their calls are held calls, and their decisions are rows of a separate table.
 
-People only add a decision, and so does the scheduler at a timeout; the key of the table lets the first one win.
-The scheduler then releases the message, and the worker that receives it reads the decision here: headers of a
-message prove nothing, since every sender can set them. Nor does its body, since a repeat of a key has the same ID:
-the record of a waiting call has the whole value.
+People only add a decision, and so does the scheduler at a timeout; the key of the table lets the
+first one win. The scheduler then releases the message, and the worker that receives it reads the
+decision here: headers of a message prove nothing, since every sender can set them. Nor does its
+body, since a repeat of a key has the same ID: the record of a waiting call has the whole value.
 """
 
 from __future__ import annotations
@@ -48,12 +48,15 @@ _LATE = (
 
 
 class Arrived(NamedTuple):
-    """What became of calls that arrived at approvals; repeats of held or ended ones are in neither."""
+    """What became of calls that arrived at approvals.
+
+    Repeats of held or ended calls are in neither field.
+    """
 
     held: list[ApprovalRequest]
     """Their messages for `on: request` are in the outbox."""
     decided: dict[CallId, tuple[Decision, datetime | None, int]]
-    """The decision about each of these, when the call first arrived, and how many requests it has sent."""
+    """For each call: its decision, when it first arrived, and how many requests it has sent."""
 
 
 class Approvals(Repository):
@@ -71,6 +74,7 @@ class Approvals(Repository):
         return arrived
 
     def _sort(self, requests: Sequence[ApprovalRequest], arrived: Arrived) -> None:
+        """Add each request to `arrived` as held or decided, unless it is a repeat."""
         database = self.database
         ids = [request.record.id for request in requests]
         fields = (CallRow.id, CallRow.status, CallRow.attempt, CallRow.received_at, CallRow.outputs)
@@ -108,7 +112,7 @@ class Approvals(Repository):
 
     @reading
     def decisions(self, ids: Collection[str]) -> dict[CallId, Decision]:
-        """Return the decisions about those of these calls that have one, until a while after their end."""
+        """Return the decisions about these calls; they are kept for a while after a call's end."""
         return _decisions(self.database, ids)
 
     @reading
@@ -116,14 +120,17 @@ class Approvals(Repository):
         """Return up to two held calls whose IDs begin so."""
         row = HeldCallRow
         where = row.call_id >= prefix, row.call_id < prefix + "\U0010ffff", IS_OPEN
-        found = select(self.database, [row.call_id], *where, limit=2)
-        return [CallId(id_) for (id_,) in found]
+        rows = select(self.database, [row.call_id], *where, limit=2)
+        return [CallId(id_) for (id_,) in rows]
 
     @writing
     def expire(self, ids: Collection[str]) -> None:
         """End the wait of those of these calls that have no decision."""
         now = self.database.clock.now()
-        late = (Decision(call_id=CallId(id_), verdict=Verdict.EXPIRED, who="", comment="", at=now) for id_ in sorted(ids))  # fmt: skip
+        late = (
+            Decision(call_id=CallId(id_), verdict=Verdict.EXPIRED, who="", comment="", at=now)
+            for id_ in sorted(ids)
+        )
         insert_new(self.database, "decision", _COLUMNS, list(map(_row, late)))
 
     @reading
@@ -171,21 +178,17 @@ def _row(decision: Decision) -> tuple[object, ...]:
 
 
 def _decisions(database: Database, ids: Collection[str]) -> dict[CallId, Decision]:
-    return {
-        decision.call_id: decision
-        for some in chunks(sorted(ids))
-        for decision in load(
-            database,
-            Decision,
-            DecisionRow,
-            DecisionRow.call_id.in_(some),
-            order=[DecisionRow.call_id],
-        )
-    }
+    by_call = {}
+    order = [DecisionRow.call_id]
+    for chunk in chunks(sorted(ids)):
+        in_chunk = DecisionRow.call_id.in_(chunk)
+        for decision in load(database, Decision, DecisionRow, in_chunk, order=order):
+            by_call[decision.call_id] = decision
+    return by_call
 
 
 def _hold(database: Database, requests: Sequence[ApprovalRequest]) -> None:
-    """Store calls with their records, and their requests in the outbox; times become those of the server."""
+    """Store calls with their records, and their requests in the outbox, with the server's times."""
     now = server_time(database)
     held = []
     rows = []
@@ -197,6 +200,6 @@ def _hold(database: Database, requests: Sequence[ApprovalRequest]) -> None:
         rows.append(call_row(database, request.record, given.text, given.type))
     delete_keys(database, "decision", "call_id", [request.record.id for request in requests])
     insert_held(database, held)
-    for some in chunks_by_size(rows, WITH_INPUT.index("input")):
-        upsert(database, "call", WITH_INPUT, some, OUTCOME)
+    for chunk in chunks_by_size(rows, WITH_INPUT.index("input")):
+        upsert(database, "call", WITH_INPUT, chunk, OUTCOME)
     put(database, [(request.record.id, sent) for request in requests for sent in request.outgoing])

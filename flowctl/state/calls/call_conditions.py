@@ -1,4 +1,4 @@
-"""The SQL conditions for the calls that a `CallFilter` selects, and for the rules in `model/calls/relays.py`."""
+"""SQL conditions for the calls of a `CallFilter`, and for the rules in `model/calls/relays.py`."""
 
 from __future__ import annotations
 
@@ -58,17 +58,25 @@ def conditions_of(database: Database, call_filter: CallFilter) -> list[Any]:
 
 
 def _period(call_filter: CallFilter) -> list[Any]:
-    """Return the conditions for `since` and `until`; a failure counts from its end, which may come days later."""
+    """Return the conditions for `since` and `until`.
+
+    A failure counts from its end, which may come days later.
+    """
     is_failed = call_filter.status == (CallStatus.FAILED,)
     time = CallRow.finished_at if is_failed else CallRow.at
-    where = [time >= call_filter.since] if call_filter.since else []
-    where += [time < call_filter.until] if call_filter.until else []
-    # SQLite uses a partial index only for queries that repeat its condition.
-    return [*where, SQL("status = 'failed'")] if where and is_failed else where
+    where = []
+    if call_filter.since:
+        where.append(time >= call_filter.since)
+    if call_filter.until:
+        where.append(time < call_filter.until)
+    if where and is_failed:
+        # SQLite uses a partial index only for queries that repeat its condition.
+        where.append(SQL("status = 'failed'"))
+    return where
 
 
 def _own_work(call_filter: CallFilter) -> list[Any]:
-    """Return the condition that leaves out relays, and among failures those that repeat one of a step."""
+    """Return the condition that omits relays, and among failures those that repeat a step's."""
     if call_filter.all_records or call_filter.call_id:
         return []
     is_failed = call_filter.status == (CallStatus.FAILED,)
@@ -76,6 +84,7 @@ def _own_work(call_filter: CallFilter) -> list[Any]:
 
 
 def _ran_by(call_filter: CallFilter) -> list[Any]:
+    """Return the conditions for the version and the processors that ran a call."""
     where = [CallRow.version == call_filter.version] if call_filter.version else []
     if names := call_filter.ran_by:
         address = CallRow.network.concat("/").concat(CallRow.processor)

@@ -1,9 +1,10 @@
 """The owner of a call: the one worker that may run it, for as long as it renews its lease.
 
-A call gets an owner if its message may be in the broker more than once (a keyed message may be repeated, and
-one whose consumer lost its connection is redelivered), or if it runs for long. After minutes the owner
-*claims* the call: it stores the message here and acknowledges it. A claim ends with the outcome of its call,
-or when the scheduler sends the message again because the lease has ended.
+A call gets an owner if its message may be in the broker more than once (a keyed message may be
+repeated, and one whose consumer lost its connection is redelivered), or if it runs for long. After
+minutes the owner *claims* the call: it stores the message here and acknowledges it. A claim ends
+with the outcome of its call, or when the scheduler sends the message again because the lease has
+ended.
 """
 
 from __future__ import annotations
@@ -30,7 +31,8 @@ _REPLACE = "ON CONFLICT (call_id) DO UPDATE SET " + ", ".join(
     f"{column} = excluded.{column}" for column in _CLAIM[1:]
 )
 # By the queue, because not every account may read the message.
-_IS_CLAIMED, _IS_UNCLAIMED = CallOwnerRow.queue != SQL("''"), CallOwnerRow.queue == ""
+_IS_CLAIMED = CallOwnerRow.queue != SQL("''")
+_IS_UNCLAIMED = CallOwnerRow.queue == ""
 _IS_RUNNING = (CallRow.status == CallStatus.RUNNING) & SQL(IS_UNFINISHED)
 _LEASED_WITHIN = timedelta(seconds=10)
 """Time after its start within which a running call is leased."""
@@ -49,25 +51,31 @@ class CallOwners(Repository):
         now = server_time(self.database)
         until = now + timedelta(seconds=seconds)
         is_free = CallOwnerRow.worker.in_([worker, ""]) | (CallOwnerRow.expires_at < now)
-        mine: set[CallId] = set()
-        for some in chunks(sorted(set(ids))):
-            named = CallOwnerRow.call_id.in_(some)
+        leased: set[CallId] = set()
+        for chunk in chunks(sorted(set(ids))):
+            named = CallOwnerRow.call_id.in_(chunk)
             update(self.database, CallOwnerRow, [named, is_free], worker=worker, expires_at=until)
-            rows = [(call_id, worker, micros(until)) for call_id in some]
+            rows = [(call_id, worker, micros(until)) for call_id in chunk]
             insert_new(self.database, "call_owner", _LEASE, rows)
             owned = select(
                 self.database, [CallOwnerRow.call_id], named, CallOwnerRow.worker == worker
             )
-            mine |= {CallId(call_id) for (call_id,) in owned}
-        return mine
+            leased |= {CallId(call_id) for (call_id,) in owned}
+        return leased
 
     @idempotent_writing
     def claim(self, claims: Sequence[Claim]) -> None:
         """Store the messages of long calls; their workers replace any other owner."""
         rows = [
-            (claim.call_id, claim.worker, micros(claim.expires_at), claim.queue, encode(claim.message))
+            (
+                claim.call_id,
+                claim.worker,
+                micros(claim.expires_at),
+                claim.queue,
+                encode(claim.message),
+            )
             for claim in claims
-        ]  # fmt: skip
+        ]
         for row in sorted(rows):  # one at a time: each message may have megabytes
             insert_rows(self.database, "call_owner", _CLAIM, [row], _REPLACE)
 
@@ -82,11 +90,11 @@ class CallOwners(Repository):
     @idempotent_writing
     def release(self, worker: str, ids: Sequence[CallId]) -> None:
         """End the leases of a worker on these calls."""
-        for some in chunks(ids):
-            named = CallOwnerRow.call_id.in_(some)
-            mine = CallOwnerRow.worker == worker
-            if delete(self.database, CallOwnerRow, named, mine, _IS_UNCLAIMED) < len(some):
-                _abandon_claims(self.database, named, mine)
+        for chunk in chunks(ids):
+            named = CallOwnerRow.call_id.in_(chunk)
+            of_worker = CallOwnerRow.worker == worker
+            if delete(self.database, CallOwnerRow, named, of_worker, _IS_UNCLAIMED) < len(chunk):
+                _abandon_claims(self.database, named, of_worker)
 
     @idempotent_writing
     def release_all(self, worker: str) -> None:

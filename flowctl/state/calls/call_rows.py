@@ -77,7 +77,7 @@ OUTCOME_WITHOUT_INPUT = f"{PROGRESS} AND {_IS_CURRENT}"
 
 
 def call_row(database: Database, call: Call, *more: object) -> Row:
-    """Return the values of `COLUMNS` for a call, followed by `more`; they contain no link of an approval."""
+    """Return the values of `COLUMNS` for a call, without links of approvals, then `more`."""
     values = [*astuple(call)]
     for place, convert in _CONVERSIONS:
         if (value := values[place]) is not None:
@@ -90,13 +90,13 @@ def call_row(database: Database, call: Call, *more: object) -> Row:
 
 
 def write_omissions(database: Database, calls: Iterable[Call]) -> None:
-    """Write those of these records that make a run partial; accounts of people may add no others."""
+    """Write those of these records that make a run partial; people's accounts may add no others."""
     rows = [call_row(database, call) for call in calls if call.is_omitted]
     insert_new(database, "call", COLUMNS, rows)
 
 
 def write_calls(database: Database, calls: Iterable[Call], rule: str = PROGRESS) -> set[str]:
-    """Write the records of different calls, without their inputs; return the IDs of those written."""
+    """Write the records of distinct calls, without inputs; return the IDs of those written."""
     # Sorted, so that transactions lock the rows in the same order.
     rows = [call_row(database, call) for call in sorted(calls, key=lambda call: call.id)]
     return upsert(database, "call", COLUMNS, rows, rule)

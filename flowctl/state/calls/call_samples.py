@@ -1,7 +1,7 @@
 """Random samples of recorded calls, in a time that does not depend on their number.
 
-If an index narrows the search to `MOST_READ` rows, all of them are candidates. Otherwise rows are probed by
-random numbers: the calls are then so frequent that some of the probes find one.
+If an index narrows the search to `MOST_READ` rows, all of them are candidates. Otherwise rows are
+probed by random numbers: the calls are then so frequent that some of the probes find one.
 """
 
 from __future__ import annotations
@@ -42,12 +42,13 @@ class CallSamples(Repository):
 
     @reading
     def longest(self, network: str, socket: str) -> float | None:
-        """Return the seconds of the longest successful call of `processor.socket`; 0 if none took over 10.
+        """Return the seconds of the longest successful call of `processor.socket`.
 
+        Return 0 if none took over 10 seconds.
         Return None if it has no such long call, and no short one among the latest of its processor.
         """
-        own = CallRow.network == network, CallRow.socket == socket
-        long = CallRow.select(fn.MAX(CallRow.duration)).where(*own, SQL(_IS_LONG))
+        of_socket = CallRow.network == network, CallRow.socket == socket
+        long = CallRow.select(fn.MAX(CallRow.duration)).where(*of_socket, SQL(_IS_LONG))
         if seconds := self.database.rows(long)[0][0]:
             return float(seconds)
         latest = CallRow.select(CallRow.network, CallRow.socket, CallRow.status).where(
@@ -60,64 +61,69 @@ class CallSamples(Repository):
 
     @reading
     def longest_batch(self, network: str, socket: SocketName, size: int) -> float | None:
-        """Return the seconds of the longest of the latest successful batches of a socket; None without any.
+        """Return the seconds of the longest of a socket's latest successful batches, or None.
 
-        If all were smaller than `size`, the time grows in proportion. A record has only its share as `duration`.
+        If all were smaller than `size`, the time grows in proportion. A record has only its share
+        as `duration`.
         """
         micros = (CallRow.finished_at - CallRow.started_at).alias("micros")
         latest = CallRow.select(
             CallRow.network, CallRow.socket, CallRow.status, CallRow.duration, micros
-        ).where(CallRow.processor == processor_of(socket))  # fmt: skip
+        ).where(CallRow.processor == processor_of(socket))
         latest = latest.order_by(CallRow.at.desc()).limit(MOST_READ)
-        own = latest.select_from(
+        maxima = latest.select_from(
             fn.MAX(latest.c.micros), fn.MAX(latest.c.micros / latest.c.duration)
         ).where(
-            latest.c.network == network, latest.c.socket == socket,
-            latest.c.status == "finished", latest.c.duration > 0,
-        )  # fmt: skip
-        longest, largest = self.database.rows(own)[0]
+            latest.c.network == network,
+            latest.c.socket == socket,
+            latest.c.status == "finished",
+            latest.c.duration > 0,
+        )
+        longest, largest = self.database.rows(maxima)[0]
         if longest is None:
             return None
         largest_size = max(1, round(float(largest) / _MICROS))
         return float(longest) / _MICROS * max(1.0, size / largest_size)
 
     def draw(self, which: CallFilter, size: int, exception: str = "") -> CallSample:
-        """Return up to `size` of the calls that match a filter and raised an exception, in random order.
+        """Return up to `size` calls that match a filter and raised an exception, in random order.
 
-        They have no inputs. A socket with few of the calls of a very busy processor may get a smaller sample.
+        They have no inputs. A socket with few of the calls of a very busy processor may get a
+        smaller sample.
         """
         indexed = next(filter(self._is_narrow, _indexed_parts(which)), None)
         if indexed is None:
-            found, total = self._probe(which, exception, size)
+            numbers, total = self._probe(which, exception, size)
         else:
-            found = self._numbers(which, exception, indexed)
-            total = len(found)
-        return CallSample(self._calls(nsmallest(size, found, key=_rank)), total, indexed is None)
+            numbers = self._numbers(which, exception, indexed)
+            total = len(numbers)
+        return CallSample(self._calls(nsmallest(size, numbers, key=_rank)), total, indexed is None)
 
     @reading
     def _is_narrow(self, which: CallFilter) -> bool:
-        some = (
+        matching = (
             CallRow.select(SQL("1"))
             .where(*conditions_of(self.database, which))
             .limit(MOST_READ + 1)
         )
         # The order keeps Postgres from a scan of the table, in the hope of early matches.
-        some = some if which.tags else some.order_by(CallRow.at.desc())
-        return int(self.database.rows(some.select_from(fn.COUNT(SQL("*"))))[0][0]) <= MOST_READ
+        if not which.tags:
+            matching = matching.order_by(CallRow.at.desc())
+        return int(self.database.rows(matching.select_from(fn.COUNT(SQL("*"))))[0][0]) <= MOST_READ
 
     def _probe(self, which: CallFilter, exception: str, size: int) -> tuple[list[int], int]:
-        """Return the numbers of matching calls among random ones, and an estimate of all matches."""
+        """Return the numbers of matching calls among random ones, and an estimated total."""
         numbers = self._all_numbers()
         random = Random(0)
         probed: set[int] = set()
-        found: list[int] = []
+        matching: list[int] = []
         for _ in range(MOST_READ // _PROBES):
-            if some := set(random.choices(numbers, k=_PROBES)) - probed:
-                found += self._numbers(which, exception, sorted(some))
-                probed |= some
-            if len(found) >= size:
+            if unprobed := set(random.choices(numbers, k=_PROBES)) - probed:
+                matching += self._numbers(which, exception, sorted(unprobed))
+                probed |= unprobed
+            if len(matching) >= size:
                 break
-        return found, len(found) * len(numbers) // len(probed)
+        return matching, len(matching) * len(numbers) // len(probed)
 
     @reading
     def _all_numbers(self) -> range:
@@ -130,6 +136,7 @@ class CallSamples(Repository):
     def _numbers(
         self, which: CallFilter, exception: str, among: CallFilter | list[int]
     ) -> list[int]:
+        """Return the numbers of the matching calls among those of another filter, or of a list."""
         where = conditions_of(self.database, which)
         if exception:
             where.append(fn.SUBSTR(CallRow.error, 1, len(exception) + 1) == f"{exception}:")
@@ -150,11 +157,11 @@ class CallSamples(Repository):
         rows = select(
             self.database, [CallRow.seq, *columns(CallRow, _NAMES)], self._one_of(numbers)
         )
-        found = {seq: SampledCall(**dict(zip(_NAMES, row, strict=True))) for seq, *row in rows}
-        return [found[number] for number in numbers if number in found]
+        by_number = {seq: SampledCall(**dict(zip(_NAMES, row, strict=True))) for seq, *row in rows}
+        return [by_number[number] for number in numbers if number in by_number]
 
     def _one_of(self, numbers: list[int]) -> Any:
-        """Return `seq IN (...)`; peewee would take longer to write it than the database to run it."""
+        """Return `seq IN (...)`; peewee would take longer to write it than the database to run."""
         marks = ", ".join([self.database.compiler.param] * len(numbers))
         return SQL(f"seq IN ({marks})", numbers)
 

@@ -85,16 +85,16 @@ class Calls(Repository):
                 self.database, columns(CallRow, names), where, order=(CallRow.id,), limit=2
             )
 
-        found = read(CallRow.id == id_or_prefix)
-        if not found and id_or_prefix:
-            found = read((CallRow.id >= id_or_prefix) & (CallRow.id < id_or_prefix + "\U0010ffff"))
-        if not found:
+        rows = read(CallRow.id == id_or_prefix)
+        if not rows and id_or_prefix:
+            rows = read((CallRow.id >= id_or_prefix) & (CallRow.id < id_or_prefix + "\U0010ffff"))
+        if not rows:
             raise NotFound("call", id_or_prefix)
-        if len(found) > 1:
+        if len(rows) > 1:
             raise InvalidInput(
                 f'several calls begin with "{id_or_prefix}"', remedy="use a longer prefix"
             )
-        return Call(**dict(zip(names, found[0], strict=True)))
+        return Call(**dict(zip(names, rows[0], strict=True)))
 
     @snapshot
     def page(self, filter: CallFilter) -> tuple[list[Call], int]:  # noqa: A002
@@ -114,12 +114,14 @@ class Calls(Repository):
         filter: CallFilter,  # noqa: A002
         place: Place | None = None,
     ) -> tuple[list[Call], Place | None]:
-        """Return the `limit` calls that follow a place in the order of `filter`, without what they printed.
+        """Return the `limit` calls after a place in the order of `filter`, without their output.
 
-        The second value is the place of the last of them, or None where no call follows. Calls that are
-        recorded between two pages neither shift nor repeat the others. `offset` is ignored.
+        The second value is the place of the last of them, or None where no call follows. Calls that
+        are recorded between two pages neither shift nor repeat the others. `offset` is ignored.
         """
-        where = [*conditions_of(self.database, filter), *(_beyond(filter, place) if place else [])]
+        where = [*conditions_of(self.database, filter)]
+        if place:
+            where += _beyond(filter, place)
         query = CallRow.select(*columns(CallRow, _LISTED), CallRow.at, CallRow.seq).where(*where)
         rows = self.database.rows(query.order_by(*_order(filter)).limit(filter.limit))
         calls = [_call(row[:-2]) for row in rows]
@@ -132,8 +134,8 @@ class Calls(Repository):
     def _count_calls(self, where: Sequence[Any], most: int | None) -> int:
         if most is None:
             return count(self.database, CallRow, *where)
-        some = CallRow.select(SQL("1")).where(*where).limit(most + 1)
-        return int(self.database.rows(some.select_from(fn.COUNT(SQL("*"))))[0][0])
+        limited = CallRow.select(SQL("1")).where(*where).limit(most + 1)
+        return int(self.database.rows(limited.select_from(fn.COUNT(SQL("*"))))[0][0])
 
     @reading
     def count(self, filter: CallFilter) -> int:  # noqa: A002
@@ -147,10 +149,10 @@ class Calls(Repository):
         Raises:
             NotFound: it has none, or it was not stored.
         """
-        found = self._results(ResultRow.call_id == call_id)
-        if not found:
+        results = self._results(ResultRow.call_id == call_id)
+        if not results:
             raise NotFound("result", call_id)
-        return found[0]
+        return results[0]
 
     @reading
     def small_results(self, ids: Sequence[str], most: int) -> list[Result]:
@@ -168,7 +170,7 @@ class Calls(Repository):
 
     @reading
     def inputs(self, ids: Sequence[str], *, cut: bool = False) -> dict[str, Value | None]:
-        """Return the inputs of some calls by ID, as `input` does; with `cut`, only the beginnings of long ones."""
+        """Return the inputs of calls by ID, as `input` does; `cut` shortens long ones."""
         text = fn.SUBSTR(CallRow.input, 1, MAX_LISTED_INPUT) if cut else CallRow.input
         query = CallRow.select(CallRow.id, text, CallRow.input_type)
         rows = self.database.rows(query.where(CallRow.id.in_(list(ids))))
@@ -176,7 +178,7 @@ class Calls(Repository):
 
     @reading
     def input_batches(self, ids: Sequence[str]) -> list[slice]:
-        """Return the consecutive parts of some calls whose inputs are small enough to be read at once."""
+        """Split calls into consecutive parts whose inputs are small enough to be read at once."""
         query = CallRow.select(CallRow.id, fn.LENGTH(CallRow.input).coerce(False))
         rows = self.database.rows(query.where(CallRow.id.in_(list(ids))))
         sizes = {call_id: int(size) for call_id, size in rows}
@@ -193,46 +195,48 @@ class Calls(Repository):
     @reading
     def find(self, ids: Sequence[str]) -> list[Call]:
         """Return those of these calls that are recorded."""
-        return [call for some in chunks(ids) for call in self._list_calls(CallRow.id.in_(some))]
+        return [call for chunk in chunks(ids) for call in self._list_calls(CallRow.id.in_(chunk))]
 
     @reading
     def replays(self, ids: Sequence[str]) -> list[Call]:
         """Return the calls that repeat one of these, oldest first."""
-        found: list[Call] = []
-        for some in chunks(ids):
-            found += self._list_calls(SQL("replays <> ''"), CallRow.replays.in_(some))
-        return found
+        repeats: list[Call] = []
+        for chunk in chunks(ids):
+            repeats += self._list_calls(SQL("replays <> ''"), CallRow.replays.in_(chunk))
+        return repeats
 
     @reading
     def replay_notes(self, ids: Sequence[str]) -> list[tuple[str, str]]:
-        """Return a call and the note of each event by which one of these was replayed or sent again."""
+        """Return the call and note of each event that replayed one of these or sent it again."""
         is_repeat = EventRow.action.in_(["replayed", "sent again"])
         fields = [EventRow.object, EventRow.note]
-        parts = (
-            select(self.database, fields, EventRow.object.in_(some), is_repeat)
-            for some in chunks(ids)
-        )
-        return [row for rows in parts for row in rows]
+        notes: list[tuple[str, str]] = []
+        for chunk in chunks(ids):
+            notes += select(self.database, fields, EventRow.object.in_(chunk), is_repeat)
+        return notes
 
     @reading
     def without_input(self, ids: Sequence[str]) -> set[str]:
         """Return those of these calls whose input is not recorded."""
         has_none = CallRow.input_type == ""
         parts = (
-            select(self.database, [CallRow.id], CallRow.id.in_(some), has_none)
-            for some in chunks(ids)
+            select(self.database, [CallRow.id], CallRow.id.in_(chunk), has_none)
+            for chunk in chunks(ids)
         )
         return {id_ for rows in parts for (id_,) in rows}
 
     @reading
     def versions(self, call_filter: CallFilter) -> list[int]:
-        """Return the versions that ran the calls of a filter, in order; 0 stands for calls without one."""
+        """Return the versions that ran the calls of a filter, in order; 0 means no version."""
         query = CallRow.select(CallRow.version).where(*conditions_of(self.database, call_filter))
         return sorted(version for (version,) in self.database.rows(query.distinct()))
 
     @reading
     def representatives(self, call_filter: CallFilter, times: Sequence[datetime]) -> list[Call]:
-        """Return one matching call for each socket and each period between `times` in which calls ended."""
+        """Return one matching call for each socket and each period in which calls ended.
+
+        The periods are those between `times`.
+        """
         ends = [(CallRow.finished_at <= time, number) for number, time in enumerate(sorted(times))]
         period = [Case(None, ends, len(ends))] if ends else []
         first = CallRow.select(fn.MIN(CallRow.seq)).where(
@@ -256,7 +260,7 @@ class Calls(Repository):
     def runs_of(self, ids: Sequence[str]) -> set[str]:
         """Return the runs of these calls."""
         parts = (
-            select(self.database, [CallRow.run_id], CallRow.id.in_(some)) for some in chunks(ids)
+            select(self.database, [CallRow.run_id], CallRow.id.in_(chunk)) for chunk in chunks(ids)
         )
         return {run_id for rows in parts for (run_id,) in rows}
 
@@ -269,13 +273,13 @@ class Calls(Repository):
     @reading
     def run_totals(self, ids: Sequence[str]) -> list[RunRow]:
         """Return the totals of these runs; unordered."""
-        mine = CallRow.run_id.in_(list(ids))
+        in_runs = CallRow.run_id.in_(list(ids))
         began = (CallRow.sent_at, CallRow.received_at, CallRow.started_at)
         last = (CallRow.finished_at, CallRow.started_at)
         order = [SQL("parent <> ''"), fn.COALESCE(*began, *last, _NEVER), CallRow.at, CallRow.seq]
         rank = fn.ROW_NUMBER().over(partition_by=[CallRow.run_id], order_by=order)
         ranked = CallRow.select(CallRow.run_id, CallRow.network, CallRow.socket, rank.alias("rank"))
-        first = ranked.where(mine).select_from(SQL("run_id"), SQL("network"), SQL("socket"))
+        first = ranked.where(in_runs).select_from(SQL("run_id"), SQL("network"), SQL("socket"))
         begins = {row[0]: row[1:] for row in self.database.rows(first.where(SQL("rank = 1")))}
         query = CallRow.select(
             CallRow.run_id,
@@ -299,7 +303,7 @@ class Calls(Repository):
                 partial=bool(omitted),
             )
             for run_id, calls, failed, running, began_at, ended_at, omitted in self.database.rows(
-                query.where(mine).group_by(CallRow.run_id)
+                query.where(in_runs).group_by(CallRow.run_id)
             )
             if run_id in begins
         ]
@@ -361,7 +365,7 @@ class Calls(Repository):
 
     @reading
     def count_joined(self, since: datetime, until: datetime) -> list[tuple[str, str, str, int]]:
-        """Count by network, socket and plug the messages of a period whose values were stored in joins."""
+        """Count a period's messages whose values joins have stored, by network, socket and plug."""
         keys = (CallRow.network, CallRow.socket, CallRow.plug)
         query = CallRow.select(*keys, fn.COUNT(SQL("*"))).where(
             SQL(IS_UNFINISHED),
@@ -377,7 +381,7 @@ class Calls(Repository):
     def short_results(
         self, network: str, processor: str, since: datetime, limit: int
     ) -> list[tuple[datetime, str, bytes]]:
-        """Return the end, socket and JSON result of the latest calls whose result is short, oldest first."""
+        """Return end, socket and JSON result of the latest calls with short ones, oldest first."""
         query = (
             CallRow.select(CallRow.finished_at, CallRow.socket, ResultRow.body)
             .join(ResultRow, on=(ResultRow.call_id == CallRow.id))
@@ -398,9 +402,9 @@ class Calls(Repository):
     @reading
     def results_of(self, run_id: str, sockets: Sequence[str]) -> list[tuple[Call, Result]]:
         """Return the calls of these sockets (`processor.socket`) in a run, with their results."""
-        found = self._with_results(CallRow.run_id == run_id, CallRow.socket.in_(list(sockets)))
+        outcomes = self._with_results(CallRow.run_id == run_id, CallRow.socket.in_(list(sockets)))
         return [
-            (call, result) for call, result in found if result is not None and not call.is_relay
+            (call, result) for call, result in outcomes if result is not None and not call.is_relay
         ]
 
     @reading
@@ -414,8 +418,8 @@ class Calls(Repository):
         has_ended = CallRow.status.in_(sorted(TERMINAL))
         return [
             call
-            for some in chunks(ids)
-            for call in self._list_calls(CallRow.id.in_(some), has_ended)
+            for chunk in chunks(ids)
+            for call in self._list_calls(CallRow.id.in_(chunk), has_ended)
         ]
 
     def _with_results(self, *where: Any) -> list[tuple[Call, Result | None]]:
@@ -439,7 +443,8 @@ class Calls(Repository):
     def delete(self, filter: CallFilter) -> int:  # noqa: A002
         """Delete the calls that match a filter, and return their number.
 
-        Open calls are kept, unless the filter selects their status. `limit` and `offset` are ignored.
+        Open calls are kept, unless the filter selects their status. `limit` and `offset` are
+        ignored.
         """
         where = self._resolve(structs.replace(filter, all_records=True))
         if not filter.status:
@@ -451,21 +456,26 @@ class Calls(Repository):
         return conditions_of(self.database, call_filter)
 
     def expire(
-        self, before: datetime, limit: int, network: str = "", *, with_cancellations: bool = False,
+        self,
+        before: datetime,
+        limit: int,
+        network: str = "",
+        *,
+        with_cancellations: bool = False,
         letters: DeadLetterSockets = NO_LETTERS,
-    ) -> int:  # fmt: skip
+    ) -> int:
         """Delete at most `limit` of the `expired_calls` (of a network), and return their number."""
         where = expired_calls(before, network, letters)
         return self._delete_all(where, limit, with_cancellations)
 
     def _delete_all(self, where: Sequence[Any], limit: int, with_cancellations: bool) -> int:
-        gone = 0
-        while gone < limit:
-            some = self._delete(where, min(_CHUNK, limit - gone), with_cancellations)
-            if some == 0:
+        total = 0
+        while total < limit:
+            deleted = self._delete(where, min(_CHUNK, limit - total), with_cancellations)
+            if deleted == 0:
                 break
-            gone += some or 0
-        return gone
+            total += deleted or 0
+        return total
 
     @writing
     def _delete(self, where: Sequence[Any], limit: int, with_cancellations: bool) -> int | None:
@@ -492,37 +502,37 @@ class Calls(Repository):
         for declared in catalogue.with_fate(table_life.Retention.WITH_CALL):
             delete(self.database, declared.table, declared.table.call_id.in_(ids))
         delete(self.database, EventRow, EventRow.kind == "call", EventRow.object.in_(ids))
-        gone = delete(self.database, CallRow, CallRow.id.in_(ids))
+        deleted = delete(self.database, CallRow, CallRow.id.in_(ids))
         forget_tags(self.database, {row[4] for row in rows})
         for network in sorted({row[1] for row in rows}):
             forget_inputs(self.database, network, [row[0] for row in rows if row[1] == network])
-        return gone
+        return deleted
 
 
 def _sort_column(call_filter: CallFilter) -> tuple[Any, bool]:
     """Return the sort column of a listing, and whether it is descending."""
     key = call_filter.sort.removeprefix("-")
-    down = call_filter.sort[:1] == "-" if key else not call_filter.ascending
-    return CallRow.at if key in ("", *SORTED_AT_ONCE) else getattr(CallRow, key), down
+    is_descending = call_filter.sort[:1] == "-" if key else not call_filter.ascending
+    return CallRow.at if key in ("", *SORTED_AT_ONCE) else getattr(CallRow, key), is_descending
 
 
 def _order(call_filter: CallFilter) -> list[Any]:
     """Return the order of a listing, with missing values last."""
-    column, down = _sort_column(call_filter)
-    order = [key.desc() if down else key.asc() for key in (column, CallRow.seq)]
+    column, is_descending = _sort_column(call_filter)
+    order = [key.desc() if is_descending else key.asc() for key in (column, CallRow.seq)]
     return order if column is CallRow.at else [column.is_null(), *order]
 
 
 def _beyond(call_filter: CallFilter, place: Place) -> list[Any]:
     """Return the conditions for calls that follow a position in the order of a listing."""
-    column, down = _sort_column(call_filter)
+    column, is_descending = _sort_column(call_filter)
     value, seq = place
-    later = CallRow.seq < seq if down else CallRow.seq > seq
+    later = CallRow.seq < seq if is_descending else CallRow.seq > seq
     if value is None:
         return [column.is_null(), later]
-    further = column < value if down else column > value
+    further = column < value if is_descending else column > value
     if column is CallRow.at:  # the first condition is the one that the index serves
-        return [column <= value if down else column >= value, further | later]
+        return [column <= value if is_descending else column >= value, further | later]
     return [further | ((column == value) & later) | column.is_null()]
 
 

@@ -1,7 +1,7 @@
 """Cancellation of calls, canvases and runs: requested here, polled by the workers.
 
-Queued calls may not be recorded yet, so only IDs are stored. Workers end matching calls that run, and drop
-matching deliveries. They confirm that in `fleet/worker_reports.py`.
+Queued calls may not be recorded yet, so only IDs are stored. Workers end matching calls that run,
+and drop matching deliveries. They confirm that in `fleet/worker_reports.py`.
 """
 
 from __future__ import annotations
@@ -59,8 +59,9 @@ class Cancels(Repository):
 
     @writing
     def cancel(self, call_id: CallId, *, interrupts: bool = True) -> None:
-        """Cancel a call that runs, is queued or held and perhaps not recorded yet, or waits in a join by a field.
+        """Cancel a call that runs, is queued or held, or waits in a join by a field.
 
+        A queued or held call may not be recorded yet.
         Unless it `interrupts`, an attempt that runs may finish.
 
         Raises:
@@ -78,13 +79,14 @@ class Cancels(Repository):
         if status not in ACTIVE:
             raise Refused(
                 f"call {call_id} is {status}: there is nothing to cancel",
-                remedy=f"use `flowctl cancel --run {call_id}` to cancel its whole run with all queued calls",
+                remedy=f"use `flowctl cancel --run {call_id}` to cancel its whole run with all "
+                "queued calls",
             )
         self._drop(self._keys(call_id, interrupts), now)
 
     @writing
     def revoke(self, call_id: CallId, interrupts: bool, network: str) -> None:
-        """Cancel a call for a task of a network, unless it has ended; the calls of other networks continue."""
+        """Cancel a call for a task of a network, unless it has ended or is in another network."""
         bump_revision(self.database)
         has_ended = CallRow.id == call_id, CallRow.status.in_(sorted(TERMINAL))
         if not select(self.database, [CallRow.id], *has_ended):
@@ -94,17 +96,19 @@ class Cancels(Repository):
     def _keys(self, call_id: CallId, interrupts: bool) -> list[str]:
         """Return the keys that cancel a call; one that interrupts it prevails."""
         present = self.are_dropped([alone(call_id), spared(call_id)])
-        if interrupts:
-            return [alone(call_id), *([not_spared(call_id)] if spared(call_id) in present else [])]
-        return [alone(call_id)] if present else [spared(call_id), alone(call_id)]
+        if interrupts and spared(call_id) in present:
+            return [alone(call_id), not_spared(call_id)]
+        if interrupts or present:
+            return [alone(call_id)]
+        return [spared(call_id), alone(call_id)]
 
     def _end_wait(self, call_id: CallId, now: datetime) -> bool:
         """Let a call no longer wait for a decision or for an answer; return whether it did."""
         if Waits(self.database).queue_of(call_id):
             return True  # the scheduler returns it to its queue
         # Other joins would pair the values behind it wrongly, or never complete.
-        mine = SlotRow.call_id == call_id, SlotRow.key.startswith(FIELD_KEY)
-        if not (rows := select(self.database, [SlotRow.socket], *mine)):
+        of_call = SlotRow.call_id == call_id, SlotRow.key.startswith(FIELD_KEY)
+        if not (rows := select(self.database, [SlotRow.socket], *of_call)):
             return False
         after = self._aftermath_of_value(call_id, rows[0][0], now)
         if not self._let_go([call_id]):
@@ -134,7 +138,8 @@ class Cancels(Repository):
             return None
         if (account := Accounts(self.database).current()) and account.hides_payloads:
             raise Refused(
-                f"{account.name} may not read the value of call {call_id}, for which a gather or join may wait",
+                f"{account.name} may not read the value of call {call_id}, "
+                "for which a gather or join may wait",
                 remedy=f"use `flowctl cancel --run {call_id}` to cancel its whole run",
             )
         for _, slot in load_values(self.database, SlotRow.call_id == call_id):
@@ -157,7 +162,7 @@ class Cancels(Repository):
         return True
 
     def _notify_awaiting(self, canvas_id: CallId, now: datetime) -> None:
-        """Tell the canvas, gathers and joins that wait for this canvas that no result will follow."""
+        """Notify the canvas, gathers and joins that await this canvas that no result will come."""
         for (canvas,) in select(self.database, [CanvasRow.canvas], CanvasRow.id == canvas_id):
             if canvas.outer:
                 turn = CanvasChanges(now)
@@ -170,30 +175,30 @@ class Cancels(Repository):
 
     def _within(self, canvas_id: CallId) -> list[CallId]:
         """Return a canvas and all canvases nested in it."""
-        found = [canvas_id]
-        for call_id in found:  # it grows during the iteration
+        canvases = [canvas_id]
+        for call_id in canvases:  # it grows during the iteration
             for parents in chunks([call_id, *patterns_of(self.database, [call_id])]):
                 query = CanvasRow.select(CanvasRow.id)
                 query = query.join(CallRow, on=(CallRow.id == CanvasRow.id))
                 below = [SQL("parent <> ''"), CallRow.parent.in_(parents)]
                 rows = self.database.rows(query.where(*below))
-                found += [CallId(id_) for (id_,) in rows]
-        return found
+                canvases += [CallId(id_) for (id_,) in rows]
+        return canvases
 
     @writing
     def cancel_run(self, run_id: RunId) -> Cancelled:
         """Cancel a run: canvases and waiting joins now, other calls when workers reach them."""
         bump_revision(self.database)
         now = self.database.clock.now()
-        mine = CallRow.run_id == run_id
-        ids = CallRow.select(CallRow.id).where(mine)
+        in_run = CallRow.run_id == run_id
+        ids = CallRow.select(CallRow.id).where(in_run)
         canvases = self._lock_canvases(CanvasRow.id.in_(ids))
         reopen_left_values(self.database, ids)
         values = self._let_go(ids)
         self._drop([run_id], now)
-        self._close([mine])
+        self._close([in_run])
         canvas_deletion.forget_canvases(self.database, canvases)
-        query = CallRow.select(CallRow.id).where(mine, CallRow.status.in_(list(ACTIVE)))
+        query = CallRow.select(CallRow.id).where(in_run, CallRow.status.in_(list(ACTIVE)))
         event = Event(
             id=0,
             at=now,
@@ -231,8 +236,8 @@ class Cancels(Repository):
     def _drop(self, ids: Sequence[str], now: datetime) -> None:
         """Let workers drop the messages of these calls, canvases and runs.
 
-        Nothing may be on record that assigns them to a network. So an account that is limited to networks
-        writes a key for each of these, which applies to no other.
+        Nothing may be on record that assigns them to a network. So an account that is limited to
+        networks writes a key for each of these, which applies to no other.
         """
         from flowctl.state.accounts.accounts import Accounts  # only now: workers do not need them
 
@@ -270,7 +275,10 @@ class Cancels(Repository):
     def are_dropped(
         self, ids: Sequence[str], before: datetime | None = None, *, network: str = ""
     ) -> set[str]:
-        """Return those of these ids that were cancelled in a network, or in any (before `before`, if given)."""
+        """Return those of these ids that were cancelled in a network, or in any.
+
+        If `before` is given, only earlier cancellations count.
+        """
         networks = [network] if network else self._networks()
         keys = {in_network(name, id_): id_ for id_ in ids for name in networks}
         keys |= {id_: id_ for id_ in ids}
@@ -284,10 +292,10 @@ class Cancels(Repository):
 
 
 def forget_cancelled(database: Database, calls: Iterable[tuple[str, str, str]]) -> None:
-    """Delete the cancellations of single calls, given by ID, network and status; those of their runs remain.
+    """Delete the cancellations of single calls (ID, network, status), but not of their runs.
 
-    A key that is sent again makes the same ID. Those of failed calls remain, too: their dead letters must not
-    run.
+    A key that is sent again makes the same ID. Those of failed calls remain, too: their dead
+    letters must not run.
     """
     ended = [(id_, network) for id_, network, status in calls if status != CallStatus.FAILED]
     keys = [key for id_, network in ended for key in (alone(id_), in_network(network, alone(id_)))]
@@ -297,11 +305,16 @@ def forget_cancelled(database: Database, calls: Iterable[tuple[str, str, str]]) 
 def _aftermath(
     collectors: Collectors, queue: QueueName, message: Message, now: datetime
 ) -> Aftermath:
-    """Return what follows for the gathers and joins that wait for a cancelled message of a socket."""
+    """Return what follows for the gathers and joins that await a socket's cancelled message."""
     network, socket = split_queue(queue)
     call = call_of(
-        message, network=network, socket=socket, status=CallStatus.CANCELLED, worker="", agent="",
+        message,
+        network=network,
+        socket=socket,
+        status=CallStatus.CANCELLED,
+        worker="",
+        agent="",
         outputs=0,
-    )  # fmt: skip
+    )
     tickets = Tickets.of(collectors, queue, message.gathers)
     return after_cancellation(tickets, message, replace(call, finished_at=now))

@@ -63,8 +63,8 @@ _CACHED = 64
 def are_sent_canvases(batch: Sequence[Finished]) -> bool:
     """Return whether a batch only starts the canvases of a sender.
 
-    Their records are new, and are written with `KEEP_ROW`. A rule that can replace a record needs the privilege
-    to read its payloads, which a sender may lack.
+    Their records are new, and are written with `KEEP_ROW`. A rule that can replace a record needs
+    the privilege to read its payloads, which a sender may lack.
     """
     return all(outcome.launch and not outcome.call.worker for outcome in batch)
 
@@ -80,8 +80,8 @@ class Canvases:
     def create(self, batch: Sequence[Finished]) -> tuple[list[Finished], set[CallId]]:
         """Store the canvases that start with a batch; return the batch without those that exist.
 
-        The set contains those of them that this very batch has started, if its answer was lost. Another
-        send with the same key has started the others.
+        The set contains those of them that this very batch has started, if its answer was lost.
+        Another send with the same key has started the others.
         """
         trees = {item.launch.canvas.id: item.launch.canvas for item in batch if item.launch}
         rows = [(id_, False, encode(trees[id_])) for id_ in sorted(trees)]
@@ -103,7 +103,7 @@ class Canvases:
     def advance(
         self, batch: Sequence[Finished], new: Sequence[Finished], won: set[CallId]
     ) -> Committed:
-        """Apply the outcomes of a batch that are `new` on record; return what the calls that `won` send."""
+        """Apply the outcomes that are `new` on record; return what the calls that `won` send."""
         changes = CanvasChanges(self._database.clock.now())
         launches = [outcome.launch for outcome in new if outcome.launch]
         for launch in launches:
@@ -133,7 +133,7 @@ class Canvases:
             self._clear_failures(canvas, paths[id_])
 
     def supersede_outdated(self, reports: Sequence[Finished]) -> None:
-        """Let reports of failures send nothing if their canvases have continued while the reports were queued."""
+        """Let failure reports send nothing if their canvases continued while they were queued."""
         ids = sorted({report.failed_canvas for report in reports if report.failed_canvas})
         self._lock(ids)
         goes_on = CallRow.status.in_([CallStatus.WAITING, CallStatus.FINISHED])
@@ -159,8 +159,11 @@ class Canvases:
         ]
 
     def failure_reports(self, ids: Sequence[CallId], causes: Sequence[str]) -> dict[CallId, Canvas]:
-        """Return the canvas of each call that reports the failure of these canvases or steps, also in outer ones."""
-        found: dict[CallId, Canvas] = {}
+        """Return the canvas of each call that reports the failure of these canvases or steps.
+
+        That includes the reports in outer canvases.
+        """
+        by_report: dict[CallId, Canvas] = {}
         while ids or causes:
             broken = [breakage.pointer.canvas for breakage in self.breakages((), causes)]
             reports = {
@@ -169,12 +172,15 @@ class Canvases:
                 for report in self._reports(canvas, CallStatus.FAILED)
             }
             ids = ()
-            causes = sorted(reports.keys() - found.keys())
-            found |= reports
-        return found
+            causes = sorted(reports.keys() - by_report.keys())
+            by_report |= reports
+        return by_report
 
     def abandon(self, id_: CallId) -> str:
-        """Close the reports of a canvas that starts again as another call; return its pointer in an outer one."""
+        """Close the reports of a canvas that starts again as another call.
+
+        Return its pointer in an outer canvas.
+        """
         canvas = self._trees([id_]).get(id_)
         if canvas is None:
             return ""
@@ -201,25 +207,29 @@ class Canvases:
         return [id_ for id_ in named if id_ not in steps]
 
     def _close_reports(self, canvas: Canvas) -> None:
-        """Supersede the calls that reported the failure of a canvas, and continue the canvas around it."""
+        """Supersede the calls that reported a canvas's failure, and continue the outer canvas."""
         if reports := self._reports(canvas, CallStatus.FAILED):
             update(
-                self._database, CallRow, [CallRow.id.in_(reports)],
-                status=CallStatus.SUPERSEDED, failure=None, error="",
-            )  # fmt: skip
+                self._database,
+                CallRow,
+                [CallRow.id.in_(reports)],
+                status=CallStatus.SUPERSEDED,
+                failure=None,
+                error="",
+            )
             self.reopen(reports)
 
     def _trees(self, ids: Iterable[CallId]) -> dict[CallId, Canvas]:
         """Return canvases by id, from the cache if possible."""
         selected = set(ids)
-        found = {id_: canvas for id_ in selected if (canvas := self._cache.get(id_))}
-        for some in chunks(sorted(selected - found.keys())):
+        trees = {id_: canvas for id_ in selected if (canvas := self._cache.get(id_))}
+        for some in chunks(sorted(selected - trees.keys())):
             rows = select(self._database, [CanvasRow.id, CanvasRow.canvas], CanvasRow.id.in_(some))
-            found |= {CallId(id_): canvas for id_, canvas in rows}
-        self._cache.update(found)
+            trees |= {CallId(id_): canvas for id_, canvas in rows}
+        self._cache.update(trees)
         for old in list(self._cache)[: max(0, len(self._cache) - _CACHED)]:
             self._cache.pop(old, None)
-        return found
+        return trees
 
     def _unsent_messages(
         self, batch: Sequence[Finished], new: set[CallId]
@@ -249,7 +259,8 @@ class Canvases:
                 moves = complete_child(canvas.program, pointer.path, step.result or NULL)
                 changes.follow(canvas, moves, call.id)
             elif call.status in (CallStatus.FAILED, CallStatus.CANCELLED) and call.failure:
-                # A cancelled step fails its canvas; a canvas that was cancelled as a whole is already deleted.
+                # A cancelled step fails its canvas; a canvas that was cancelled as a whole is
+                # already deleted.
                 failure = _as_failure_of(canvas, call, step.canvas_failure or call.failure)
                 moves = fail_child(canvas.program, pointer.path, failure)
                 changes.follow(canvas, moves, call.id)
@@ -370,29 +381,42 @@ class Canvases:
         shown = _failure_columns(failure)
         is_open = [CallRow.id == canvas.id, CallRow.status == CallStatus.WAITING]
         if not update(
-            self._database, CallRow, is_open,
-            status=CallStatus.FAILED, finished_at=now,
-            outputs=CallRow.outputs + bool(canvas.exit), **shown,
-        ):  # fmt: skip
+            self._database,
+            CallRow,
+            is_open,
+            status=CallStatus.FAILED,
+            finished_at=now,
+            outputs=CallRow.outputs + bool(canvas.exit),
+            **shown,
+        ):
             return False
         event = Event(
-            id=0, at=now, kind="call", object=canvas.id, action="failed", note=shown["error"],
-            network=canvas.network, run_id=canvas.run_id,
-        )  # fmt: skip
+            id=0,
+            at=now,
+            kind="call",
+            object=canvas.id,
+            action="failed",
+            note=shown["error"],
+            network=canvas.network,
+            run_id=canvas.run_id,
+        )
         if not failure.is_of_step:
             write_events(self._database, [event])
         self._expect_no_more(canvas, path)
         return True
 
     def _expect_no_more(self, canvas: Canvas, path: Path) -> None:
-        """Record that the steps after a failed one will not start: runs wait for started ones only."""
+        """Record that the steps after a failed one will not start: runs await only started ones."""
         for depth, index in enumerate(path):
             if unstarted := _steps_after(at(canvas.program, path[:depth]), index):
                 pattern = CallRow.id == place_id(canvas.id, path[:depth])
                 update(self._database, CallRow, [pattern], outputs=CallRow.outputs - unstarted)
 
     def _expect_all(self, canvas: Canvas, paths: Collection[Path]) -> None:
-        """Undo `_expect_no_more` for the patterns at these paths; the root also counts sends and reports."""
+        """Undo `_expect_no_more` for the patterns at these paths.
+
+        The root also counts sends and reports.
+        """
         for path in paths:
             if path and isinstance(node := at(canvas.program, path), Pipeline | Funnel):
                 pattern = CallRow.id == place_id(canvas.id, path)
@@ -414,9 +438,15 @@ class Canvases:
             CallRow.status.in_([CallStatus.CANCELLED, CallStatus.FAILED]),
         ]
         update(
-            self._database, CallRow, is_closed,
-            status=CallStatus.WAITING, finished_at=None, duration=None, failure=None, error="",
-        )  # fmt: skip
+            self._database,
+            CallRow,
+            is_closed,
+            status=CallStatus.WAITING,
+            finished_at=None,
+            duration=None,
+            failure=None,
+            error="",
+        )
         self._expect_all(canvas, whole)
         if left:
             return
@@ -424,13 +454,19 @@ class Canvases:
         is_failed = [CallRow.id == canvas.id, CallRow.status == CallStatus.FAILED]
         unstarted = _steps_after(canvas.program, paths[0][0]) if paths[0] else 0
         update(
-            self._database, CallRow, is_failed, outputs=CallRow.outputs + unstarted,
-            status=CallStatus.WAITING, finished_at=None, failure=None, error="",
-        )  # fmt: skip
+            self._database,
+            CallRow,
+            is_failed,
+            outputs=CallRow.outputs + unstarted,
+            status=CallStatus.WAITING,
+            finished_at=None,
+            failure=None,
+            error="",
+        )
         self._close_reports(canvas)
 
     def _show_remaining_failure(self, canvas: Canvas) -> None:
-        """Give a failed canvas a failure that it still has; its first one may have been repaired."""
+        """Give a failed canvas a failure that it still has; the first may have been repaired."""
         row = CanvasFailureRow
         rows = select(
             self._database, [row.failure], row.canvas == canvas.id, order=[row.path], limit=1
@@ -445,7 +481,7 @@ def _failure_columns(failure: Failure) -> dict[str, str]:
 
 
 def _as_failure_of(canvas: Canvas, step: Call, failure: Failure) -> Failure:
-    """Return the failure of a step for its canvas; that of a composition names the step that began it."""
+    """Return the failure of a step for its canvas; a composition's names the step that began it."""
     if canvas.is_composition and step.status is CallStatus.FAILED:
         return structs.replace(failure, step=step.failed_step or step.id)
     return structs.replace(failure, step=UNSET)
@@ -470,7 +506,8 @@ def close_patterns(
 ) -> None:
     """Close waiting patterns; their duration is measured from their start.
 
-    A task that returned a composition keeps the duration of its function, which is what occupied an executor.
+    A task that returned a composition keeps the duration of its function, which is what occupied an
+    executor.
     """
     outcome: dict[str, object] = {"status": status, "finished_at": now}
     if status is CallStatus.FAILED:

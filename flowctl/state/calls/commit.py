@@ -55,7 +55,8 @@ MAX_ONE_STATEMENT = 1000
 """Maximum messages of a commit in one statement."""
 
 _origin = itemgetter(*map(COLUMNS.index, ("network", "processor", "worker", "agent")))
-_place, _entries = attrgetter("place"), attrgetter("entries")
+_place = attrgetter("place")
+_entries = attrgetter("entries")
 _STATUS = COLUMNS.index("status")
 _KNOWN = sorted(TERMINAL | {CallStatus.RETRYING, CallStatus.RUNNING})
 
@@ -75,8 +76,8 @@ class Recorder(Repository):
     def commit(self, batch: Sequence[Finished], *, sent: Sequence[Outgoing] = ()) -> Committed:
         """Record outcomes with their results, events and messages, and advance their canvases.
 
-        A call with an outcome keeps it, and nothing of the later one is written. Repeating a batch is safe.
-        The messages `sent` are deleted from the outbox.
+        A call with an outcome keeps it, and nothing of the later one is written. Repeating a batch
+        is safe. The messages `sent` are deleted from the outbox.
         """
         if self._single_statement and _may_be_one_statement(batch, sent):
             write = partial(write_commit, batch=batch, sent=sent, cache=self._canvas_cache)
@@ -129,7 +130,7 @@ def known_calls(database: Database, ids: Sequence[str]) -> dict[CallId, Known]:
 
 
 def _may_be_one_statement(batch: Sequence[Finished], sent: Sequence[Outgoing]) -> bool:
-    """Return whether an attempt is worth its time; the result of the commit does not depend on it."""
+    """Return whether an attempt is worth its time; the commit's result does not depend on it."""
     messages = len(sent)
     for outcome in batch:
         if (
@@ -177,7 +178,7 @@ def write_commit(
 def _write_outcomes(
     database: Database, batch: Sequence[Finished]
 ) -> tuple[list[Finished], set[CallId]]:
-    """Return the outcomes that are recorded now, and the calls that won now or in a repeated commit."""
+    """Return the newly recorded outcomes, and the calls that won now or in a repeated commit."""
     tracked: dict[CallId, Finished] = {}
     untracked = []
     for outcome in batch:
@@ -185,7 +186,9 @@ def _write_outcomes(
             tracked.setdefault(outcome.call.id, outcome)
         else:
             untracked.append(outcome)
-    delaying = {id_ for id_, item in tracked.items() for sent in item.outgoing if sent.delay}
+    delaying = {
+        id_ for id_, outcome in tracked.items() for message in outcome.outgoing if message.delay
+    }
     # If this batch is repeated, its timers may have fired meanwhile.
     with_timers = _recorded_earlier(database, tracked, delaying)
     rows = {
@@ -229,12 +232,12 @@ def _recorded_earlier(
         return set()
     fields = (CallRow.id, CallRow.worker, CallRow.finished_at, CallRow.status)
     has_ended = CallRow.finished_at.is_null(False)
-    found = set()
+    recorded = set()
     for id_, *record in select(database, fields, CallRow.id.in_(sorted(ids)), has_ended):
         call = outcomes[id_].call
         if record == [call.worker, call.finished_at, call.status]:
-            found.add(id_)
-    return found
+            recorded.add(id_)
+    return recorded
 
 
 def _write_results(database: Database, outcomes: Sequence[Finished]) -> None:
@@ -261,8 +264,8 @@ def _delete_dependents(
     calls = [outcome.call for outcome in (*winners, *untracked)]
     ended = [call.id for call in calls if call.status in TERMINAL]
     if CLAIMS in tables:
-        for some in chunks([call.id for call in calls]):
-            end_claims(database, CallOwnerRow.call_id.in_(some))
+        for chunk in chunks([call.id for call in calls]):
+            end_claims(database, CallOwnerRow.call_id.in_(chunk))
     if "firing" in tables:
         may_return = {
             call.id for call in calls if call.status is CallStatus.FAILED or not call.worker
@@ -292,11 +295,16 @@ def _events(
     now = database.clock.now()
     batches = [
         Event(
-            id=0, at=now, kind=BATCH, object=processor, action="", network=network,
+            id=0,
+            at=now,
+            kind=BATCH,
+            object=processor,
+            action="",
+            network=network,
             note=encode(pack(worker, agent, group)),
         )
         for (network, processor, worker, agent), group in attempts.items()
-    ]  # fmt: skip
+    ]
     return batches + [event for outcome in outcomes for event in outcome.events]
 
 

@@ -1,7 +1,7 @@
-"""Ends the waiting of debounced calls: the last one of a partition continues, and the others are superseded.
+"""Ends the wait of debounced calls: a partition's last one continues, and supersedes the rest.
 
-Each call is a row with a due time of its own, so storing one reads nothing, and cancelling the last lets the one
-before it run.
+Each call is a row with a due time of its own, so storing one reads nothing, and cancelling the last
+lets the one before it run.
 """
 
 from __future__ import annotations
@@ -47,7 +47,10 @@ _LASTS = (
 def continue_due(
     database: Database, sockets: Mapping[str, SocketSpec], due: Sequence[int], now: int
 ) -> tuple[list[Message], set[tuple[str, str, str]]]:
-    """Handle due rows; return the superseded messages, and the socket, limit and partition of calls that continue."""
+    """Handle due rows.
+
+    Return the superseded messages, and the socket, limit and partition of calls that continue.
+    """
     if not due:
         return [], set()
     read = f"SELECT seq, socket, partition, successor FROM held_call WHERE {seq_in(database, due)}"
@@ -63,23 +66,22 @@ def continue_due(
     if limited := [row[2] for row in winners if row[4]]:
         passed = "reason = 'limit', partition = limit_partition, due_at = NULL"
         database.execute(f"UPDATE held_call SET {passed} WHERE {seq_in(database, limited)}")
-    one = database.driver.parameter
+    mark = database.driver.parameter
     supersede = (
-        f"UPDATE held_call SET successor = {one}, due_at = 0 WHERE {_WAITS.format(one, one)}"
+        f"UPDATE held_call SET successor = {mark}, due_at = 0 WHERE {_WAITS.format(mark, mark)}"
     )
     for row in winners:
         database.execute(supersede, [row[3], *row[:2]])
-    return _record_superseded(database, due, now), {
-        (row[0], *row[4:6]) for row in winners if row[4]
-    }
+    superseded = _record_superseded(database, due, now)
+    return superseded, {(row[0], *row[4:6]) for row in winners if row[4]}
 
 
 def _last_calls(database: Database, partitions: Sequence[Row]) -> list[Row]:
     """Return one row of `_LASTS` for each socket and partition, in the order of arrival.
 
-    Each plug and each priority has a queue, and backlogs of several are stored in any order. Calls that
-    return from the trash or the dead letters arrive behind later ones. So among the last calls of these queues and
-    of each return, the time of the send decides.
+    Each plug and each priority has a queue, and backlogs of several are stored in any order. Calls
+    that return from the trash or the dead letters arrive behind later ones. So among the last calls
+    of these queues and of each return, the time of the send decides.
     """
     rows = look_up(database, _LASTS, partitions)
     candidates = Counter(row[:2] for row in rows)
@@ -93,7 +95,7 @@ def _last_calls(database: Database, partitions: Sequence[Row]) -> list[Row]:
 
 
 def _sent_at(database: Database, message: Message) -> int | None:
-    """Return when a message was sent; one from a plug has no time, and left at the end of its parent."""
+    """Return when a message was sent; for one from a plug, which has no time, its parent's end."""
     if message.sent_at:
         return micros(message.sent_at)
     ends = select(database, [CallRow.finished_at], CallRow.id == message.parent)
@@ -102,35 +104,45 @@ def _sent_at(database: Database, message: Message) -> int | None:
 
 def _record_superseded(database: Database, due: Sequence[int], now: int) -> list[Message]:
     """Replace those of the rows that have a successor by records; further ones are due at once."""
-    rows = f"FROM held_call WHERE {seq_in(database, due)} AND successor <> ''"
-    found = database.execute(f"SELECT socket, since, successor, message {rows}").fetchall()
-    if not found:
+    source = f"FROM held_call WHERE {seq_in(database, due)} AND successor <> ''"
+    superseded = database.execute(f"SELECT socket, since, successor, message {source}").fetchall()
+    if not superseded:
         return []
     messages = []
     outcomes = []
     collectors_of = cache(partial(read_collectors, database))
-    for place, since, successor, text in found:
+    for place, since, successor, text in superseded:
         messages.append(message := HeldCallRow.message.python_value(text))
         network, socket = split_queue(place)
         absences: list[Outgoing] = []
         if message.gathers:  # a join may wait for it; the scheduler publishes these
-            absences = _tickets(database, collectors_of(network), place, message).pass_on(
-                message, ()
-            )
+            tickets = _tickets(database, collectors_of(network), place, message)
+            absences = tickets.pass_on(message, ())
         call = call_of(
-            message, network=network, socket=socket, status=CallStatus.SUPERSEDED, worker="", agent="",
-            received_at=moment(since), finished_at=moment(now), outputs=len(absences), failure=superseded_by(successor),
-        )  # fmt: skip
+            message,
+            network=network,
+            socket=socket,
+            status=CallStatus.SUPERSEDED,
+            worker="",
+            agent="",
+            received_at=moment(since),
+            finished_at=moment(now),
+            outputs=len(absences),
+            failure=superseded_by(successor),
+        )
         outcomes.append(Finished(call=call, given=keep(message), outgoing=tuple(absences)))
     write_commit(database, outcomes)
-    database.execute(f"DELETE {rows}")
+    database.execute(f"DELETE {source}")
     return messages
 
 
 def _tickets(
     database: Database, collectors: Collectors, queue: QueueName, message: Message
 ) -> Tickets:
-    """Return the tickets of a held call at the socket with this queue; it may have completed a join or gather."""
+    """Return the tickets of a held call at the socket with this queue.
+
+    The call may have completed a join or gather.
+    """
     if slots := find_answered(database, [message.id]).get(message.id):
         network, socket = split_queue(queue)
         inbound = named_queue(network, message.plug) if message.plug else queue

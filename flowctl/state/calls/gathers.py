@@ -1,8 +1,9 @@
-"""Collects the values of a gather, or of the join of one fork, until all parts of its tickets are there.
+"""Collects the values of a gather, or of one fork's join, until its tickets are complete.
 
-It works in batches: values that complete their gather within a batch never become rows. Reading all values at each
-arrival would be quadratic, so rows of `gathering` count the complete parts of each divided ticket. A late value may
-count too, so the values themselves decide whether the gather is complete.
+It works in batches: values that complete their gather within a batch never become rows. Reading all
+values at each arrival would be quadratic, so rows of `gathering` count the complete parts of each
+divided ticket. A late value may count too, so the values themselves decide whether the gather is
+complete.
 """
 
 from __future__ import annotations
@@ -41,7 +42,7 @@ _FIRE = (
 )
 _ARRIVED = "SELECT socket, key, arrived, total FROM gathering WHERE socket = {0} AND key = {1}"
 _CONTINUED = "continued"
-"""The event of a gather that was complete without the result of a failed call, whose retry is then late."""
+"""The event of a gather that completed without a failed call, whose retry is then late."""
 _HAS_CONTINUED = f"SELECT object FROM event WHERE object = {{0}} AND action = '{_CONTINUED}'"
 _LONGEST_PATH = 100
 _NOT_AWAITED = Failure(type=OMITTED, message="its gather or join does not wait for it")
@@ -55,11 +56,11 @@ class _Leaf(NamedTuple):
 
 
 def join(database: Database, fresh: Mapping[CallId, Arrival]) -> dict[CallId, list[Contribution]]:
-    """Store new values and run the calls whose gather is complete; return the input of each, if any."""
+    """Store new values and run the calls whose gather is complete; return each one's input."""
     batch = _Batch(database, fresh)
-    for some in batch.places.values():
-        if some[0].call.id not in batch.late:
-            batch.add(some)
+    for arrivals in batch.places.values():
+        if arrivals[0].call.id not in batch.late:
+            batch.add(arrivals)
     batch.write()
     return batch.fired
 
@@ -97,10 +98,15 @@ class _Batch:
     def _fire(self, arrivals: Sequence[Arrival], stored: list[_Leaf], used: list[_Leaf]) -> None:
         database = self._database
         calls = {leaf.value[0] for leaf in used}
-        last = next((own for own in reversed(arrivals) if own.call.id in calls), arrivals[-1])
+        last = next(
+            (arrival for arrival in reversed(arrivals) if arrival.call.id in calls), arrivals[-1]
+        )
         self.fired[last.call.id] = [leaf.value for leaf in used]
         self._counts.forget(last)
-        values = [*(leaf.value for leaf in stored), *((own.call.id, own.slot) for own in arrivals)]
+        values = [
+            *(leaf.value for leaf in stored),
+            *((arrival.call.id, arrival.slot) for arrival in arrivals),
+        ]
         if late := {call: slot for call, slot in values if call not in calls}:
             self.late |= late
         if late or any(leaf.path[1:] for leaf in used):
@@ -133,25 +139,31 @@ def forget_progress(database: Database, socket: str, key: str) -> None:
 
 def _leaf(arrival: Arrival, call: str, slot: Slot) -> _Leaf:
     """Return a value of the same gather as an arrival, with its path."""
-    own = arrival.ticket
+    expected = arrival.ticket
     for ticket in slot.message.gathers:
-        if own and (ticket.collector, ticket.call_id) == (own.collector, own.call_id):
+        if expected and (ticket.collector, ticket.call_id) == (
+            expected.collector,
+            expected.call_id,
+        ):
             return _Leaf(((ticket.index, max(1, ticket.total), ""), *ticket.branches), (call, slot))
     # Earlier releases stored only the position, and of a stream the total with the last one.
-    totals = [it.total for it in slot.message.gathers if own and it.call_id == own.call_id]
-    return _Leaf(
-        ((int(slot.argument), max(1, min(totals, default=arrival.total)), ""),), (call, slot)
-    )
+    totals = [
+        ticket.total
+        for ticket in slot.message.gathers
+        if expected and ticket.call_id == expected.call_id
+    ]
+    total = max(1, min(totals, default=arrival.total))
+    return _Leaf(((int(slot.argument), total, ""),), (call, slot))
 
 
 def _stored_leaves(database: Database, arrival: Arrival) -> list[_Leaf]:
     place = SlotRow.socket == arrival.slot.socket, SlotRow.key == arrival.slot.key
     values = load_values(database, *place)
-    if (own := arrival.ticket) and arrival.is_fork:  # a join by run may have the same key
+    if (fork := arrival.ticket) and arrival.is_fork:  # a join by run may have the same key
         values = [
             (call, slot)
             for call, slot in values
-            if any(ticket.collector == own.collector for ticket in slot.message.gathers)
+            if any(ticket.collector == fork.collector for ticket in slot.message.gathers)
         ]
     return [_leaf(arrival, *value) for value in values]
 
@@ -161,29 +173,31 @@ _Older = Mapping[tuple[str, str], list[tuple[Contribution, Gather]]]
 
 
 def _older_values(database: Database, arrivals: Collection[Arrival]) -> _Older:
-    """Return the values of forks that a worker of 0.5.0 has stored for these joins, by arrival or by run."""
-    found: defaultdict[tuple[str, str], list[tuple[Contribution, Gather]]] = defaultdict(list)
+    """Return the fork values that workers of 0.5.0 stored for these joins, by arrival or run."""
+    older: defaultdict[tuple[str, str], list[tuple[Contribution, Gather]]] = defaultdict(list)
     keys: defaultdict[tuple[str, str], set[str]] = defaultdict(set)
     for arrival in arrivals:
         if arrival.ticket and arrival.is_fork:
             keys[arrival.slot.socket, arrival.ticket.collector] |= {"", arrival.call.run_id}
-    for (socket, join_id), some in keys.items():
+    for (socket, join_id), join_keys in keys.items():
         # Such a ticket ends with the ID of the join.
         is_older = SlotRow.message.cast("TEXT").contains(f'"{join_id}"]')
-        where = SlotRow.socket == socket, SlotRow.key.in_(sorted(some)), is_older
+        where = SlotRow.socket == socket, SlotRow.key.in_(sorted(join_keys)), is_older
         for value in load_values(database, *where):
             for ticket in value[1].message.gathers:
                 if ticket.generator == join_id:
-                    found[join_id, ticket.call_id].append((value, ticket))
-    return found
+                    older[join_id, ticket.call_id].append((value, ticket))
+    return older
 
 
 def _adopt(database: Database, arrival: Arrival, older: _Older) -> list[_Leaf]:
     """Move the older values of a fork to its join."""
-    own = arrival.ticket
+    fork = arrival.ticket
+    if not fork:
+        return []
     key = arrival.slot.key
     leaves = []
-    for (call, slot), ticket in older.get((own.collector, own.call_id), ()) if own else ():
+    for (call, slot), ticket in older.get((fork.collector, fork.call_id), ()):
         others = (entry for entry in slot.message.gathers if entry != ticket)
         named = structs.replace(ticket, collector=ticket.generator)
         message = structs.replace(slot.message, gathers=(*others, named))
@@ -193,16 +207,18 @@ def _adopt(database: Database, arrival: Arrival, older: _Older) -> list[_Leaf]:
 
 
 class _Counts:
-    """The rows of `gathering` that a batch changes: how many parts of a ticket are complete, and how many it has."""
+    """The rows of `gathering` that a batch changes.
+
+    Each row counts the complete parts of a ticket, and all its parts.
+    """
 
     def __init__(self, database: Database, arrivals: Collection[Arrival]) -> None:
         self._database = database
-        places = {
-            self._place(arrival, path[:depth])
-            for arrival in arrivals
-            for path in [_leaf(arrival, "", arrival.slot).path]
-            for depth in range(len(path))
-        }
+        places = set()
+        for arrival in arrivals:
+            path = _leaf(arrival, "", arrival.slot).path
+            for depth in range(len(path)):
+                places.add(self._place(arrival, path[:depth]))
         rows = look_up(database, _ARRIVED, sorted(places))
         self._before: dict[Place, tuple[int, int]] = {
             (socket, key): (arrived, total) for socket, key, arrived, total in rows
@@ -230,7 +246,8 @@ class _Counts:
                 continue
             place = self._place(arrival, path[:depth])
             arrived, total = self._rows.get(place, (0, 0))
-            # Of a stream, only the last position has the total, and other values may arrive after it.
+            # Of a stream, only the last position has the total, and other values may arrive after
+            # it.
             total = min(total or UNKNOWN_TOTAL, path[depth][1])
             arrived += is_complete
             self._rows[place] = arrived, total
@@ -251,7 +268,7 @@ class _Counts:
         """Remove the rows of its branches, which only late values leave incomplete."""
         socket = arrival.slot.socket
         prefix = f"{arrival.slot.key}/"
-        for place in [own for own in self._rows if own[0] == socket and own[1].startswith(prefix)]:
+        for place in [row for row in self._rows if row[0] == socket and row[1].startswith(prefix)]:
             del self._rows[place]
         forget_progress(self._database, socket, arrival.slot.key)
 
@@ -265,16 +282,18 @@ class _Counts:
 def _late_arrivals(
     database: Database, places: Mapping[Place, Sequence[Arrival]], counts: _Counts
 ) -> dict[str, Slot]:
-    """Return the values, by their calls, whose gather has continued without them or never expected them."""
+    """Return, by call, the values whose gather continued without them or never expected them."""
     new = {
-        _event_object(some[0]): some for some in places.values() if not counts.has_begun(some[0])
+        _event_object(arrivals[0]): arrivals
+        for arrivals in places.values()
+        if not counts.has_begun(arrivals[0])
     }
     ended = {name for (name,) in look_up(database, _HAS_CONTINUED, [(name,) for name in new])}
     return {
         arrival.call.id: arrival.slot
-        for name, some in new.items()
-        if name in ended or (some[0].ticket and is_late(some[0].ticket))
-        for arrival in some
+        for name, arrivals in new.items()
+        if name in ended or (arrivals[0].ticket and is_late(arrivals[0].ticket))
+        for arrival in arrivals
     }
 
 
@@ -285,20 +304,20 @@ def _event_object(arrival: Arrival) -> str:
 
 
 def _complete(leaves: Sequence[_Leaf]) -> list[_Leaf]:
-    """Return the values that are not late, in the order of their paths; none while a branch is missing."""
+    """Return the values that are not late, sorted by path; none while a branch is missing."""
     used: list[_Leaf] = []
     pending = [(0, leaves)]
     while pending:
-        depth, some = pending.pop()
-        deeper = [leaf for leaf in some if len(leaf.path) > depth]
+        depth, subtree = pending.pop()
+        deeper = [leaf for leaf in subtree if len(leaf.path) > depth]
         failed = [leaf for leaf in deeper if leaf.path[depth][2] == FAILED_HERE]
-        if len(deeper) < len(some) and not failed:
-            used += _distinct(some) if len(some) > 1 else some
+        if len(deeper) < len(subtree) and not failed:
+            used += _distinct(subtree) if len(subtree) > 1 else subtree
             continue
         branches: defaultdict[int, list[_Leaf]] = defaultdict(list)
-        for leaf in failed or some:
+        for leaf in failed or subtree:
             branches[leaf.path[depth][0]].append(leaf)
-        total = min(leaf.path[depth][1] for leaf in failed or some)
+        total = min(leaf.path[depth][1] for leaf in failed or subtree)
         if len(branches) < total or any(index not in branches for index in range(total)):
             return []
         pending += [(depth + 1, branches[index]) for index in reversed(range(total))]
@@ -306,11 +325,11 @@ def _complete(leaves: Sequence[_Leaf]) -> list[_Leaf]:
 
 
 def _distinct(leaves: Sequence[_Leaf]) -> list[_Leaf]:
-    """Return the first value, or else absence, of each path: messages of 0.5.0 have undivided tickets."""
-    found: dict[Path, _Leaf] = {}
-    for leaf in sorted(leaves, key=lambda own: own.value[1].message.content_type == ABSENT):
-        found.setdefault(leaf.path, leaf)
-    return [found[path] for path in sorted(found)]
+    """Return the first value, or else absence, of each path: 0.5.0 did not divide tickets."""
+    by_path: dict[Path, _Leaf] = {}
+    for leaf in sorted(leaves, key=lambda leaf: leaf.value[1].message.content_type == ABSENT):
+        by_path.setdefault(leaf.path, leaf)
+    return [by_path[path] for path in sorted(by_path)]
 
 
 def _end_late(
@@ -323,21 +342,30 @@ def _end_late(
     take(database, sorted(late))
     absent = {id_ for id_, slot in late.items() if slot.message.content_type == ABSENT}
     for failure, ids in ((SKIPPED, absent), (_NOT_AWAITED, late.keys() - absent)):
-        for some in chunks(sorted(ids)):
+        for chunk in chunks(sorted(ids)):
             update(
-                database, CallRow, [CallRow.id.in_(some)],
-                status=CallStatus.CANCELLED, finished_at=database.clock.now(), failure=failure,
+                database,
+                CallRow,
+                [CallRow.id.in_(chunk)],
+                status=CallStatus.CANCELLED,
+                finished_at=database.clock.now(),
+                failure=failure,
                 error=f"{failure.type}: {failure.message}",
-            )  # fmt: skip
+            )
 
 
 def _note_continuation(database: Database, arrival: Arrival) -> None:
     call = arrival.call
     event = Event(
-        id=0, at=database.clock.now(), kind=GATHER, object=_event_object(arrival), action=_CONTINUED,
+        id=0,
+        at=database.clock.now(),
+        kind=GATHER,
+        object=_event_object(arrival),
+        action=_CONTINUED,
         note=f"{call.socket} has continued without the result of a failed call",
-        network=call.network, run_id=call.run_id,
-    )  # fmt: skip
+        network=call.network,
+        run_id=call.run_id,
+    )
     write_events(database, [event])
 
 
@@ -347,10 +375,15 @@ def _supersede_notice(database: Database, arrival: Arrival) -> None:
     call = arrival.call
     failure = Failure(type="superseded", message=f"call {call.id} has all values", call_id=call.id)
     update(
-        database, CallRow, [CallRow.id == notice_id(arrival.ticket.collector, arrival.ticket)],
-        status=CallStatus.SUPERSEDED, finished_at=database.clock.now(), agent=call.agent,
-        failure=failure, error=f"{failure.type}: {failure.message}",
-    )  # fmt: skip
+        database,
+        CallRow,
+        [CallRow.id == notice_id(arrival.ticket.collector, arrival.ticket)],
+        status=CallStatus.SUPERSEDED,
+        finished_at=database.clock.now(),
+        agent=call.agent,
+        failure=failure,
+        error=f"{failure.type}: {failure.message}",
+    )
 
 
 def _move(database: Database, place: Place, call: CallId) -> None:
@@ -358,9 +391,9 @@ def _move(database: Database, place: Place, call: CallId) -> None:
 
     Three statements for any number of values, since other workers cannot write to SQLite meanwhile.
     """
-    one = database.driver.parameter
-    here = f"FROM slot WHERE socket = {one} AND key = {one}"
-    database.execute(_FIRE.format(one) + here, [call, *place])
+    mark = database.driver.parameter
+    here = f"FROM slot WHERE socket = {mark} AND key = {mark}"
+    database.execute(_FIRE.format(mark) + here, [call, *place])
     now = micros(database.clock.now())
-    database.execute(f"{CLOSE.format(one)} (SELECT call_id {here})", [now, *place])
+    database.execute(f"{CLOSE.format(mark)} (SELECT call_id {here})", [now, *place])
     database.execute(f"DELETE {here}", place)

@@ -1,8 +1,8 @@
 """Held calls: messages that wait in the database for their partition, their turn or a decision.
 
-A row stays while its call runs (`RUNNING`), and for a moment after its outcome (`ENDED`), until the next call of
-its partition has got the place. Such rows are not held calls, and nothing here returns them. Every writer locks
-the held calls of the network first.
+A row stays while its call runs (`RUNNING`), and for a moment after its outcome (`ENDED`), until the
+next call of its partition has got the place. Such rows are not held calls, and nothing here returns
+them. Every writer locks the held calls of the network first.
 """
 
 from __future__ import annotations
@@ -45,17 +45,21 @@ _DEPTH = (
 )
 IS_LAST = (
     "(SELECT seq FROM held_call AS next WHERE next.reason = 'limit'"
-    " AND next.limit_name = held_call.limit_name AND next.limit_partition = held_call.limit_partition"
+    " AND next.limit_name = held_call.limit_name "
+    "AND next.limit_partition = held_call.limit_partition"
     " ORDER BY next.socket, next.priority, next.seq LIMIT 1) IS NULL"
 )
-"""No call waits in the partition. With an order and a limit, so that Postgres reads one entry of the index whatever its statistics are."""
+"""The condition that no call waits in the partition.
+
+The order and the limit make Postgres read one entry of the index, whatever its statistics are.
+"""
 _STALE = (
     "SELECT seq FROM held_call WHERE socket = {0} AND reason IN ('running', 'ended')"
     f" AND (reason = 'running' OR next_start <= {{1}} AND {IS_LAST}) LIMIT 1"
 )
 _SHARES_LIMIT = SQL("reason <> 'ended' AND limit_name <> '' AND limit_name <> socket")
 _BY_INDEX = "SET LOCAL enable_seqscan = off; SET LOCAL enable_bitmapscan = off; SET LOCAL jit = off"
-"""The table grows and shrinks a thousandfold within seconds, so the statistics of Postgres are mostly wrong."""
+"""The table changes a thousandfold in size within seconds, so its statistics are mostly wrong."""
 _MOST_RELEASED = 2000
 _MOST_WRITTEN = 16 * 1024 * 1024
 """Bytes of messages in one statement."""
@@ -74,36 +78,41 @@ class HeldCalls(Repository):
     ) -> list[HeldCall]:
         """Return held calls, oldest first.
 
-        Without its payload, a call has no partitions, and its message only its IDs, its attempt and an empty
-        content type.
+        Without its payload, a call has no partitions, and its message only its IDs, its attempt and
+        an empty content type.
         """
-        found = HeldCallRow.select(*_fields(with_payload=with_payload)).where(*_selection(query))
-        found = found.order_by(HeldCallRow.seq).limit(limit).offset(offset)
-        return list(map(_held_call, self.database.rows(found)))
+        selected = HeldCallRow.select(*_fields(with_payload=with_payload)).where(*_selection(query))
+        selected = selected.order_by(HeldCallRow.seq).limit(limit).offset(offset)
+        return list(map(_held_call, self.database.rows(selected)))
 
     @reading
     def counts(
         self, query: HeldQuery, *, by_partition: bool = False, limit: int = 1000
     ) -> list[HeldCount]:
-        """Return the numbers of held calls by socket and reason, and perhaps by partition, largest first."""
+        """Count held calls by socket and reason, and perhaps by partition; largest first."""
         row = HeldCallRow
         number = fn.COUNT(SQL("*"))
-        keys = [row.socket, row.reason, *([row.partition] if by_partition else [])]
-        found = row.select(number, fn.MIN(row.since).coerce(False), *keys)
-        found = found.where(*_selection(query)).group_by(*keys)
+        keys = [row.socket, row.reason]
+        if by_partition:
+            keys.append(row.partition)
+        groups = row.select(number, fn.MIN(row.since).coerce(False), *keys)
+        groups = groups.where(*_selection(query)).group_by(*keys)
         return [
             HeldCount(
-                socket=place, reason=HoldReason(reason), partition="".join(partition),
-                count=calls, oldest_at=moment(oldest),
+                socket=place,
+                reason=HoldReason(reason),
+                partition="".join(partition),
+                count=calls,
+                oldest_at=moment(oldest),
             )
             for calls, oldest, place, reason, *partition in self.database.rows(
-                found.order_by(number.desc(), *keys).limit(limit)
+                groups.order_by(number.desc(), *keys).limit(limit)
             )
-        ]  # fmt: skip
+        ]
 
     @reading
     def depths(self, queues: Iterable[str]) -> dict[str, tuple[int, int]]:
-        """Return the numbers of held calls and of those that were taken, for each queue that has any."""
+        """Return the numbers of held calls and of taken ones, for each queue that has any."""
         rows = look_up(self.database, _DEPTH, [(queue,) for queue in set(queues)])
         return {queue: (total - taken, taken) for queue, total, taken in rows if total}
 
@@ -112,10 +121,10 @@ class HeldCalls(Repository):
         """Return the sockets that have rows, but were removed or renamed."""
         row = HeldCallRow
         names = [""]
-        while found := select(
+        while following := select(
             self.database, [row.socket], row.socket > names[-1], order=[row.socket], limit=1
         ):
-            names.append(found[0][0])
+            names.append(following[0][0])
         return [
             name
             for name in names[1:]
@@ -124,14 +133,15 @@ class HeldCalls(Repository):
 
     @writing
     def detach_from_plugs(self, queues: Sequence[str]) -> None:
-        """Let the calls from these queues belong to their sockets, if only their plugs were removed."""
+        """Let the calls from these queues belong to their sockets, if only plugs were removed."""
         detach_held_calls(self.database, queues)
 
     def tidy_missing(self, socket: str, *, is_renamed: bool) -> int:
-        """Free what the rows of a missing socket occupy; return the number of calls that go back to their queues.
+        """Free what the rows of a missing socket occupy; return how many calls are requeued.
 
-        The calls of a removed socket stay held, so that they keep their order if it returns, unless they have
-        places in a limit that other sockets share. Then a partition leaves when the backoff of its retry has ended.
+        The calls of a removed socket stay held, so that they keep their order if it returns, unless
+        they have places in a limit that other sockets share. Then a partition leaves when the
+        backoff of its retry has ended.
         """
         must_leave = is_renamed or self._shares_limit(socket)
         if must_leave or self._has_stale_rows(socket):
@@ -140,12 +150,12 @@ class HeldCalls(Repository):
 
     @reading
     def _shares_limit(self, socket: str) -> bool:
-        own = HeldCallRow.socket == socket
-        return bool(select(self.database, [HeldCallRow.seq], own, _SHARES_LIMIT, limit=1))
+        of_socket = HeldCallRow.socket == socket
+        return bool(select(self.database, [HeldCallRow.seq], of_socket, _SHARES_LIMIT, limit=1))
 
     @reading
     def _has_stale_rows(self, socket: str) -> bool:
-        """Return whether a worker has taken a call, or a row is the last of its partition and no longer needed."""
+        """Return whether a call is taken, or the last row of a partition is no longer needed."""
         now = micros(self.database.clock.now())
         return bool(look_up(self.database, _STALE, [(socket, now)]))
 
@@ -155,21 +165,22 @@ class HeldCalls(Repository):
         row = HeldCallRow
         now = micros(database.clock.now())
         lock_held(database, [socket])
-        own = row.socket == socket
+        of_socket = row.socket == socket
         is_lost = row.lease.not_in(leased_ids(database))
-        update(database, row, [own, row.reason == RUNNING, is_lost], reason=HoldReason.FAIR)
+        update(database, row, [of_socket, row.reason == RUNNING, is_lost], reason=HoldReason.FAIR)
         released = []
         if must_leave:
-            leaving = [own, _IS_HELD, is_confirmed(row.call_id)]
+            leaving = [of_socket, _IS_HELD, is_confirmed(row.call_id)]
             if keeps_backoff:
-                is_early = own, row.reason == HoldReason.RETRY, row.due_at > now
+                is_early = of_socket, row.reason == HoldReason.RETRY, row.due_at > now
                 waiting = row.select(row.limit_partition).where(*is_early)
                 leaving.append(row.limit_partition.not_in(waiting))
             first = select(database, [row.call_id], *leaving, order=[row.seq], limit=_MOST_RELEASED)
             released = release_held(database, [id_ for (id_,) in first])
-        # The others pass their places to the calls of sockets that share the limit, or remember a rate.
+        # The others pass their places to the calls of sockets that share the limit, or remember a
+        # rate.
         is_spent = row.reason == ENDED, row.next_start <= now
-        delete(database, row, own, *is_spent, SQL(IS_LAST))
+        delete(database, row, of_socket, *is_spent, SQL(IS_LAST))
         return len(released)
 
 
@@ -178,10 +189,14 @@ def _selection(query: HeldQuery) -> list[Any]:
     network = query.network
     where: list[Any] = [_IS_HELD]
     where += within(row, socket=query.socket, queue=query.queue, reason=query.reason or "")
-    where += [row.socket > f"{network}.", row.socket < f"{network}/"] if network else []
-    where += [] if query.partition is None else [row.partition == query.partition]
-    where += [] if query.ids is None else [row.call_id.in_(sorted(query.ids))]
-    where += [row.due_at <= query.due_before] if query.due_before else []
+    if network:
+        where += [row.socket > f"{network}.", row.socket < f"{network}/"]
+    if query.partition is not None:
+        where.append(row.partition == query.partition)
+    if query.ids is not None:
+        where.append(row.call_id.in_(sorted(query.ids)))
+    if query.due_before:
+        where.append(row.due_at <= query.due_before)
     if query.reason is HoldReason.APPROVAL:  # nobody can decide at a removed socket
         where.append(row.socket.in_(SocketRow.select(SocketRow.queue)))
     if query.run_id:
@@ -217,12 +232,12 @@ def lock_held(database: Database, sockets: Iterable[str]) -> None:
 
 def insert_held(database: Database, calls: Sequence[tuple[HeldCall, int]]) -> None:
     """Write calls with their turns, in this order; those that have a row are skipped."""
-    for some in chunks_by_size([_row(call, turn) for call, turn in calls], -1):
-        insert_new(database, "held_call", _COLUMNS, some)
+    for chunk in chunks_by_size([_row(call, turn) for call, turn in calls], -1):
+        insert_new(database, "held_call", _COLUMNS, chunk)
 
 
 def chunks_by_size(rows: Sequence[Row], payload: int) -> list[Sequence[Row]]:
-    """Return rows in chunks that fit into one statement; `payload` is the position of their long column."""
+    """Return rows in chunks that fit into one statement; `payload` indexes their long column."""
     largest = max((len(row[payload]) for row in rows), default=0) or 1
     return chunks(rows, max(1, _MOST_WRITTEN // largest))
 
@@ -243,7 +258,7 @@ def _remove(database: Database, ids: Collection[str]) -> list[HeldCall]:
     """Delete held calls, and return those that were still held; the calls behind them continue."""
     row = HeldCallRow
     removed = []
-    parts = [(row.call_id.in_(some), _IS_HELD) for some in chunks(sorted(ids))]
+    parts = [(row.call_id.in_(chunk), _IS_HELD) for chunk in chunks(sorted(ids))]
     lock_held(
         database, {name for where in parts for (name,) in select(database, [row.socket], *where)}
     )
@@ -251,16 +266,20 @@ def _remove(database: Database, ids: Collection[str]) -> list[HeldCall]:
         removed += database.rows(row.select(*_fields(with_payload=True), row.seq).where(*where))
         update(database, row, [*where, _HAS_SUCCESSORS], reason=ENDED, due_at=0, message=None)
         delete(database, row, *where)
-    return [_held_call(found[:-1]) for found in sorted(removed, key=lambda found: found[-1])]
+    return [
+        _held_call(columns_and_seq[:-1])
+        for columns_and_seq in sorted(removed, key=lambda columns_and_seq: columns_and_seq[-1])
+    ]
 
 
 def release_held(
     database: Database, ids: Collection[str], target: str | None = "", *, is_decided: bool = False
 ) -> list[Outgoing]:
-    """Move held calls to the outbox, for a queue or for those that they came from; return their messages.
+    """Move held calls to the outbox, for a queue or for their own ones; return their messages.
 
-    With the target None they are deleted. Of two transactions that release a call, only one gets it.
-    `is_decided` means that they are calls of approvals, whose workers are to carry out the decision.
+    With the target None they are deleted. Of two transactions that release a call, only one gets
+    it. `is_decided` means that they are calls of approvals, whose workers are to carry out the
+    decision.
     """
     calls = _remove(database, ids)
     back = [Outgoing(queue=QueueName(target or call.queue), message=call.message) for call in calls]
@@ -274,13 +293,13 @@ def release_held(
 
 
 def _withdraw_approvals(database: Database, calls: Sequence[HeldCall]) -> None:
-    """Record that removed calls no longer wait for a decision: from now on they end like any queued call."""
-    for some in chunks([call.message.id for call in calls if call.reason is HoldReason.APPROVAL]):
-        update(database, CallRow, [CallRow.id.in_(some), is_waiting()], status=CallStatus.QUEUED)
+    """Record that removed calls no longer await a decision; they now end like any queued call."""
+    for chunk in chunks([call.message.id for call in calls if call.reason is HoldReason.APPROVAL]):
+        update(database, CallRow, [CallRow.id.in_(chunk), is_waiting()], status=CallStatus.QUEUED)
 
 
 def is_waiting() -> Any:
-    """Return the condition that a call waits, in a form that does not use the index of all waiting calls."""
+    """Return the condition that a call waits, in a form that avoids the index of waiting calls."""
     return CallRow.status.concat("") == CallStatus.WAITING.value
 
 

@@ -1,7 +1,8 @@
 """Joins by a field combine values of several runs, of which one continues.
 
-If the last value belongs to another run, the call starts from a new message in the run that continues, which
-goes through the outbox. An event on each value names that call, so that traces lead from one run to the other.
+If the last value belongs to another run, the call starts from a new message in the run that
+continues, which goes through the outbox. An event on each value names that call, so that traces
+lead from one run to the other.
 """
 
 from __future__ import annotations
@@ -31,7 +32,7 @@ def write_across_runs(
     fired: dict[CallId, list[Contribution]],
     spent: set[str],
 ) -> None:
-    """Do the same as `write`, after moving the values in `fired` to the calls that continue their runs."""
+    """Do as `write`, after moving the values in `fired` to the calls that continue their runs."""
     started: list[tuple[CallId, Call, Outgoing]] = []
     events: list[Event] = []
     for arrival in fresh.values():
@@ -43,43 +44,63 @@ def write_across_runs(
         if arrival.mode == "zip" and main.message.run_id != call.run_id:
             call, outgoing = _continuation(call, main)
             started.append((arrival.call.id, call, outgoing))
-            fired[call.id], fired[arrival.call.id] = used, []
+            fired[call.id] = used
+            fired[arrival.call.id] = []
         events += _links(database, call, used)
     write(database, fresh, fired, spent)
     if started:
         write_calls(database, [call for _, call, _ in started])
-        for some in chunks([call.parent for _, call, _ in started]):
-            update(database, CallRow, [CallRow.id.in_(some)], outputs=1)
+        for chunk in chunks([call.parent for _, call, _ in started]):
+            update(database, CallRow, [CallRow.id.in_(chunk)], outputs=1)
         put(database, [(owner, outgoing) for owner, _, outgoing in started])
     write_events(database, events)
 
 
 def _continuing(used: Sequence[Contribution]) -> Slot:
-    """Return the value whose run continues: the first that came from a canvas or over a plug, or else the first."""
+    """Return the value whose run continues: the first from a canvas or plug, or else the first."""
     slots = (slot for _, slot in used)
     return min(slots, key=lambda slot: (not slot.message.canvas, not slot.message.plug))
 
 
 def _continuation(last: Call, main: Slot) -> tuple[Call, Outgoing]:
-    """Return the record and the message of the call that follows a value; the queue has the name of its socket."""
+    """Return the record and the message of the call that follows a value.
+
+    The queue of the message has the name of the socket.
+    """
     value = main.message
     message = value.child(
-        child_call_id(value.id, JOINED_BY, 0), value, argument=main.argument,
-        hops=value.hops, gathers=value.gathers, canvas=value.canvas, sent_at=last.received_at,
-    )  # fmt: skip
+        child_call_id(value.id, JOINED_BY, 0),
+        value,
+        argument=main.argument,
+        hops=value.hops,
+        gathers=value.gathers,
+        canvas=value.canvas,
+        sent_at=last.received_at,
+    )
     call = call_of(
-        message, network=last.network, socket=last.socket, status=CallStatus.QUEUED,
-        worker="", agent="", outputs=0,
-    )  # fmt: skip
+        message,
+        network=last.network,
+        socket=last.socket,
+        status=CallStatus.QUEUED,
+        worker="",
+        agent="",
+        outputs=0,
+    )
     return call, Outgoing(queue=main.socket, message=message)
 
 
 def _links(database: Database, call: Call, used: Sequence[Contribution]) -> list[Event]:
     """Return the events that connect a call with its values of other runs, in both directions."""
     link = Event(
-        id=0, at=database.clock.now(), kind="call", object=call.id, action=JOINED_WITH, note="",
-        network=call.network, run_id=call.run_id,
-    )  # fmt: skip
+        id=0,
+        at=database.clock.now(),
+        kind="call",
+        object=call.id,
+        action=JOINED_WITH,
+        note="",
+        network=call.network,
+        run_id=call.run_id,
+    )
     events = []
     for value, slot in used:
         if (run_id := slot.message.run_id) != call.run_id:

@@ -34,12 +34,14 @@ _ENDED = (
     f"SELECT id FROM call WHERE id = {{0}} AND status IN ({_OVER})"
     f" AND (NOT {IS_UNRUN} OR substr(error, 1, {len(JOIN_TIMEOUT) + 1}) = '{JOIN_TIMEOUT}:')"
 )
-"""A timeout is the outcome of a value, though no worker records it: only a retry lets it wait again."""
+"""A timeout is a value's outcome, though no worker records it: only a retry lets it wait again."""
 CLOSE = (
-    f"UPDATE call SET status = '{CallStatus.JOINED}', finished_at = {{}}, failure = NULL, error = ''"
-    f" WHERE (status = '{CallStatus.WAITING}' OR substr(error, 1, {len(REMOVED) + 1}) = '{REMOVED}:') AND id IN"
+    f"UPDATE call SET status = '{CallStatus.JOINED}', finished_at = {{}}, failure = NULL, "
+    "error = ''"
+    f" WHERE (status = '{CallStatus.WAITING}' OR substr(error, 1, "
+    f"{len(REMOVED) + 1}) = '{REMOVED}:') AND id IN"
 )
-"""Marks calls whose values were used by another call; the plug that gathered them may have been replaced."""
+"""Marks calls whose values another call used; the plug that gathered them may be replaced."""
 
 T = TypeVar("T")
 
@@ -60,7 +62,7 @@ def slot_of(socket: QueueName, key: str, argument: str, message: Any) -> Slot:
 
 
 def _row(slot: Slot) -> dict[str, Any]:
-    """Return the columns of a value; its content type has a column of its own, which is required."""
+    """Return the columns of a value; its content type has a separate, required column."""
     return structs.asdict(slot) | {"content_type": slot.message.content_type}
 
 
@@ -75,10 +77,10 @@ def find_answered(database: Database, calls: Sequence[str]) -> dict[CallId, list
     fired = sorted(look_up(database, _FIRED, looks), key=itemgetter(0, 1))
     for call, _, *values in fired:
         used.setdefault(call, []).append(slot_of(*values))
-    found: dict[CallId, list[Slot] | None] = {}
+    answered: dict[CallId, list[Slot] | None] = {}
     for query in (_WAITING, _ENDED):
-        found |= dict.fromkeys(id_ for (id_,) in look_up(database, query, looks))
-    return found | used
+        answered |= dict.fromkeys(id_ for (id_,) in look_up(database, query, looks))
+    return answered | used
 
 
 def write(
@@ -133,7 +135,7 @@ def take(database: Database, calls: Sequence[str]) -> None:
 def close(database: Database, calls: Sequence[str]) -> None:
     """Mark waiting calls whose values were used by another call."""
     now = micros(database.clock.now())
-    one = database.driver.parameter
-    for some in chunks(calls):
-        marks = ",".join([one] * len(some))
-        database.execute(f"{CLOSE.format(one)} ({marks})", [now, *some])
+    mark = database.driver.parameter
+    for chunk in chunks(calls):
+        marks = ",".join([mark] * len(chunk))
+        database.execute(f"{CLOSE.format(mark)} ({marks})", [now, *chunk])

@@ -95,15 +95,20 @@ class Joins(Repository):
         return known | {id_: [slot for _, slot in used] or None for id_, used in fired.items()}
 
     def continuations(self, arrivals: Iterable[Arrival]) -> list[Outgoing]:
-        """Return the messages in the outbox that these values, which have arrived, send to other runs or as absences."""
+        """Return the outbox messages that these values send to other runs or as absences."""
         owners = [arrival.call.id for arrival in arrivals if arrival.field or arrival.absences]
         return self._unsent(owners) if owners else []
 
     @reading
     def _unsent(self, owners: Sequence[str]) -> list[Outgoing]:
-        found = load_unsent(self.database, owners).items()
+        unsent = load_unsent(self.database, owners).items()
         # As repeats: a value that is delivered again may find a message that was published.
-        return [sent.as_repeat() for id_, some in found for sent in some if sent.message.id != id_]
+        return [
+            sent.as_repeat()
+            for id_, messages in unsent
+            for sent in messages
+            if sent.message.id != id_
+        ]
 
     @reading
     def find_values(self, calls: Sequence[str]) -> list[CallId]:
@@ -113,11 +118,11 @@ class Joins(Repository):
 
     @reading
     def find_fired(self, calls: Sequence[str]) -> set[str]:
-        """Return those of these calls that have completed a join or gather, and still have its values."""
+        """Return those of these calls that completed a join or gather and still have its values."""
         return {id_ for (id_,) in look_up(self.database, _FIRED, [(call,) for call in calls])}
 
     def links(self, calls: Sequence[str], action: str) -> list[tuple[str, str]]:
-        """Return the pairs of one of these calls and a call of another run, by `JOINED_BY` or `JOINED_WITH`."""
+        """Pair these calls with calls of other runs, by `JOINED_BY` or `JOINED_WITH`."""
         with suppress(StateDenied):  # an account that may only call
             return self._links([(call, action) for call in calls])
         return []
@@ -138,11 +143,13 @@ class Joins(Repository):
     def piles(
         self, network: str = "", socket: str = "", limit: int = 1000, *, keys: Sequence[str] = ()
     ) -> list[WaitingValues]:
-        """Return the number of waiting values for each argument of each join, or of some, oldest join first.
+        """Count the waiting values of each argument of each join, or of some; oldest join first.
 
         `socket` is `network.processor.socket`. Values of gathers are omitted: see `gatherings`.
         """
-        where = [*_inside(SlotRow, network, socket), *([SlotRow.key.in_(keys)] if keys else [])]
+        where = _inside(SlotRow, network, socket)
+        if keys:
+            where.append(SlotRow.key.in_(keys))
         try:
             return self._piles(where, limit, fn.MIN(SlotRow.field))
         except StateDenied:  # payloads are hidden
@@ -167,13 +174,16 @@ class Joins(Repository):
     def incomplete(
         self, network: str, before: datetime, *, runs: str = "", without: Collection[str] = ()
     ) -> list[IncompleteJoins]:
-        """Count by socket the joins and gathers with a value that has waited since `before`, in a network or in all.
+        """Count by socket the joins and gathers with a value that has waited since `before`.
 
-        Without a key, each waiting value is the beginning of a join. `runs` selects the joins by run in whose run
-        a call has `failed`, or all calls have `ended`. The sockets `without` are omitted.
+        An empty `network` means all.
+        Without a key, each waiting value is the beginning of a join. `runs` selects the joins by
+        run in whose run a call has `failed`, or all calls have `ended`. The sockets `without` are
+        omitted.
         """
         join = Case(None, [(SlotRow.key == "", SlotRow.call_id)], SlotRow.key)
-        # As a subquery, the call is found by its ID: the planner cannot start with all waiting calls.
+        # As a subquery, the call is found by its ID: the planner cannot start with all waiting
+        # calls.
         call = CallRow.select(CallRow.at).where(
             CallRow.id == SlotRow.call_id, CallRow.status == CallStatus.WAITING
         )
@@ -196,7 +206,7 @@ class Joins(Repository):
         )
         where = [*_inside(GatheringRow, network, socket), ~GatheringRow.key.contains("/")]
         rows = self.database.rows(query.where(*where).limit(limit))
-        return [found for row in rows if (found := self._load_gathering(*row)) is not None]
+        return [gathering for row in rows if (gathering := self._load_gathering(*row)) is not None]
 
     def _load_gathering(
         self, socket: QueueName, key: str, arrived: int, total: int
@@ -208,12 +218,14 @@ class Joins(Repository):
         if not rows:
             return None
         message, at = rows[0]
-        own = [gather for gather in message.gathers if key.endswith(f":{gather.call_id}")]
+        tickets = [gather for gather in message.gathers if key.endswith(f":{gather.call_id}")]
         # Earlier releases do not store it.
-        total = total or max((gather.total for gather in own), default=0)
+        total = total or max((gather.total for gather in tickets), default=0)
         if total == UNKNOWN_TOTAL:
             return Gathering(socket=socket, key=key, arrived=arrived, total=None, oldest_at=at)
-        if any(_is_of_stream(message, ticket) for ticket in own):  # its end has the last position
+        if any(
+            _is_of_stream(message, ticket) for ticket in tickets
+        ):  # its end has the last position
             arrived = max(0, arrived - 1)
             total -= 1
         return Gathering(
@@ -229,16 +241,19 @@ class Joins(Repository):
 
 
 def _under_present_names(database: Database, arrivals: Sequence[Arrival]) -> list[Arrival]:
-    """Return values for the joins that have followed their sockets, whose workers may not know the new names yet."""
+    """Return the values with their sockets' present names, which workers may not know yet."""
     lock_socket_names(database, is_changing=False)
     rows = look_up(database, _QUEUE, sorted({(arrival.socket_id,) for arrival in arrivals}))
     names = {row[0]: row[1] for row in rows}
-    return [
-        arrival
-        if (name := names.get(arrival.socket_id, arrival.slot.socket)) == arrival.slot.socket
-        else structs.replace(arrival, slot=structs.replace(arrival.slot, socket=name))
-        for arrival in arrivals
-    ]
+    renamed = []
+    for arrival in arrivals:
+        name = names.get(arrival.socket_id, arrival.slot.socket)
+        if name == arrival.slot.socket:
+            renamed.append(arrival)
+        else:
+            slot = structs.replace(arrival.slot, socket=name)
+            renamed.append(structs.replace(arrival, slot=slot))
+    return renamed
 
 
 def _is_of_stream(message: Message, ticket: Gather) -> bool:
@@ -249,7 +264,7 @@ def _is_of_stream(message: Message, ticket: Gather) -> bool:
 
 
 def _inside(table: Any, network: str, socket: str) -> list[Any]:
-    """Return the condition that a row belongs to this network or socket (`.` is followed by `/`)."""
+    """Return the condition that a row is in this network or socket (`.` is followed by `/`)."""
     if socket:
         return [table.socket == socket]
     if network:
@@ -258,7 +273,7 @@ def _inside(table: Any, network: str, socket: str) -> list[Any]:
 
 
 def _is_in_run(state: str) -> Any:
-    """Return the condition that a call of the run has `failed`, or that nothing in it can still send a value."""
+    """Return the condition that a call of the run has `failed`, or none can still send a value."""
     other = CallRow.alias("other")
     # The concatenation keeps the planner from using the index of all calls with a status.
     status = other.status.concat("")
@@ -270,7 +285,8 @@ def _is_in_run(state: str) -> Any:
     in_run = slot.select(SQL("1")).where(slot.call_id == other.id, _is_of_one_run(slot, other))
     is_value = (status == CallStatus.WAITING.value) & fn.EXISTS(in_run)
     is_open = ~(status.in_([ended.value for ended in TERMINAL]) | is_value)
-    # A queued call has no record, but its parent counts it. Without a first call, some are not recorded.
+    # A queued call has no record, but its parent counts it. Without a first call, some are not
+    # recorded.
     has_parent = Case(None, [((other.parent != "") & (other.replays == ""), 1)], 0)
     has_ended = (
         (fn.SUM(Case(None, [(is_open, 1)], 0)) == 0)
@@ -293,7 +309,10 @@ def _no_gather() -> Any:
 
 
 def take_expired(database: Database, calls: Sequence[str]) -> list[ExpiredValue]:
-    """Remove these values, each with the first values of the other arguments of its join; return the unused ones."""
+    """Remove these values, and return the unused ones.
+
+    Each is removed together with the first values of the other arguments of its join.
+    """
     looks = [(call,) for call in calls]
     lock_places(database, {(socket, key) for socket, key, *_ in look_up(database, _PLACE, looks)})
     rows = look_up(database, _PLACE, looks)  # again: a worker may have used some before the lock
@@ -379,16 +398,16 @@ def _waiting_values(database: Database, arrivals: Iterable[Arrival]) -> Queues:
             replaced.add((*place, arrival.slot.argument))
     for place in _places_with_optional(database, names):
         names[place].update(_arguments(database, place))
-    found: Queues = {place: {} for place in names}
+    waiting: Queues = {place: {} for place in names}
     limits = [
         (*place, name, _ALL if (*place, name) in replaced else most[place])
         for place in names
         for name in names[place]
     ]
     for call, slot in _first(database, limits):
-        queues = found[slot.socket, slot.key]
+        queues = waiting[slot.socket, slot.key]
         queues.setdefault(slot.argument, deque()).append((call, slot))
-    return found
+    return waiting
 
 
 def _places_with_optional(database: Database, names: Mapping[Place, set[str]]) -> set[Place]:

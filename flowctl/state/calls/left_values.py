@@ -1,7 +1,7 @@
 """Values that waited in a join when its socket was removed.
 
-They stay in the join, so that they continue in their order if the socket returns. Until then they count as the
-first messages of the queue of that socket, and users can move or purge them.
+They stay in the join, so that they continue in their order if the socket returns. Until then they
+count as the first messages of the queue of that socket, and users can move or purge them.
 """
 
 from __future__ import annotations
@@ -71,7 +71,7 @@ class LeftValues(Repository):
 
     @writing
     def take_out(self, ids: Sequence[str], target: str | None) -> list[Outgoing]:
-        """Move values to the outbox for a queue, or delete them if it is None; return their messages."""
+        """Move values to the outbox for a queue, or delete them for None; return their messages."""
         database = self.database
         chosen = SlotRow.call_id.in_(ids)
         lock_places(database, set(select(database, [SlotRow.socket, SlotRow.key], chosen)))
@@ -89,18 +89,18 @@ class LeftValues(Repository):
     def delete_used(self, sockets: Sequence[str]) -> None:
         """Delete what the `latest` joins of these removed sockets have kept for further calls."""
         is_removed = SlotRow.socket.not_in(SocketRow.select(SocketRow.queue))
-        for some in chunks(sockets):
-            forget_used_values(self.database, SlotRow.socket.in_(some) & is_removed)
+        for chunk in chunks(sockets):
+            forget_used_values(self.database, SlotRow.socket.in_(chunk) & is_removed)
 
     @writing
     def end_late(self, socket: str) -> None:
-        """End the calls of values that a worker stored after their socket was removed, unless it is back."""
+        """End the calls of values stored after their socket was removed, unless it is back."""
         if not count(self.database, SocketRow, SocketRow.queue == socket):
             end_waits(self.database, socket)
 
 
 def _as_sent(slot: Slot) -> Message:
-    """Return the message of a value so that it finds its place again without the queue of its plug."""
+    """Return the message of a value so that it finds its place again without its plug's queue."""
     if is_gathered_value(slot.message) or slot.message.content_type == ABSENT:
         return slot.message
     return structs.replace(slot.message, argument=slot.argument)

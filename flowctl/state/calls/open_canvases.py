@@ -25,17 +25,20 @@ class OpenCanvases(Repository):
     def page(self, after: str = "") -> list[Canvas]:
         """Return some of them in the order of their IDs, beginning after this one."""
         rows = select(
-            self.database, [CanvasRow.canvas, CanvasRow.id], CanvasRow.id > after,
-            order=[CanvasRow.id], limit=_PAGE,
-        )  # fmt: skip
+            self.database,
+            [CanvasRow.canvas, CanvasRow.id],
+            CanvasRow.id > after,
+            order=[CanvasRow.id],
+            limit=_PAGE,
+        )
         return [canvas for canvas, _ in rows]
 
     @reading
     def find(self, ids: Sequence[str]) -> list[Canvas]:
         """Return the canvases that these calls represent."""
         fields = [CanvasRow.canvas, CanvasRow.id]
-        found = (select(self.database, fields, CanvasRow.id.in_(some)) for some in chunks(ids))
-        return [canvas for rows in found for canvas, _ in rows]
+        parts = (select(self.database, fields, CanvasRow.id.in_(chunk)) for chunk in chunks(ids))
+        return [canvas for rows in parts for canvas, _ in rows]
 
     @reading
     def steps(self, canvases: Sequence[Canvas]) -> dict[CallId, list[OpenStep]]:
@@ -44,39 +47,46 @@ class OpenCanvases(Repository):
         patterns = self._patterns(ids)
         arrived = self._arrived(ids)
         failed = self._failed(ids)
-        found = [
-            Progress(own, patterns[own.id], arrived[own.id], failed[own.id]) for own in canvases
+        progresses = [
+            Progress(canvas, patterns[canvas.id], arrived[canvas.id], failed[canvas.id])
+            for canvas in canvases
         ]
-        statuses = self._statuses([id_ for own in found for id_ in own.deciding_calls()])
-        return {own.canvas.id: list(open_steps(own, statuses)) for own in found}
+        statuses = self._statuses(
+            [id_ for progress in progresses for id_ in progress.deciding_calls()]
+        )
+        return {progress.canvas.id: list(open_steps(progress, statuses)) for progress in progresses}
 
     def _patterns(self, ids: Sequence[str]) -> defaultdict[str, dict[Path, tuple[int, int]]]:
         row = CanvasNodeRow
         fields = (row.canvas, row.path, row.total, row.arrived)
-        found = defaultdict[str, dict[Path, tuple[int, int]]](dict)
-        for some in chunks(ids):
-            for canvas, path, total, arrived in select(self.database, fields, row.canvas.in_(some)):
-                found[canvas][read_path(path) or ()] = (total, arrived)
-        return found
+        patterns = defaultdict[str, dict[Path, tuple[int, int]]](dict)
+        for chunk in chunks(ids):
+            for canvas, path, total, arrived in select(
+                self.database, fields, row.canvas.in_(chunk)
+            ):
+                patterns[canvas][read_path(path) or ()] = (total, arrived)
+        return patterns
 
     def _arrived(self, ids: Sequence[str]) -> defaultdict[str, set[Path]]:
         row = CanvasSlotRow
         fields = (row.canvas, row.path, row.position)
-        found = defaultdict[str, set[Path]](set)
-        for some in chunks(ids):
-            for canvas, path, position in select(self.database, fields, row.canvas.in_(some)):
-                found[canvas].add((*(read_path(path) or ()), position))
-        return found
+        branches = defaultdict[str, set[Path]](set)
+        for chunk in chunks(ids):
+            for canvas, path, position in select(self.database, fields, row.canvas.in_(chunk)):
+                branches[canvas].add((*(read_path(path) or ()), position))
+        return branches
 
     def _failed(self, ids: Sequence[str]) -> defaultdict[str, set[Path]]:
         row = CanvasFailureRow
-        found = defaultdict[str, set[Path]](set)
-        for some in chunks(ids):
-            for canvas, path in select(self.database, (row.canvas, row.path), row.canvas.in_(some)):
-                found[canvas].add(read_path(path) or ())
-        return found
+        failures = defaultdict[str, set[Path]](set)
+        for chunk in chunks(ids):
+            for canvas, path in select(
+                self.database, (row.canvas, row.path), row.canvas.in_(chunk)
+            ):
+                failures[canvas].add(read_path(path) or ())
+        return failures
 
     def _statuses(self, ids: Sequence[str]) -> dict[CallId, CallStatus]:
         fields = (CallRow.id, CallRow.status)
-        found = (select(self.database, fields, CallRow.id.in_(some)) for some in chunks(ids))
-        return {id_: status for rows in found for id_, status in rows}
+        parts = (select(self.database, fields, CallRow.id.in_(chunk)) for chunk in chunks(ids))
+        return {id_: status for rows in parts for id_, status in rows}

@@ -33,7 +33,7 @@ class OpenStep:
     queue: QueueName
     """That of its socket, under the name that it had when the canvas started."""
     path: Path | None = None
-    """Its position, if its message was sent; None while it waits for an earlier step, or for a retry."""
+    """Its position, if its message was sent; None while it awaits an earlier step or a retry."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,7 +51,9 @@ class Progress:
         """Yield the calls whose statuses `open_steps` needs."""
         for path in self.patterns:
             node = at(self.canvas.program, path)
-            for index in range(len(node.steps)) if isinstance(node, Pipeline) else ():
+            if not isinstance(node, Pipeline):
+                continue
+            for index in range(len(node.steps)):
                 step = place_id(self.canvas.id, (*path, index))
                 yield from (step, place_id(step, (0,)), result_id(step))
 
@@ -67,7 +69,7 @@ def open_steps(progress: Progress, statuses: Mapping[CallId, CallStatus]) -> Ite
             continue
         started, later = _open_children(progress, statuses, path, node)
         waiting += [((*path, index), at(node, (index,))) for index in reversed(started)]
-        for _, inner in (found for child in later for found in nodes(child)):
+        for _, inner in (descendant for child in later for descendant in nodes(child)):
             if isinstance(inner, Step):
                 yield OpenStep(canvas.queue_of(inner))
 
@@ -75,7 +77,7 @@ def open_steps(progress: Progress, statuses: Mapping[CallId, CallStatus]) -> Ite
 def _open_children(
     progress: Progress, statuses: Mapping[CallId, CallStatus], path: Path, node: Node
 ) -> tuple[list[int], tuple[Node, ...]]:
-    """Return the indexes of the children that have started and not ended, and the children that start later."""
+    """Return the indexes of started, unfinished children, and the children that start later."""
     if path not in progress.patterns:
         return [], children(node)
     if isinstance(node, Pipeline):
@@ -91,7 +93,7 @@ def _open_children(
 def _position(
     progress: Progress, statuses: Mapping[CallId, CallStatus], path: Path, node: Pipeline
 ) -> int:
-    """Return the index of the step that a pipeline waits for; the records of earlier ones may have expired."""
+    """Return the index of the step that a pipeline awaits; earlier records may have expired."""
     for index in reversed(range(len(node.steps))):
         step = place_id(progress.canvas.id, (*path, index))
         if step in statuses:

@@ -46,19 +46,19 @@ class Outbox(Repository):
 
     @reading
     def unsent_owners(self, queues: Collection[str]) -> dict[str, str]:
-        """Return the call that sends each unconfirmed message for these queues, by the ID of the message."""
+        """Return the call that sends each unconfirmed message for these queues, by message ID."""
         fields = (OutboxRow.message_id, OutboxRow.owner)
         rows = select(self.database, fields, OutboxRow.queue.in_(sorted(queues)))
         return {row[0]: row[1] for row in rows}
 
     @reading
     def busy_queues(self, queues: Collection[str]) -> set[str]:
-        """Return those of these queues for which a message is unconfirmed, or is claimed by a long call."""
-        found: set[str] = set()
+        """Return those of these queues with a message that is unconfirmed, or claimed by a call."""
+        busy: set[str] = set()
         for column in (OutboxRow.queue, CallOwnerRow.queue):
             query = column.model.select(column).distinct()
-            found |= {queue for (queue,) in self.database.rows(query)}
-        return found.intersection(queues)
+            busy |= {queue for (queue,) in self.database.rows(query)}
+        return busy.intersection(queues)
 
     @reading
     def list_unsent(
@@ -66,8 +66,8 @@ class Outbox(Repository):
     ) -> list[Outgoing]:
         """Return messages committed before `older_than` and not confirmed since.
 
-        Those for the queues `without` are omitted, and those that a worker still sends or runs: it has
-        leased the call that sends them, or the call that they are.
+        Those for the queues `without` are omitted, and those that a worker still sends or runs: it
+        has leased the call that sends them, or the call that they are.
         """
         where = [OutboxRow.created_at < older_than]
         where += [
@@ -81,7 +81,7 @@ class Outbox(Repository):
 
     @idempotent_writing
     def add_sent(self, sender: Finished) -> list[Outgoing]:
-        """Record what a running call has sent, and return the messages; not those that it had sent before."""
+        """Record what a running call has sent, and return the messages that are new."""
         parents = {call.id: call.parent for call in sender.sent}
         # Repeats of keys are recognised by `record_sent_calls`.
         plain = [(sent.message.id,) for sent in sender.outgoing if not sent.message.keyed]
@@ -120,23 +120,23 @@ class Outbox(Repository):
 
 def load_unsent(database: Database, owners: Sequence[str]) -> dict[CallId, list[Outgoing]]:
     """Return the unconfirmed messages that these calls send, oldest first."""
-    found: dict[CallId, list[Outgoing]] = {}
+    unsent: dict[CallId, list[Outgoing]] = {}
     if owners:
         fields = (OutboxRow.owner, *_MESSAGE)
         order = (OutboxRow.created_at,)
         rows = select(database, fields, OutboxRow.owner.in_(owners), order=order)
         for owner, queue, outgoing in rows:
-            found.setdefault(owner, []).append(_message(queue, outgoing))
-    return found
+            unsent.setdefault(owner, []).append(_message(queue, outgoing))
+    return unsent
 
 
 def _message(queue: str, outgoing: Outgoing) -> Outgoing:
-    """Return a message for the queue of its row: accounts can only add rows for queues of their networks."""
+    """Return a message for the queue of its row: accounts add rows only for their networks."""
     return structs.replace(outgoing, queue=queue)
 
 
 def put(database: Database, messages: Sequence[tuple[str, Outgoing]]) -> None:
-    """Write messages with their owners; existing ones are unchanged. Those with a delay become timers."""
+    """Write messages with their owners, leaving existing ones; delayed ones become timers."""
     if delayed := [outgoing for _, outgoing in messages if outgoing.delay]:
         put_timers(database, timers_of(delayed, server_time(database)))
         messages = [(owner, outgoing) for owner, outgoing in messages if not outgoing.delay]
@@ -160,15 +160,23 @@ def _timer_row(timer: Timer) -> tuple[object, ...]:
     message = timer.message
     pointer = read_pointer(message.canvas) if message.canvas else None
     return (
-        message.id, message.attempt, timer.queue, micros(timer.due_at), timer.place,
-        int(is_trash(timer.queue)), message.run_id, pointer.canvas if pointer else "", encode(message),
-    )  # fmt: skip
+        message.id,
+        message.attempt,
+        timer.queue,
+        micros(timer.due_at),
+        timer.place,
+        int(is_trash(timer.queue)),
+        message.run_id,
+        pointer.canvas if pointer else "",
+        encode(message),
+    )
 
 
 def is_confirmed(message_id: Any) -> Any:
     """Return the condition that the sender of a message has deleted it from the outbox.
 
-    Only then may the message be put there again: the row would be the same, and the sender would delete it.
+    Only then may the message be put there again: the row would be the same, and the sender would
+    delete it.
     """
     return ~fn.EXISTS(OutboxRow.select(SQL("1")).where(OutboxRow.message_id == message_id))
 

@@ -5,9 +5,10 @@
                    │         └─────────┤ returned by its worker, or the lease has ended
                    └────── retry ◄─────┘ only with a concurrency of 1
 
-Workers store every call of such a socket, and take those whose turn has come. A call has its place in its
-partition from `fair` to `ended`, which the commit of its outcome writes. Whatever may let a partition continue
-sets `due_at` of one of its rows, so the next `take` continues it, in whichever worker.
+Workers store every call of such a socket, and take those whose turn has come. A call has its place
+in its partition from `fair` to `ended`, which the commit of its outcome writes. Whatever may let a
+partition continue sets `due_at` of one of its rows, so the next `take` continues it, in whichever
+worker.
 """
 
 from __future__ import annotations
@@ -90,13 +91,15 @@ _IS_USED = " OR ".join(map(_EXISTS.format, ("> 'ended'", "= 'debounce'")))
 """In the alphabet, `fair`, `limit`, `retry` and `running` follow `ended`."""
 _HIGHEST = (
     "(SELECT MIN(other.priority) FROM held_call AS other WHERE other.reason = 'limit'"
-    " AND other.limit_name = held_call.limit_name AND other.limit_partition = held_call.limit_partition"
+    " AND other.limit_name = held_call.limit_name "
+    "AND other.limit_partition = held_call.limit_partition"
     " AND other.socket = held_call.socket)"
 )
 """The rank of the first call that waits for a place in the partition of a row."""
 _OUTLOOK = f"SELECT {{0}}, {_IS_READY}, {_IS_USED}, (SELECT due_at {_OWN_DUE} LIMIT 1)"
 _LEASES = (
-    "SELECT DISTINCT lease, expires_at FROM held_call LEFT JOIN call_owner ON call_owner.call_id = lease"
+    "SELECT DISTINCT lease, expires_at "
+    "FROM held_call LEFT JOIN call_owner ON call_owner.call_id = lease"
     " WHERE socket = {0} AND reason = 'running'"
 )
 _WAITING = (
@@ -104,7 +107,8 @@ _WAITING = (
     " WHERE socket = {0} AND reason = 'fair' LIMIT 100000) AS ready), "
 ) + _IS_USED
 _LENGTH = (
-    "SELECT {0}, (SELECT COUNT(*) FROM (SELECT 1 FROM held_call WHERE queue = {0} AND reason <> 'ended'"
+    "SELECT {0}, (SELECT COUNT(*) FROM (SELECT 1 FROM held_call WHERE queue = {0} "
+    "AND reason <> 'ended'"
     " AND reason IN ('debounce', 'limit', 'fair') LIMIT {1}) AS held)"
 )
 _NEVER = 2**62
@@ -140,7 +144,7 @@ class _Due(NamedTuple):
 
 
 class Partitions(Repository):
-    """The held calls of sockets with partitions. `now` is the time of the server unless it is given."""
+    """The held calls of sockets with partitions; `now` defaults to the time of the server."""
 
     @idempotent_writing
     def hold(
@@ -170,9 +174,9 @@ class Partitions(Repository):
         ids = [message.id for message in messages]
         held = {
             id_
-            for some in chunks(ids)
+            for chunk in chunks(ids)
             for (id_,) in select(
-                self.database, [column], column.in_(some), SQL("reason <> 'ended'")
+                self.database, [column], column.in_(chunk), SQL("reason <> 'ended'")
             )
         }
         return held | _have_run(self.database, messages, ids)
@@ -204,8 +208,8 @@ class Partitions(Repository):
     ) -> Taken:
         """Continue the partitions that are due, and give calls to the holder of a lease.
 
-        Each room is filled by priority, down to `rank`, and then from its sockets in turn. Calls that have expired
-        need no room.
+        Each room is filled by priority, down to `rank`, and then from its sockets in turn. Calls
+        that have expired need no room.
         """
         database = self.database
         lock_held(database, sockets)
@@ -221,7 +225,7 @@ class Partitions(Repository):
 
     @idempotent_writing
     def give_back(self, sockets: Collection[str], lease: str, kept: Collection[int]) -> None:
-        """Let the calls under a lease wait for an executor again, in their turn, except the rows `kept`."""
+        """Let the calls under a lease await an executor again, in turn, except the rows `kept`."""
         lock_held(self.database, sockets)
         others = SQL(f"NOT {seq_in(self.database, kept)}")
         _return(self.database, sockets, [lease], others, starts=HeldCallRow.starts - 1)
@@ -234,11 +238,11 @@ class Partitions(Repository):
 
     @reading
     def paused_partners(self, sockets: Sockets) -> set[str]:
-        """Return the paused sockets, and those of paused processors, that share a limit with one of these."""
+        """Return the paused sockets, and those of paused processors, that share these limits."""
         return paused_sockets(self.database, _shared_limits(sockets)).difference(sockets)
 
     def free_places_of(self, paused: Collection[str], sockets: Sockets) -> bool:
-        """Give places for which paused sockets have no executor to other calls; return whether more may be left."""
+        """Give the unused places of paused sockets to others; return whether more may be left."""
         return bool(self._unused_places(paused, sockets)) and self._free_places(paused, sockets)
 
     @reading
@@ -260,7 +264,7 @@ class Partitions(Repository):
 
     @reading
     def lapsed_leases(self, sockets: Collection[str]) -> dict[str, int | None]:
-        """Return the ended leases under which calls run, each with its expiry; None if it was released."""
+        """Return the ended leases under which calls run, with their expiry; None if released."""
         rows = look_up(self.database, _LEASES, [(socket,) for socket in sockets])
         now = micros(server_time(self.database)) if rows else 0
         return {lease: until for lease, until in rows if until is None or until < now}
@@ -273,7 +277,7 @@ class Partitions(Repository):
 
     @idempotent_writing
     def apply_changes(self, sockets: Collection[str]) -> None:
-        """Check the partitions that wait for a running call or for their rate again: their limit has changed."""
+        """Check again the partitions that await a running call or their rate: the limit changed."""
         lock_held(self.database, sockets)
         row = HeldCallRow
         where = row.socket.in_(list(sockets)), row.reason.in_([RUNNING, ENDED])
@@ -281,7 +285,7 @@ class Partitions(Repository):
 
     @reading
     def lengths(self, queues: Collection[str], most: int) -> dict[str, int]:
-        """Return how many calls from each of these queues wait for their first start, up to `most`."""
+        """Return how many calls from each of these queues await their first start, up to `most`."""
         rows = look_up(self.database, _LENGTH, [(queue, most) for queue in queues])
         return {row[0]: row[1] for row in rows}
 
@@ -310,22 +314,28 @@ def _have_run(
 ) -> set[CallId]:
     """Return those `repeats` among the messages whose attempts have ended."""
     known: dict[CallId, Known] = {}
-    for some in chunks(repeats):
-        known |= known_calls(database, some)
-    return {m.id for m in messages if m.id in known and known[m.id].covers(m.attempt)}
+    for chunk in chunks(repeats):
+        known |= known_calls(database, chunk)
+    return {
+        message.id
+        for message in messages
+        if message.id in known and known[message.id].covers(message.attempt)
+    }
 
 
 def _insert(
     database: Database, sockets: Sockets, calls: list[HeldCall], now: int, active: Collection[str]
 ) -> None:
     """Write new calls; one that finds a free place, and no call waiting for it, gets it at once."""
-    limited = [(n, call) for n, call in enumerate(calls) if call.reason is HoldReason.LIMIT]
-    limits = {(c.limit_name, c.limit_partition): sockets[c.socket].limit for _, c in limited}
+    limited = [(index, call) for index, call in enumerate(calls) if call.reason is HoldReason.LIMIT]
+    limits = {
+        (call.limit_name, call.limit_partition): sockets[call.socket].limit for _, call in limited
+    }
     places = read_places(database, limits, now)
     free = unclaimed_places(database, limits, places, now)
     doubted = {}
     higher: dict[Partition, int] = {}
-    for rank, number in sorted((rank_of(call.message.priority), n) for n, call in limited):
+    for rank, number in sorted((rank_of(call.message.priority), index) for index, call in limited):
         call = calls[number]
         if free.get(key := (call.limit_name, call.limit_partition)):
             free[key] -= 1
@@ -338,9 +348,10 @@ def _insert(
         elif key in free:  # the call that got the place may be a repeat, which is not written
             doubted[key] = limits[key]
     ready = [call for call in calls if call.reason is HoldReason.FAIR]
-    lines = [(c.socket, rank_of(c.message.priority), c.fair_partition) for c in ready]
+    lines = [(call.socket, rank_of(call.message.priority), call.fair_partition) for call in ready]
     turns = iter(next_turns(database, lines))
-    insert_held(database, [(c, next(turns) if c.reason is HoldReason.FAIR else 0) for c in calls])
+    with_turns = [(call, next(turns) if call.reason is HoldReason.FAIR else 0) for call in calls]
+    insert_held(database, with_turns)
     overtake(database, higher, now)
     fill_places(database, doubted, active, now)
 
@@ -348,22 +359,23 @@ def _insert(
 def _shared_limits(sockets: Sockets) -> dict[str, str]:
     """Return one socket for each limit with a name."""
     return {
-        name: socket for socket, spec in sockets.items()
+        name: socket
+        for socket, spec in sockets.items()
         if (name := spec.limit_name(QueueName(socket))) not in ("", socket)
-    }  # fmt: skip
+    }
 
 
 def _due_rows(database: Database, sockets: Sockets, now: int) -> list[_Due]:
-    """Return the due rows; those of other sockets have the name of one of these with the same limit."""
+    """Return the due rows; those of other sockets get the name of one of these with that limit."""
     shared = _shared_limits(sockets)
     rows = look_up(
         database, f"{_DUE}{_SHARED_DUE} LIMIT {MOST_DUE}", [(name, now) for name in shared]
     )
-    found = {row[0]: _Due(*row)._replace(socket=shared[row[3]]) for row in rows}
+    shared_rows = {row[0]: _Due(*row)._replace(socket=shared[row[3]]) for row in rows}
     rows = look_up(
         database, f"{_DUE}{_OWN_DUE} LIMIT {MOST_DUE}", [(name, now) for name in sockets]
     )
-    return list((found | {row[0]: _Due(*row) for row in rows}).values())
+    return list((shared_rows | {row[0]: _Due(*row) for row in rows}).values())
 
 
 def _continue_due(
@@ -373,11 +385,11 @@ def _continue_due(
     passed: Collection[tuple[str, str, str]],
     now: int,
 ) -> list[int]:
-    """Fill the partitions of due rows and those `passed` by a debounce; return the calls that have expired."""
+    """Fill the partitions of due rows and those `passed` by a debounce; return expired calls."""
 
     def change(statement: str, reasons: Collection[str], condition: str = "TRUE") -> None:
-        if found := [row.seq for row in due if row.reason in reasons]:
-            database.execute(f"{statement} WHERE {seq_in(database, found)} AND {condition}")
+        if selected := [row.seq for row in due if row.reason in reasons]:
+            database.execute(f"{statement} WHERE {seq_in(database, selected)} AND {condition}")
 
     update = "UPDATE held_call SET"
     expire = f"{update} reason = 'running', due_at = NULL, limit_name = ''"
@@ -412,7 +424,10 @@ def _choose(database: Database, sockets: Sequence[str], most: int, rank: int) ->
 
 
 def _use_rates(database: Database, sockets: Sockets, chosen: Sequence[Row], now: int) -> None:
-    """Count starts against the rates of their partitions; the last call of each is due at the next start."""
+    """Count starts against their partitions' rates.
+
+    The last call of each partition is due at its next start.
+    """
     rated = [
         (row[2], row[4:], limit)
         for row in chosen
@@ -462,6 +477,7 @@ def _return(
     *where: Any,
     **values: Any,
 ) -> None:
+    """Let the running calls under these leases wait for an executor again."""
     row = HeldCallRow
     where += row.socket.in_(list(sockets)), row.reason == RUNNING, row.lease.in_(list(leases))
     database.change(row.update(reason=HoldReason.FAIR, lease="", **values).where(*where))

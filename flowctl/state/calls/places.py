@@ -1,10 +1,11 @@
-"""The places and turns of partitions. All functions run in a transaction that has locked the held calls.
+"""Places and turns of partitions. All functions need a transaction that locked the held calls.
 
-Nothing is counted in a column: the places in use are the rows that have one. Each query reads a few entries of an
-index, however many calls are held.
+Nothing is counted in a column: the places in use are the rows that have one. Each query reads a few
+entries of an index, however many calls are held.
 
-The calls of a paused socket or processor have no places in a limit that it shares. They are *passed over*: the first of each
-partition is due at the time 0, so their worker continues the partition when it takes calls again.
+The calls of a paused socket or processor have no places in a limit that it shares. They are *passed
+over*: the first of each partition is due at the time 0, so their worker continues the partition
+when it takes calls again.
 """
 
 from __future__ import annotations
@@ -35,7 +36,7 @@ Partition = tuple[str, str]
 """The columns `limit_name` and `limit_partition`."""
 Limits = Mapping[Partition, PartitionLimit | None]
 Line = tuple[str, int, str]
-"""The columns `socket`, `priority` and `fair_partition`: calls that have their turns one after the other."""
+"""The columns `socket`, `priority` and `fair_partition`: calls whose turns follow each other."""
 
 _IN_PLACES = (
     "FROM held_call WHERE limit_name = {0} AND limit_partition = {1}"
@@ -56,7 +57,8 @@ _NEXT = (
     " WHERE reason = 'limit' AND limit_name = {0} AND limit_partition = {1} AND socket > {2}"
     " ORDER BY socket, priority, seq"
 )
-_IN_ORDER, _BY_RANK = itemgetter(3, 4, 0), itemgetter(4, 0)
+_IN_ORDER = itemgetter(3, 4, 0)
+_BY_RANK = itemgetter(4, 0)
 _IS_PAUSED = (
     (ProcessorRow.requested_status != Desired.RUNNING)
     | ProcessorRow.status.in_([ProcessorStatus.PAUSED, ProcessorStatus.STOPPED])
@@ -103,14 +105,20 @@ def overtake(database: Database, ranks: Mapping[Partition, int], now: int) -> No
 
 
 def take_places(database: Database, rows: Sequence[int]) -> None:
-    """Let calls that wait for an executor wait for a place again; their partitions must be filled afterwards."""
+    """Let calls that wait for an executor wait for a place again.
+
+    Their partitions must be filled afterwards.
+    """
     waits = "reason = 'limit', partition = limit_partition, due_at = NULL, turn = 0, next_start = 0"
-    for some in chunks(rows):
-        database.execute(f"UPDATE held_call SET {waits} WHERE {seq_in(database, some)}")
+    for chunk in chunks(rows):
+        database.execute(f"UPDATE held_call SET {waits} WHERE {seq_in(database, chunk)}")
 
 
 def paused_sockets(database: Database, names: Collection[str]) -> set[str]:
-    """Return the sockets that have one of these limits, and are paused or have a processor that takes no calls."""
+    """Return the sockets with one of these limits that are paused, or whose processor is.
+
+    A processor counts as paused whenever it takes no calls.
+    """
     if not names:
         return set()
     owner = ProcessorRow
@@ -129,15 +137,15 @@ def paused_sockets(database: Database, names: Collection[str]) -> set[str]:
 
 def _first_calls(database: Database, looks: Sequence[Row], most: int) -> dict[Partition, list[Row]]:
     """Return the first rows of `_NEXT` of each socket that has calls in these partitions."""
-    found: dict[Partition, list[Row]] = {}
+    first_calls: dict[Partition, list[Row]] = {}
     while looks:
         sockets: dict[Partition, str] = {}
         # For a limit that is a parameter, Postgres would plan to read a tenth of the rows.
         for row in sorted(look_up(database, f"{_NEXT} LIMIT {most}", looks), key=_IN_ORDER):
             if sockets.setdefault(key := row[1:3], row[3]) == row[3]:
-                found.setdefault(key, []).append(row)
+                first_calls.setdefault(key, []).append(row)
         looks = [(*key, socket) for key, socket in sockets.items() if socket != key[0]]
-    return found
+    return first_calls
 
 
 def _next_calls(
@@ -147,23 +155,26 @@ def _next_calls(
     looks: dict[int, list[Row]] = {}
     for key, most in free.items():
         looks.setdefault(most, []).append((*key, ""))
-    found: dict[Partition, list[Row]] = {}
+    candidates: dict[Partition, list[Row]] = {}
     for most in filter(None, looks):
-        found |= _first_calls(database, looks[most], most)
-    others = [row for rows in found.values() for row in rows if row[3] not in active]
+        candidates |= _first_calls(database, looks[most], most)
+    others = [row for rows in candidates.values() for row in rows if row[3] not in active]
     paused = paused_sockets(database, {row[1] for row in others}).difference(active)
     if passed := {row[1:4]: row[0] for row in others[::-1] if row[3] in paused}:
         is_new = f"{seq_in(database, passed.values())} AND COALESCE(due_at, 1) <> 0"
         database.execute(f"UPDATE held_call SET due_at = 0 WHERE {is_new}")
     return sorted(
         row
-        for key, rows in found.items()
+        for key, rows in candidates.items()
         for row in sorted((row for row in rows if row[3] not in paused), key=_BY_RANK)[: free[key]]
     )
 
 
 def fill_places(database: Database, limits: Limits, active: Collection[str], now: int) -> None:
-    """Give the free places of these partitions to their first waiting calls; `active` are the worker's sockets."""
+    """Give the free places of these partitions to their first waiting calls.
+
+    `active` are the sockets of the worker.
+    """
     places = read_places(database, limits, now)
     free = {key: free_places(limit, places[key], now) for key, limit in limits.items()}
     _give_places(database, _next_calls(database, free, active), places)
@@ -201,17 +212,17 @@ def next_turns(database: Database, lines: Sequence[Line]) -> list[int]:
 
 def set_numbers(database: Database, assignments: str, rows: Sequence[tuple[int, ...]]) -> None:
     """Update the rows whose `seq` is the first number; the others are `new.column2` and so on."""
-    for some in chunks(rows):
-        values = ", ".join(map(repr, some))
+    for chunk in chunks(rows):
+        values = ", ".join(map(repr, chunk))
         # The list of keys keeps Postgres from reading the whole table.
         database.execute(
             f"UPDATE held_call SET {assignments} FROM (VALUES {values}) AS new"
-            f" WHERE seq = new.column1 AND {seq_in(database, (row[0] for row in some))}"
+            f" WHERE seq = new.column1 AND {seq_in(database, (row[0] for row in chunk))}"
         )
 
 
 def commit_places(database: Database, outcomes: Sequence[Finished], won: Collection[str]) -> None:
-    """Free the places of calls in the transaction of their outcomes, except those that a retry keeps."""
+    """Free the places of calls when their outcomes are committed, unless a retry keeps them."""
     places = [outcome.place for outcome in outcomes if outcome.place]
     lock_held(database, {place.socket for place in places})
     for outcome in outcomes:
@@ -223,18 +234,26 @@ def commit_places(database: Database, outcomes: Sequence[Finished], won: Collect
 def _keep_for_retry(database: Database, place: Place, retry: Outgoing) -> None:
     row = HeldCallRow
     message = retry.message
-    own = [row.seq == place.seq, row.lease == place.lease, row.reason == RUNNING]
+    is_running_row = [row.seq == place.seq, row.lease == place.lease, row.reason == RUNNING]
     is_held = count(
         database, row, row.call_id == message.id, row.attempt == message.attempt, IS_OPEN
     )
-    if is_held or not (found := select(database, [row.next_start], *own)):
+    if is_held or not (next_starts := select(database, [row.next_start], *is_running_row)):
         put(database, [(message.id, retry.as_repeat())])  # another worker has taken the place
         return
-    due_at = max(micros(server_time(database) + timedelta(seconds=retry.delay)), found[0][0])
+    due_at = max(micros(server_time(database) + timedelta(seconds=retry.delay)), next_starts[0][0])
     update(
-        database, row, own, reason=HoldReason.RETRY, partition=row.limit_partition, due_at=due_at,
-        attempt=message.attempt, message=message, lease="", starts=0,
-    )  # fmt: skip
+        database,
+        row,
+        is_running_row,
+        reason=HoldReason.RETRY,
+        partition=row.limit_partition,
+        due_at=due_at,
+        attempt=message.attempt,
+        message=message,
+        lease="",
+        starts=0,
+    )
 
 
 def _pass_on(database: Database, where: str, lease: str) -> None:
@@ -253,15 +272,16 @@ def _pass_on(database: Database, where: str, lease: str) -> None:
 def end_places(database: Database, places: Sequence[Place]) -> None:
     """End the rows of running calls, unless their leases have passed to other workers.
 
-    A row remains as `ENDED` if a call waits for its place, or if it has the next start of its partition: the next
-    `take` knows the present limit. A single place is passed on at once, since no limit allows fewer calls.
+    A row remains as `ENDED` if a call waits for its place, or if it has the next start of its
+    partition: the next `take` knows the present limit. A single place is passed on at once, since
+    no limit allows fewer calls.
     """
     groups: dict[tuple[str, bool], list[int]] = {}
     for place in places:
         groups.setdefault((place.lease, place.is_single), []).append(place.seq)
     for (lease, is_single), rows in groups.items():
-        own = seq_in(database, rows)
-        where = f"WHERE {own} AND reason = 'running' AND lease = {database.driver.parameter}"
+        in_group = seq_in(database, rows)
+        where = f"WHERE {in_group} AND reason = 'running' AND lease = {database.driver.parameter}"
         database.execute(f"DELETE FROM held_call {where} AND next_start = 0 AND {IS_LAST}", [lease])
         if is_single:
             _pass_on(database, f"{where} AND next_start = 0", lease)

@@ -37,7 +37,9 @@ class RetriedCalls(Repository):
         Do this before the messages are sent: outcomes of closed calls are not recorded. Calls that
         did not fail or are not recorded are unchanged.
         """
-        return sum(self._reopen(some, CallRow.status == CallStatus.FAILED) for some in chunks(ids))
+        return sum(
+            self._reopen(chunk, CallRow.status == CallStatus.FAILED) for chunk in chunks(ids)
+        )
 
     def restore(self, ids: Sequence[str], *, sent_at: datetime | None = None) -> int:
         """Reopen those of these calls that ended without a worker, because their messages return.
@@ -45,17 +47,17 @@ class RetriedCalls(Repository):
         `sent_at` is the time of new messages with the same key.
         """
         values = {"sent_at": sent_at, "attempt": 1} if sent_at else {}
-        return sum(self._reopen(some, SQL(IS_UNRUN), **values) for some in chunks(ids))
+        return sum(self._reopen(chunk, SQL(IS_UNRUN), **values) for chunk in chunks(ids))
 
     @reading
     def find_requeued(self, ids: Sequence[str]) -> set[str]:
         """Return those of these calls that were reopened, and that no worker has received since."""
         is_queued = CallRow.status == CallStatus.QUEUED
-        found = (
-            select(self.database, [CallRow.id], CallRow.id.in_(some), is_queued)
-            for some in chunks(ids)
+        parts = (
+            select(self.database, [CallRow.id], CallRow.id.in_(chunk), is_queued)
+            for chunk in chunks(ids)
         )
-        return {id_ for rows in found for (id_,) in rows}
+        return {id_ for rows in parts for (id_,) in rows}
 
     @reading
     def find_retries(self, calls: Sequence[Call]) -> dict[CallId, set[CallId]]:
@@ -64,55 +66,55 @@ class RetriedCalls(Repository):
         A retry that is queued, untracked or deleted has no record, but the failure has an event.
         """
         runs = {call.id: call.run_id for call in calls}
-        found: dict[CallId, set[CallId]] = {}
-        for some in chunks(list(runs)):
-            noted = EventRow.object.in_(some), is_retry_event()
+        retries: dict[CallId, set[CallId]] = {}
+        for chunk in chunks(list(runs)):
+            noted = EventRow.object.in_(chunk), is_retry_event()
             for old, note in select(self.database, [EventRow.object, EventRow.note], *noted):
-                found.setdefault(old, set()).add(note.removeprefix(AS_NEW_CALL))
+                retries.setdefault(old, set()).add(note.removeprefix(AS_NEW_CALL))
             fields = [CallRow.replays, CallRow.run_id, CallRow.id]
-            recorded = SQL("replays <> ''"), CallRow.replays.in_(some)
+            recorded = SQL("replays <> ''"), CallRow.replays.in_(chunk)
             for old, run_id, new in select(self.database, fields, *recorded):
                 if run_id == runs[old]:
-                    found.setdefault(old, set()).add(new)
-        return found
+                    retries.setdefault(old, set()).add(new)
+        return retries
 
     @reading
     def find_pending(self, calls: Sequence[Call]) -> list[Call]:
-        """Return those of these failed calls that were not retried or reopened since they were read."""
+        """Return those of these failed calls that were not retried or reopened since being read."""
         ends = {call.id: call.finished_at for call in calls}
         taken = set(self.find_retries(calls))
         fields = [CallRow.id, CallRow.status, CallRow.finished_at]
-        for some in chunks(list(ends)):
-            for id_, status, end in select(self.database, fields, CallRow.id.in_(some)):
+        for chunk in chunks(list(ends)):
+            for id_, status, end in select(self.database, fields, CallRow.id.in_(chunk)):
                 if status is not CallStatus.FAILED or end != ends[id_]:
                     taken.add(id_)
         return [call for call in calls if call.id not in taken]
 
     @reading
     def find_sent_again(self, sent_at: Mapping[CallId, datetime | None]) -> set[str]:
-        """Return the calls whose records belong to a later send with the same key than the one at these times.
+        """Return the calls whose records are of a send with the same key after `sent_at`.
 
         A later send that has ended without running does not count.
         """
         fields = [CallRow.id, CallRow.sent_at]
         return {
             id_
-            for some in chunks(list(sent_at))
+            for chunk in chunks(list(sent_at))
             for id_, latest in select(
-                self.database, fields, CallRow.id.in_(some), SQL(f"NOT {IS_UNRUN}")
+                self.database, fields, CallRow.id.in_(chunk), SQL(f"NOT {IS_UNRUN}")
             )
-            if latest and (own := sent_at[id_]) and latest > own
+            if latest and (earlier := sent_at[id_]) and latest > earlier
         }
 
     @writing
     def give_up(self, ids: Sequence[str]) -> None:
         """Record these failed calls as cancelled."""
-        for some in chunks(ids):
-            failed = [CallRow.id.in_(some), CallRow.status == CallStatus.FAILED]
+        for chunk in chunks(ids):
+            failed = [CallRow.id.in_(chunk), CallRow.status == CallStatus.FAILED]
             record_cancelled(self.database, failed, BY_USER)
 
     def find_awaited(self, calls: Sequence[Call]) -> list[Call]:
-        """Return those of these calls for whose retry a gather or join waits, unless their run was cancelled."""
+        """Return those of these calls whose retry a gather or join awaits, in uncancelled runs."""
         ended = [call for call in calls if call.status is CallStatus.FAILED or call.is_unrun]
         with suppress(StateDenied):  # an account that may only call
             return self._find_awaited(ended) if ended else []
@@ -121,10 +123,14 @@ class RetriedCalls(Repository):
     @reading
     def _find_awaited(self, calls: Sequence[Call]) -> list[Call]:
         ends = set(look_up(self.database, _AWAITED, [(call.id,) for call in calls]))
-        found = [c for c in calls if c.finished_at and (c.id, micros(c.finished_at)) in ends]
-        runs = sorted({call.run_id for call in found})
+        awaited = [
+            call
+            for call in calls
+            if call.finished_at and (call.id, micros(call.finished_at)) in ends
+        ]
+        runs = sorted({call.run_id for call in awaited})
         cancelled = Cancels(self.database).are_dropped(runs) if runs else set()
-        return [call for call in found if call.run_id not in cancelled]
+        return [call for call in awaited if call.run_id not in cancelled]
 
     @reading
     def breakages(
@@ -142,7 +148,10 @@ class RetriedCalls(Repository):
 
     @writing
     def abandon_canvas(self, id_: CallId) -> str:
-        """Close the reports of a canvas that starts again as another call; return its pointer in an outer one."""
+        """Close the reports of a canvas that starts again as another call.
+
+        Return its pointer in an outer canvas.
+        """
         return Canvases(self.database).abandon(id_)
 
     @writing
@@ -154,12 +163,18 @@ class RetriedCalls(Repository):
             self.database,
             [
                 Event(
-                    id=0, at=now, kind="call", object=id_, action="sent again",
-                    note=f"after {error}", network=network, run_id=run_id,
+                    id=0,
+                    at=now,
+                    kind="call",
+                    object=id_,
+                    action="sent again",
+                    note=f"after {error}",
+                    network=network,
+                    run_id=run_id,
                 )
                 for id_, network, run_id, error in select(self.database, fields, *failed)
             ],
-        )  # fmt: skip
+        )
         count = record_reopened(self.database, failed, CallStatus.QUEUED, **values)
         # A duplicate of a failed step may move, as during a renaming, but does not run again.
         has_ended = CallRow.status.in_([CallStatus.FAILED, CallStatus.CANCELLED])

@@ -1,10 +1,11 @@
-"""Keys that are used again because their call was cancelled before it started, or its failure was removed.
+"""Keys that are used again: their call was cancelled unstarted, or its failure was removed.
 
-The ID of a call follows from its key, and workers drop every message with a cancelled ID. So the next call
-with the key gets an ID that is derived from the cancelled one, and a row leads from the first ID to it.
+The ID of a call follows from its key, and workers drop every message with a cancelled ID. So the
+next call with the key gets an ID that is derived from the cancelled one, and a row leads from the
+first ID to it.
 
-The fingerprint of the input of each call with a key is an entry in `task_entry`. It exists while the call is
-only queued, and accounts with hidden payloads cannot read it.
+The fingerprint of the input of each call with a key is an entry in `task_entry`. It exists while
+the call is only queued, and accounts with hidden payloads cannot read it.
 """
 
 from __future__ import annotations
@@ -63,7 +64,8 @@ class ReusedKeys(Repository):
     def cancelled_unstarted(self, network: str, ids: Sequence[CallId]) -> dict[CallId, int]:
         """Return the calls that were cancelled and have no start on record.
 
-        Each has the position of its cancellation, which workers may still have to confirm; 0 if it has ended.
+        Each has the position of its cancellation, which workers may still have to confirm; 0 if it
+        has ended.
         """
         runs: dict[CallId, str] = {id_: id_ for id_ in ids}
         ended = set()
@@ -77,19 +79,19 @@ class ReusedKeys(Repository):
             elif status == CallStatus.CANCELLED:
                 ended.add(id_)
         keys = {id_: _cancellation_keys(network, id_, run_id) for id_, run_id in runs.items()}
-        looks = sorted({(key,) for own in keys.values() for key in own})
+        looks = sorted({(key,) for call_keys in keys.values() for key in call_keys})
         positions = {row[0]: row[1] for row in look_up(self.database, _DROPPED, looks)}
-        found = {}
-        for id_, own in keys.items():
-            if cancellations := [positions[key] for key in own if key in positions]:
-                found[id_] = 0 if id_ in ended else min(cancellations)
-        return found
+        cancelled = {}
+        for id_, call_keys in keys.items():
+            if cancellations := [positions[key] for key in call_keys if key in positions]:
+                cancelled[id_] = 0 if id_ in ended else min(cancellations)
+        return cancelled
 
     @reading
     def sent_after_cancellation(self, network: str, messages: Sequence[Message]) -> list[Message]:
         """Return the messages that were sent when their calls had been cancelled, or given up."""
         keys = {sent.id: _cancellation_keys(network, sent.id, sent.run_id) for sent in messages}
-        looks = sorted({(key,) for own in keys.values() for key in own})
+        looks = sorted({(key,) for call_keys in keys.values() for key in call_keys})
         cancelled_at = dict[str, int](look_up(self.database, _CANCELLED_AT, looks))
         ends = {
             id_: [cancelled_at[key] for key in keys[id_] if key in cancelled_at] for id_ in keys
@@ -106,7 +108,7 @@ class ReusedKeys(Repository):
         ]
 
     def release(self, network: str, calls: Sequence[Call]) -> None:
-        """Let the next send with the key of one of these calls run, although the call stays on record."""
+        """Let the next send with the key of one of these calls run, although its record remains."""
         keyed = {call.id for call in calls if _may_have_key(call)}
         later = self._first_ids(network, [call.id for call in calls])
         present = self.present(network, sorted(keyed - {*later.values()}))
@@ -119,17 +121,20 @@ class ReusedKeys(Repository):
     def _first_ids(self, network: str, ids: Sequence[CallId]) -> dict[CallId, CallId]:
         """Return those of these calls that have used a key again, by the first ID of that key."""
         row = ReusedKeyRow
-        found: dict[CallId, CallId] = {}
-        for some in chunks(ids):
-            where = row.network == network, row.call_id.in_(some)
-            found.update(select(self.database, [row.first_id, row.call_id], *where))
-        return found
+        by_first_id: dict[CallId, CallId] = {}
+        for chunk in chunks(ids):
+            where = row.network == network, row.call_id.in_(chunk)
+            by_first_id.update(select(self.database, [row.first_id, row.call_id], *where))
+        return by_first_id
 
     @idempotent_writing
     def renew(
         self, network: str, cancelled: Mapping[CallId, CallId], delay: float
     ) -> dict[CallId, CallId]:
-        """Give keys their next calls; `cancelled` and the result have the IDs of calls by those of the first ones."""
+        """Give keys their next calls.
+
+        `cancelled` and the result have the IDs of calls by those of the first calls.
+        """
         now = self.database.clock.now()
         due = micros(now + timedelta(seconds=delay))
         ids = {first: CallId(derived_id("reused", last)) for first, last in cancelled.items()}
@@ -143,7 +148,7 @@ class ReusedKeys(Repository):
 
     @telemetry_writing
     def note_inputs(self, network: str, inputs: Fingerprints, delay: float = 0.0) -> Fingerprints:
-        """Record the inputs of calls that have none on record; return the recorded ones of the others."""
+        """Record the inputs of calls that have none on record; return those of the others."""
         return note_inputs(self.database, network, inputs, delay)
 
     @telemetry_writing
@@ -165,8 +170,8 @@ def note_inputs(
     new = upsert(database, "task_entry", _ENTRY, rows, "ON CONFLICT DO NOTHING")
     row = TaskEntryRow
     recorded = Fingerprints()
-    for some in chunks([_INPUT + id_ for id_ in inputs if _INPUT + id_ not in new]):
-        where = row.network == network, row.id.in_(some)
+    for chunk in chunks([_INPUT + id_ for id_ in inputs if _INPUT + id_ not in new]):
+        where = row.network == network, row.id.in_(chunk)
         for entry_id, text in select(database, [row.id, row.body], *where):
             recorded[CallId(entry_id.removeprefix(_INPUT))] = Fingerprint.read(text)
     return recorded
@@ -191,12 +196,12 @@ def replace_inputs(
 
 def forget_inputs(database: Database, network: str, ids: Iterable[str]) -> None:
     """Delete the recorded inputs of calls in the present transaction."""
-    for some in chunks([_INPUT + id_ for id_ in ids]):
-        delete(database, TaskEntryRow, TaskEntryRow.network == network, TaskEntryRow.id.in_(some))
+    for chunk in chunks([_INPUT + id_ for id_ in ids]):
+        delete(database, TaskEntryRow, TaskEntryRow.network == network, TaskEntryRow.id.in_(chunk))
 
 
 def _entries(database: Database, network: str, inputs: Fingerprints, delay: float) -> list[Row]:
-    """Return rows that expire as if they were written at the due time; sorted, for the order of locks."""
+    """Return rows that expire as if written at the due time; sorted, for the order of locks."""
     due = micros(database.clock.now() + timedelta(seconds=delay))
     return [(network, _INPUT + id_, "", "", inputs[id_].text, 0, due) for id_ in sorted(inputs)]
 

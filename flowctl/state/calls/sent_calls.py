@@ -41,20 +41,24 @@ _DELAYED = "SELECT message_id FROM timer WHERE message_id = {0}"
 
 
 def record_sent_calls(database: Database, senders: Sequence[Finished]) -> None:
-    """Record the `sent` calls of these outcomes, and remove from the outcomes those that were sent before."""
+    """Record the `sent` calls of these outcomes, and remove from them those sent before."""
     first: dict[str, Call] = {}
     for sender in senders:
         _reuse_keys(database, sender)
         for call in sender.sent:
             first.setdefault(call.id, call)
     # A client's send with a key and a delay has no record, and must not be overtaken.
-    keyed = [(o.message.id,) for sender in senders for o in sender.outgoing if o.message.keyed]
+    keyed = [
+        (sent.message.id,) for sender in senders for sent in sender.outgoing if sent.message.keyed
+    ]
     for (call_id,) in look_up(database, _DELAYED, keyed):
         first.pop(call_id, None)
     written = write_calls(database, first.values(), FIRST)
     for sender in senders:
         note_sends(database, sender.call.network, sender.further_calls)
-        repeats = {c.id for c in sender.sent if c.id not in written or first[c.id] is not c}
+        repeats = {
+            call.id for call in sender.sent if call.id not in written or first[call.id] is not call
+        }
         if inputs := _keyed_inputs(sender, {call.id for call in sender.sent} - repeats):
             delay = max(sent.delay for sent in sender.outgoing)
             replace_inputs(database, sender.call.network, inputs, delay)
@@ -73,7 +77,7 @@ def count_sent_earlier(database: Database, outcomes: Sequence[Finished]) -> Coun
 
 
 def add_outputs(database: Database, counts: Mapping[str, int]) -> None:
-    """Add to the `outputs` of calls; else their runs would end before the last of these has its record."""
+    """Add to the `outputs` of calls, or their runs would end before the last one is recorded."""
     for call_id, count in counts.items():
         update(database, CallRow, [CallRow.id == call_id], outputs=CallRow.outputs + count)
 
@@ -106,19 +110,20 @@ def _keyed_inputs(sender: Finished, ids: Collection[str]) -> Fingerprints:
 
 
 def _warning(database: Database, repeats: Collection[CallId]) -> str:
-    """Return a line for the output of a sender if some of its keys belong to calls that have not done their work."""
+    """Return a line for a sender's output if some of its keys are of calls without a result."""
     rows = look_up(database, _STATUS, [(id_,) for id_ in sorted(repeats)])
     ended = sorted(id_ for id_, status in rows if status in _WITHOUT_RESULT)
     if not ended:
         return ""
     return (
-        f"warning: nothing was sent for the keys of the failed or cancelled calls {first_of(ended)}; "
+        "warning: nothing was sent for the keys of the failed or cancelled calls "
+        f"{first_of(ended)}; "
         "retry these calls, free their keys with `flowctl errors rm`, or use other keys\n"
     )
 
 
 def _send_again(database: Database, sender: Finished, repeats: set[CallId]) -> None:
-    """Give new IDs to the sent calls whose own are on record."""
+    """Give new IDs to the sent calls whose IDs are on record."""
     source = sender.call.id, str(sender.call.started_at), str(sender.call.attempt)
     ids = {old: CallId(descendant_id(old, "again", old, *source)) for old in repeats}
     _replace_ids(sender, ids)
@@ -128,10 +133,15 @@ def _send_again(database: Database, sender: Finished, repeats: set[CallId]) -> N
 
 
 def _reuse_keys(database: Database, sender: Finished) -> None:
-    """Give each send with a key the ID of the latest call of that key, or a new one if that was cancelled unstarted."""
-    own = {call.id for call in sender.sent}
+    """Give each send with a key the ID of that key's latest call.
+
+    If that call was cancelled before it started, the send gets a new ID.
+    """
+    sent_ids = {call.id for call in sender.sent}
     keyed = {
-        o.message.id: o.delay for o in sender.outgoing if o.message.keyed and o.message.id in own
+        sent.message.id: sent.delay
+        for sent in sender.outgoing
+        if sent.message.keyed and sent.message.id in sent_ids
     }
     if not keyed:
         return
@@ -155,10 +165,10 @@ def _replace_ids(sender: Finished, ids: Mapping[CallId, CallId]) -> None:
 
 
 def note_sends(database: Database, network: str, calls: Collection[tuple[str, str]]) -> set[str]:
-    """Store which calls Celery tasks have, given by `own_call_id` and call; return the new entries."""
+    """Store the calls of Celery tasks, given as (`own_call_id`, call); return the new entries."""
     if not calls:
         return set()
     now = micros(database.clock.now())
-    rows = [(network, *Entry(f"{sends_id(own)}/{id_}"), now) for own, id_ in sorted(calls)]
+    rows = [(network, *Entry(f"{sends_id(task_id)}/{id_}"), now) for task_id, id_ in sorted(calls)]
     columns = "network", *Entry._fields, "at"
     return upsert(database, "task_entry", columns, rows, "ON CONFLICT DO NOTHING")

@@ -1,4 +1,4 @@
-"""The values that streams have passed on, by position. The last position is where a further attempt continues."""
+"""The values that streams have passed on, by position; a further attempt continues at the last."""
 
 from __future__ import annotations
 
@@ -22,7 +22,10 @@ _LAST = (
 )
 _CHECKSUM_AT = -1
 """The position of the row with the checksum of the values; its `size` is their number."""
-_CHECKSUM = f"SELECT call_id, size, body FROM stream_value WHERE call_id = {{0}} AND position = {_CHECKSUM_AT}"
+_CHECKSUM = (
+    "SELECT call_id, size, body FROM stream_value"
+    f" WHERE call_id = {{0}} AND position = {_CHECKSUM_AT}"
+)
 _PAGE, _PAGE_BYTES = 1000, 1 << 20
 """Limits of one read; a larger value is read alone."""
 _DELETED = 2000
@@ -37,20 +40,22 @@ class Streams(Repository):
     @reading
     def passed(self, ids: Sequence[CallId]) -> dict[CallId, Passed]:
         """Return what each of these calls has passed on."""
-        found = dict.fromkeys(ids, Passed())
-        for call_id, last in (rows := look_up(self.database, _LAST, [(id_,) for id_ in ids])):
-            found[call_id] = Passed(last + 1)
-        for call_id, checked, checksum in look_up(
-            self.database, _CHECKSUM, [row[:1] for row in rows]
-        ):
-            found[call_id] = Passed(found[call_id].count, checked, bytes(checksum))
-        return found
+        by_call = dict.fromkeys(ids, Passed())
+        rows = look_up(self.database, _LAST, [(id_,) for id_ in ids])
+        for call_id, last in rows:
+            by_call[call_id] = Passed(last + 1)
+        checksums = look_up(self.database, _CHECKSUM, [row[:1] for row in rows])
+        for call_id, checked, checksum in checksums:
+            by_call[call_id] = Passed(by_call[call_id].count, checked, bytes(checksum))
+        return by_call
 
     @reading
     def unsent(self, ids: Sequence[CallId]) -> list[Outgoing]:
         """Return the messages with values of these calls that the broker may not have."""
-        found = load_unsent(self.database, ids).items()
-        return [sent for id_, some in found for sent in some if sent.message.parent == id_]
+        by_owner = load_unsent(self.database, ids).items()
+        return [
+            sent for id_, messages in by_owner for sent in messages if sent.message.parent == id_
+        ]
 
     @idempotent_writing
     def commit(
@@ -88,7 +93,10 @@ class Streams(Repository):
 
     @reading
     def page(self, ids: Sequence[CallId], start: int) -> tuple[list[Value], bool]:
-        """Return recorded values from a position on, and whether more may follow; one of the calls has any."""
+        """Return recorded values from a position on, and whether more may follow.
+
+        Only one of the calls has values.
+        """
         row = StreamValueRow
         order = (StreamValueRow.position,)
         where = [row.call_id.in_(list(ids)), row.position >= start]
@@ -97,9 +105,9 @@ class Streams(Repository):
             return [], False
         count = sum(total <= _PAGE_BYTES for total in accumulate(size for (size,) in sizes))
         where.append(row.position < start + max(1, count))
-        found = select(self.database, [row.body, row.content_type], *where, order=order)
-        values = [Value(body, content_type) for body, content_type in found if content_type]
-        return values, bool(values) and (len(found) < len(sizes) or len(found) == _PAGE)
+        rows = select(self.database, [row.body, row.content_type], *where, order=order)
+        values = [Value(body, content_type) for body, content_type in rows if content_type]
+        return values, bool(values) and (len(rows) < len(sizes) or len(rows) == _PAGE)
 
 
 def shorten(database: Database, ids: Sequence[str]) -> bool:

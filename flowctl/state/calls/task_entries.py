@@ -44,7 +44,8 @@ _REPLACE = (
 )
 _ADD = _UPDATE + "number = task_entry.number + excluded.number"
 _ENDED = ", ".join(f"'{status}'" for status in sorted(TERMINAL))
-_RECORD = f"""SELECT {{0}} AS id, call.status, call.error, call.finished_at, result.content_type AS result_type,
+_RECORD = f"""SELECT {{0}} AS id, call.status, call.error, call.finished_at, \
+result.content_type AS result_type,
     result.body AS result, entry.state, entry.content_type, entry."body"
 FROM (SELECT 1) AS one
 LEFT JOIN call ON call.id = {{0}} AND call.status IN ({_ENDED})
@@ -71,11 +72,16 @@ class TaskEntries(Repository):
         rows = look_up(self.database, _RECORD, [(id_, network, scope) for id_ in ids])
         return [
             TaskRecord(
-                id_, status or "", error or "", at or 0, kind or "",
-                to_text(bytes(result), kind) if kind else "", *(text or "" for text in entry),
+                id_,
+                status or "",
+                error or "",
+                at or 0,
+                kind or "",
+                to_text(bytes(result), kind) if kind else "",
+                *(text or "" for text in entry),
             )
             for id_, status, error, at, kind, result, *entry in rows
-        ]  # fmt: skip
+        ]
 
     @reading
     def members(self, network: str, chord: str) -> list[Entry]:
@@ -92,7 +98,7 @@ class TaskEntries(Repository):
 
     @idempotent_writing
     def replace(self, network: str, entry: Entry) -> None:
-        """Store the entry of a task or a group; unlike `write`, this needs no right to read payloads."""
+        """Store a task's or group's entry; unlike `write`, this needs no right to read payloads."""
         row = TaskEntryRow
         now = micros(self.database.clock.now())
         delete(self.database, row, row.network == network, row.id == entry.id)
@@ -103,21 +109,29 @@ class TaskEntries(Repository):
     def claim(self, network: str, sends: Sequence[tuple[str, bool]]) -> list[CallId]:
         """Note sends of tasks, and return the IDs of their calls.
 
-        Each is given by the `own_call_id` of its task, and whether it may have that if no call had it before.
+        Each is given by the `own_call_id` of its task, and whether it may have that if no call had
+        it before.
         """
-        keys = {own: f"{sends_id(own)}/{own}" for own, may_have in sends if may_have}
+        keys = {
+            task_id: f"{sends_id(task_id)}/{task_id}" for task_id, may_have in sends if may_have
+        }
         unused = keys.keys() - {id_ for (id_,) in look_up(self.database, _USED, [*keys.items()])}
-        noted = note_sends(self.database, network, [(own, own) for own in unused])
-        free = {own for own in unused if keys[own] in noted}
+        noted = note_sends(self.database, network, [(task_id, task_id) for task_id in unused])
+        free = {task_id for task_id in unused if keys[task_id] in noted}
         calls = []
-        for own, _ in sends:
-            calls.append((own, own if own in free else new_id()))
-            free.discard(own)
-        note_sends(self.database, network, [(own, id_) for own, id_ in calls if own != id_])
+        for task_id, _ in sends:
+            calls.append((task_id, task_id if task_id in free else new_id()))
+            free.discard(task_id)
+        note_sends(
+            self.database, network, [(task_id, id_) for task_id, id_ in calls if task_id != id_]
+        )
         return [CallId(id_) for _, id_ in calls]
 
     def expire(self, before: datetime, network: str = "") -> None:
-        """Delete the entries from before a time, except the records of beat, and the members of chords that have advanced since."""
+        """Delete the entries from before a time.
+
+        The records of beat stay, and so do the members of chords that have advanced since.
+        """
         while not self._expire_some(before, network):
             pass
 
@@ -135,11 +149,17 @@ class TaskEntries(Repository):
 
 
 def commit_entries(database: Database, outcomes: Sequence[Finished], committed: Committed) -> None:
-    """Write the entries of newly recorded outcomes, and send the call for each chord that they complete."""
+    """Write the entries of newly recorded outcomes; send the call of each chord they complete."""
     for network in sorted({outcome.call.network for outcome in outcomes}):
-        own = [outcome for outcome in outcomes if outcome.call.network == network]
-        for chord in _write(database, network, [entry for item in own for entry in item.entries]):
-            last = [item for item in own if any(e.chord == chord for e in item.entries)][-1]
+        in_network = [outcome for outcome in outcomes if outcome.call.network == network]
+        entries = [entry for outcome in in_network for entry in outcome.entries]
+        for chord in _write(database, network, entries):
+            parts = [
+                outcome
+                for outcome in in_network
+                if any(entry.chord == chord for entry in outcome.entries)
+            ]
+            last = parts[-1]
             if last.chord_call is None:
                 continue
             sender = last.call.id

@@ -1,7 +1,8 @@
 """Timers: messages that wait in the database until they are due, for a delay or a retry.
 
-They are written by `outbox.put`, in the transaction of whatever causes them. A timer fires by moving to the
-outbox in one transaction, so any number of processes may fire timers, and each fires once.
+They are written by `outbox.put`, in the transaction of whatever causes them. A timer fires by
+moving to the outbox in one transaction, so any number of processes may fire timers, and each fires
+once.
 """
 
 from __future__ import annotations
@@ -50,7 +51,7 @@ class Timers(Repository):
     def seconds_left(
         self, queues: Collection[str] | None = None, *, without: Collection[str] = ()
     ) -> float | None:
-        """Return the seconds until the next timer of these queues, or of all, is due; None without timers."""
+        """Return the seconds until the next timer of these queues, or of all; None without any."""
         if queues is None:
             where = _selection(None, without)
             rows = select(self.database, [TimerRow.due_at], *where, order=_ORDER, limit=1)
@@ -77,7 +78,7 @@ class Timers(Repository):
 
     @writing
     def record_sent(self, sent: Sequence[Timer], refused: Sequence[Timer]) -> None:
-        """Delete fired timers from the outbox; those that the broker has `refused` are due again."""
+        """Delete fired timers from the outbox; those that the broker `refused` are due again."""
         forget(self.database, [timer.outgoing for timer in (*sent, *refused)])
         put_timers(self.database, refused)
 
@@ -96,20 +97,22 @@ class Timers(Repository):
                 (TimerRow.run_id, groups),
                 (TimerRow.canvas, groups),
             ):
-                for some in chunks(values):
-                    where = [column.in_(some), TimerRow.due_at > now, *(inside if network else ())]
+                for chunk in chunks(values):
+                    where = [column.in_(chunk), TimerRow.due_at > now]
+                    if network:
+                        where += inside
                     count += update(self.database, TimerRow, where, due_at=now)
         return count
 
     @reading
     def counts(self, queues: Iterable[str]) -> dict[str, int]:
         """Return the number of timers of each of these queues that has any."""
-        found: dict[str, int] = {}
-        for some in chunks(sorted(set(queues))):
+        by_queue: dict[str, int] = {}
+        for chunk in chunks(sorted(set(queues))):
             query = TimerRow.select(TimerRow.queue, fn.COUNT(SQL("*")))
-            query = query.where(TimerRow.queue.in_(some)).group_by(TimerRow.queue)
-            found |= dict(self.database.rows(query))
-        return found
+            query = query.where(TimerRow.queue.in_(chunk)).group_by(TimerRow.queue)
+            by_queue |= dict(self.database.rows(query))
+        return by_queue
 
     @reading
     def due_times(self, ids: Iterable[str]) -> dict[str, datetime]:
@@ -125,7 +128,7 @@ class Timers(Repository):
         return {id_ for (id_,) in look_up(self.database, query, [(id_, queue) for id_ in ids])}
 
     def messages(self, queue: str, limit: int, offset: int = 0) -> list[Message]:
-        """Return the messages that wait for a queue, with `delayed_until`, in the order of their due times."""
+        """Return the messages that wait for a queue, with `delayed_until`, by their due times."""
         return [_as_message(timer) for timer in self._page(queue, None, limit, offset)]
 
     def pages(self, queue: str, size: int) -> Iterator[list[Message]]:
@@ -150,7 +153,8 @@ class Timers(Repository):
     def find(self, message_id: str, *, with_payload: bool = True) -> Timer | None:
         """Return the timer of a call, if possible one that is not in the trash.
 
-        Without its payload, the message has only its IDs and its attempt, and an empty content type.
+        Without its payload, the message has only its IDs and its attempt, and an empty content
+        type.
         """
         fields = (TimerRow.queue, TimerRow.due_at, TimerRow.attempt, TimerRow.run_id)
         payload = (TimerRow.message,) if with_payload else ()
@@ -166,7 +170,7 @@ class Timers(Repository):
     def move(
         self, source: str, target: str, *, ids: Sequence[str] | None = None, limit: int = 0
     ) -> int:
-        """Move timers (all, the first `limit`, or those named) to another queue; return their number.
+        """Move timers (all, the first `limit`, or those named) to another queue; return how many.
 
         They keep their due times, but do not fire while they are in the trash.
         """
@@ -196,10 +200,12 @@ class Timers(Repository):
     ) -> int:
         """Move the first timers of a queue to `target`, or delete them."""
         fields = (TimerRow.message_id, TimerRow.attempt)
-        mine = TimerRow.queue == source
-        where = [mine, *([] if ids is None else [TimerRow.message_id.in_(list(ids))])]
+        in_source = TimerRow.queue == source
+        where = [in_source]
+        if ids is not None:
+            where.append(TimerRow.message_id.in_(list(ids)))
         rows = select(self.database, fields, *where, order=_ORDER, limit=limit, locked=True)
-        chosen = [mine, TimerRow.message_id.in_([message_id for message_id, _ in rows])]
+        chosen = [in_source, TimerRow.message_id.in_([message_id for message_id, _ in rows])]
         if rows and target is None:
             delete(self.database, TimerRow, *chosen)
         elif rows and target:
@@ -216,7 +222,10 @@ class Timers(Repository):
 
 
 def cancelled_names(keys: Iterable[str]) -> Iterator[tuple[str, list[str], list[str]]]:
-    """Sort keys of the table `dropped`: yield each network (empty for all), its calls, and its runs and canvases."""
+    """Group the keys of the table `dropped`.
+
+    Yield each network (empty for all), its calls, and its runs and canvases.
+    """
     by_network: defaultdict[str, list[str]] = defaultdict(list)
     for key in keys:
         network, _, name = key.rpartition(":")
@@ -230,7 +239,9 @@ def _selection(queues: Collection[str] | None, without: Collection[str]) -> list
     """Return the conditions for the timers that may fire."""
     if queues is not None:
         return [TimerRow.queue.in_(sorted(set(queues) - set(without)))]
-    return [_IS_ACTIVE, *([TimerRow.queue.not_in(sorted(without))] if without else [])]
+    if without:
+        return [_IS_ACTIVE, TimerRow.queue.not_in(sorted(without))]
+    return [_IS_ACTIVE]
 
 
 def _as_message(timer: Timer) -> Message:

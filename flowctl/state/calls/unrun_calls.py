@@ -1,7 +1,7 @@
 """Records the end of calls whose messages expired, were purged, or lost their consumer.
 
-Such a message may return: by `undo`, by a retry, or with its socket. So these records (`IS_UNRUN`) keep no
-worker from running the call, and its outcome replaces them.
+Such a message may return: by `undo`, by a retry, or with its socket. So these records (`IS_UNRUN`)
+keep no worker from running the call, and its outcome replaces them.
 """
 
 from __future__ import annotations
@@ -59,7 +59,7 @@ class UnrunCalls(Repository):
 
     @writing
     def end_unrun(self, calls: Sequence[UnrunCall]) -> Consequences:
-        """Record these ends, except those of calls that have ended or run: their messages are duplicates."""
+        """Record these ends; messages of calls that have ended or run are ignored as duplicates."""
         by_id = {unrun.message.id: unrun for unrun in calls}
         ended, earlier = self._sort(by_id)
         joined = find_answered(self.database, sorted(Joins(self.database).find_fired(ended)))
@@ -89,11 +89,13 @@ class UnrunCalls(Repository):
     def end_values(
         self, calls: Sequence[str], end: Callable[[ExpiredValue], Finished]
     ) -> Consequences:
-        """Take these values out of their joins, and record the outcomes that `end` returns for them."""
+        """Take these values out of their joins, and record the outcomes that `end` gives them."""
         values = take_expired(self.database, calls)
         batch = [end(value) for value in values]
         committed = write_commit(self.database, batch)
-        answers = [(v.slot.message, _answer(ended)) for v, ended in zip(values, batch, strict=True)]
+        answers = [
+            (value.slot.message, _answer(ended)) for value, ended in zip(values, batch, strict=True)
+        ]
         return Consequences(_outgoing(batch, committed), [*answers, *committed.answers])
 
     @writing
@@ -103,7 +105,7 @@ class UnrunCalls(Repository):
         write_omissions(self.database, [call for after in ends.values() for call in after.records])
 
     def _sort(self, calls: dict[CallId, UnrunCall]) -> tuple[list[CallId], list[CallId]]:
-        """Return the calls that end now, and those that were cancelled without a worker for another reason."""
+        """Return the calls that end now, and those cancelled unrun for another reason."""
         # Nearly all have no record, and peewee is slow with long lists.
         known = {id_ for (id_,) in look_up(self.database, _RECORDED, [(id_,) for id_ in calls])}
         chosen = CallRow.id.in_(sorted(known))
@@ -128,6 +130,7 @@ def _outgoing(batch: Sequence[Finished], committed: Committed) -> list[Outgoing]
 
 
 def _alone(finished: Finished) -> Finished:
+    """Return an outcome that sends nothing and advances no canvas."""
     return structs.replace(finished, outgoing=(), sent=(), pointer="")
 
 

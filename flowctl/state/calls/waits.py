@@ -1,6 +1,7 @@
 """Reads held calls, values in joins and timers as one view, and takes held calls out for users.
 
-Totals read only indexes. Partitions are counted in the table, so of very many calls only a sample is read.
+Totals read only indexes. Partitions are counted in the table, so of very many calls only a sample
+is read.
 """
 
 from __future__ import annotations
@@ -75,10 +76,10 @@ class Waits(Repository):
     def totals(
         self, sockets: Iterable[str], queues: Iterable[str], latest: Iterable[str] = ()
     ) -> list[Total]:
-        """Count what waits at sockets and for queues; the joins of `latest` also keep values that were used."""
+        """Count what waits at sockets and for queues; joins of `latest` also keep used values."""
         database = self.database
-        looks = {(s,) for s in sockets}
-        kept = {(s,) for s in latest}
+        looks = {(socket,) for socket in sockets}
+        kept = {(socket,) for socket in latest}
         values = look_up(database, _VALUES, sorted(looks - kept))
         values += look_up(database, _UNUSED_VALUES, sorted(kept))
         timers = look_up(database, _TIMERS, [(queue,) for queue in queues])
@@ -97,7 +98,7 @@ class Waits(Repository):
     def partitions(
         self, socket: str, reason: str, total: int, limit: int
     ) -> tuple[list[WaitGroup], bool]:
-        """Return the partitions with most of the `total` calls, and whether their numbers are estimates.
+        """Return the partitions with most of the `total` calls, and whether counts are estimates.
 
         Raises:
             StateDenied: payloads are hidden.
@@ -120,7 +121,8 @@ class Waits(Repository):
         row = HeldCallRow
         first = row.select(row.seq).where(row.queue == queue, SQL(_IS_HELD))
         # The sum keeps the planner from reading all rows in their order.
-        first = first.order_by(row.seq + 0).limit(limit).offset(offset) if limit else first
+        if limit:
+            first = first.order_by(row.seq + 0).limit(limit).offset(offset)
         rows = select(self.database, [row.call_id], row.seq.in_(first), order=[row.seq])
         return [call_id for (call_id,) in rows]
 
@@ -134,7 +136,7 @@ class Waits(Repository):
 
     @reading
     def joins_of(self, calls: Sequence[str]) -> list[tuple[str, str, str]]:
-        """Return the call, the socket and the key of those of these calls whose values are in a join."""
+        """Return the call, socket and key of those of these calls whose values are in a join."""
         query = "SELECT call_id, socket, key FROM slot WHERE call_id = {0}"
         return list(look_up(self.database, query, [(call,) for call in calls]))
 
@@ -157,13 +159,13 @@ class Waits(Repository):
 
     @reading
     def cancelled(self, keys: Iterable[str]) -> list[str]:
-        """Return the held calls that belong to cancelled calls, runs and canvases, given as for `Timers.expedite`."""
-        found: dict[str, None] = {}
+        """Return the held calls of cancelled calls, runs and canvases (see `Timers.expedite`)."""
+        held: dict[str, None] = {}
         for network, calls, groups in cancelled_names(keys):
             for query, names in zip(_CANCELLED, (calls + groups, groups, groups), strict=True):
                 rows = look_up(self.database, query, [(name,) for name in names])
-                found |= {id_: None for id_, at in rows if network in ("", network_of(at))}
-        return list(found)
+                held |= {id_: None for id_, socket in rows if network in ("", network_of(socket))}
+        return list(held)
 
     @writing
     def take_out(self, ids: Sequence[str], target: str | None = "") -> list[Outgoing]:

@@ -15,7 +15,7 @@ RUNS_CALLS = f"{NO_PERSON} AND (SELECT flowctl_may('agent') OR NOT flowctl_may('
 ENDS_CALLS = (
     f"(SELECT flowctl_may('scheduler') OR flowctl_may('administer') AND {NETWORKS} IS NULL)"
 )
-"""Whether the account deletes messages at the broker, and so records the ends of calls without a worker."""
+"""Whether the account deletes messages at the broker, and so ends calls without a worker."""
 
 NOT_OF_DELETED = (
     "NOT EXISTS (SELECT 1 FROM flowctl_deleted_periods() AS deleted"
@@ -28,9 +28,10 @@ IS_OWN_RECORD = (
     " WHERE own.name = network AND at > own.since AND at <= own.until)"
     f" AND {NOT_OF_DELETED}"
 )
-"""The condition that a call, an event or a tag belongs to the networks of an account that is limited to some."""
+"""The condition that a call, event or tag belongs to the networks of a limited account."""
 IS_OWN_CALL = (
-    "CASE WHEN (SELECT flowctl_has_renamings()) THEN flowctl_was_own_socket(network || '.' || socket, at)"
+    "CASE WHEN (SELECT flowctl_has_renamings()) THEN flowctl_was_own_socket(network || '.' || "
+    "socket, at)"
     " ELSE network || '/' || socket = ANY ((SELECT flowctl_sockets())::text[]) END"
 )
 """The condition that a call is one of the sockets of a caller."""
@@ -52,7 +53,7 @@ def begins(column: str) -> str:
 
 
 def refers(column: str, table: str, key: str) -> str:
-    """Return the condition that the account sees the row of another table that this one belongs to."""
+    """Return the condition that the account sees this row's owner, a row of another table."""
     return if_limited(f"EXISTS (SELECT 1 FROM {table} AS owner WHERE owner.{key} = {column})")
 
 

@@ -1,10 +1,11 @@
 """Columns of which some accounts read only a part.
 
-Accounts with hidden payloads read failures and canvases without these. Accounts that cannot send read waiting
-messages and large values without the links of approvals.
+Accounts with hidden payloads read failures and canvases without these. Accounts that cannot send
+read waiting messages and large values without the links of approvals.
 
-They have no privilege for such a column, but for a function that returns it without that part. A query that
-the server refuses for this reason is repeated with the function, so other accounts never pay for it.
+They have no privilege for such a column, but for a function that returns it without that part. A
+query that the server refuses for this reason is repeated with the function, so other accounts never
+pay for it.
 """
 
 from __future__ import annotations
@@ -113,7 +114,7 @@ END
 $$;
 
 REVOKE EXECUTE ON FUNCTION @visible, flowctl_visible_message, flowctl_visible_text FROM PUBLIC;
-"""
+"""  # noqa: E501
 
 
 class VisiblePart(NamedTuple):
@@ -151,7 +152,9 @@ class PayloadsHidden(StateDenied):
 
 
 def with_visible_parts(sql: str, tables: Iterable[str]) -> str:
-    """Return a SELECT that reads the columns of these tables through their functions; other statements are unchanged.
+    """Return a SELECT that reads the columns of these tables through their functions.
+
+    Other statements are unchanged.
 
     >>> with_visible_parts('SELECT "t1"."id", "t1"."failure" FROM "call" AS "t1"', ["call"])
     'SELECT "t1"."id", flowctl_visible_failure("t1"."id") FROM "call" AS "t1"'

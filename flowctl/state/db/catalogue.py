@@ -1,11 +1,11 @@
 """The life of each table: its network, names, payloads and rights, and its fate at each operation.
 
-Grants, policies, the scope of limited stores, renaming, deletion, retention and backup are derived from these
-declarations; `table_life.py` explains their terms. Operations that change several tables take them in the
-order of this file, which is therefore an order of locks.
+Grants, policies, the scope of limited stores, renaming, deletion, retention and backup are derived
+from these declarations; `table_life.py` explains their terms. Operations that change several tables
+take them in the order of this file, which is therefore an order of locks.
 
-Listings and sends do not import this module. Modules that they load use `from flowctl.state.db import
-catalogue`, which defers it.
+Listings and sends do not import this module. Modules that they load use
+`from flowctl.state.db import catalogue`, which defers it.
 """
 
 from __future__ import annotations
@@ -88,7 +88,10 @@ _MAY_COUNT = (
     "name = 'revision' OR flowctl_may('scheduler') OR flowctl_may('api')"
     " OR flowctl_may('administer')"
 )
-"""Requests for logs increase the revision, too. Others are positions in the events, and totals of calls."""
+"""Requests for logs increase the revision, too.
+
+The other counters are positions in the events, and totals of calls.
+"""
 _IS_PAUSE = (
     "starts_with(name, 'paused/')"
     " AND EXISTS (SELECT 1 FROM socket WHERE 'paused/' || socket.id = counter.name)"
@@ -304,7 +307,8 @@ ROLLOUT = Declaration(
 
 _HAS_FUNCTIONS = f"""{HOSTS} IS NULL OR EXISTS (
     SELECT 1 FROM deployment AS place
-    WHERE place.network = task.network AND place.processor = task.processor AND ({reports("place.agent")})
+    WHERE place.network = task.network AND place.processor = task.processor \
+AND ({reports("place.agent")})
 )"""
 """Functions are found on hosts to which their processor is deployed."""
 TASK = Declaration(
@@ -515,7 +519,10 @@ WORKER = Declaration(
 _IS_OMITTED = f"status = 'cancelled' AND started_at IS NULL AND starts_with(error, '{OMITTED}:')"
 _IS_CANVAS = "position('.' IN socket) = 0"
 """A canvas has the name of a pattern instead of a socket."""
-_MAY_RECORD_CALL = f"{RUNS_CALLS} OR worker = '' AND agent = '' AND ({_IS_CANVAS} OR {ENDS_CALLS} OR {_IS_OMITTED})"
+_MAY_RECORD_CALL = (
+    f"{RUNS_CALLS} OR worker = '' AND agent = '' AND ({_IS_CANVAS} OR {ENDS_CALLS}"
+    f" OR {_IS_OMITTED})"
+)
 """People record only canvases and omitted values."""
 _IS_CONTINUED = "status IN ('queued', 'received', 'waiting', 'joined', 'cancelled')"
 """A call after a host completed its join, or retried or cancelled it for another host."""
@@ -647,7 +654,8 @@ RUN_TAG = Declaration(
         },
         limits={
             "SELECT": if_limited(IS_OWN_RECORD),
-            # Without access to payloads, a conflict with an existing row would reveal a value from an input.
+            # Without access to payloads, a conflict with an existing row would reveal a value from
+            # an input.
             "INSERT": "input_value = '' OR (SELECT flowctl_may('agent')"
             " OR NOT flowctl_hides_payloads() AND flowctl_sockets() IS NULL)",
             "DELETE": "(SELECT flowctl_may('develop') OR flowctl_may('administer'))"
@@ -691,7 +699,8 @@ TIMER = Declaration(
     network=InFullName("queue"),
     names={"queue": Name.QUEUE},
     payloads=Payloads(("message",)),
-    # People only add timers: the scheduler moves and deletes them on request, as the messages of queues.
+    # People only add timers: the scheduler moves and deletes them on request, as the messages of
+    # queues.
     rights=Rights(
         reads="operate",
         writes={
@@ -770,7 +779,8 @@ _UNTIL_CARRIED_OUT = Kept("The scheduler deletes a decision when a worker has ca
 DECISION = Declaration(
     table=traffic_tables.DecisionRow,
     network=Indirect("It is that of the held call, and later that of its record."),
-    # The scheduler decides at a timeout. People decide only about calls that are held, and change no decision.
+    # The scheduler decides at a timeout. People decide only about calls that are held, and change
+    # no decision.
     rights=Rights(
         rows=if_limited(f"{_IS_HELD} OR EXISTS (SELECT 1 FROM call WHERE id = decision.call_id)"),
         writes={
@@ -915,8 +925,11 @@ _CANVAS_WRITES = {
     "scheduler": _ALL,
     "administer": "DELETE",
 }
-"""A sender starts a canvas, workers continue it, the scheduler fails it when a step expires, and it is
-deleted with its calls."""
+"""The privileges of all who write to the tables of canvases.
+
+A sender starts a canvas, workers continue it, the scheduler fails it when a step expires, and it is
+deleted with its calls.
+"""
 _HAS_OWN_EXIT = if_limited(
     f"split_part(canvas::json ->> 'exit', '.', 1) = ANY ({NETWORKS} || ARRAY[''])"
 )
@@ -993,8 +1006,11 @@ _IS_EVENT_OF_PERSON = f"""CASE
         AND (kind <> 'queue' OR ({begins("object")}) AND ({begins("note")}))
     ELSE kind <> 'queue' OR {begins("object")}
 END"""
-"""Workers count the starts of a call, and the scheduler moves the messages of renamed queues, so people
-report neither the calls of workers nor new names in other networks."""
+"""People report neither the calls of workers nor new names in other networks.
+
+Workers count the starts of a call by these events, and the scheduler moves the messages of renamed
+queues.
+"""
 _WRITER_REPORTS = reports("split_part(note, '\"', 4)")
 """The note of a batch begins with the names of the worker and its agent: `["w","a",`."""
 EVENT = Declaration(
@@ -1347,7 +1363,7 @@ _REQUESTS_OWN_NETWORK = in_networks(
 _MAY_SEE_REQUEST = (
     "kind <> 'queue' OR requester = session_user::text OR (SELECT flowctl_may('scheduler'))"
 )
-"""Schedulers respond with the messages of queues, which only the account sees that requested them."""
+"""Schedulers respond with the messages of queues, which only the requesting account sees."""
 DAEMON_REQUEST = Declaration(
     table=traffic_tables.DaemonRequestRow,
     network=Indirect("It is in the JSON of the body."),

@@ -1,7 +1,7 @@
 """Notifications about changes of the desired state, which replace frequent polling.
 
 They contain no data and may be lost, with the connection or behind a transaction pooler. So
-listeners also poll, at long intervals while `hears` is true.
+listeners also poll, at long intervals while `is_listening` is true.
 """
 
 from __future__ import annotations
@@ -48,7 +48,9 @@ class ChangeListener(threading.Thread):
         return bool(poll.poll(1000 * RETRY_DELAY))
 
     def _attend(self, channel: Channel) -> bool:
-        self.is_listening, end = channel.is_reliable, self._waker.fileno()
+        """Call `act` after each notification; return True when `close` was called."""
+        self.is_listening = channel.is_reliable
+        end = self._waker.fileno()
         poll = select.poll()
         poll.register(channel, select.POLLIN)
         poll.register(end, select.POLLIN)

@@ -38,7 +38,8 @@ from flowctl.system.backoff import Backoff
 from flowctl.system.polling import poll
 
 T = TypeVar("T")
-_RETRIES, _JITTER = Backoff(0.04, 0.5), 0.75
+_RETRIES = Backoff(0.04, 0.5)
+_JITTER = 0.75
 P = ParamSpec("P")
 R = TypeVar("R", bound="Repository")
 CLOCK_INTERVAL = 10.0
@@ -52,7 +53,7 @@ SCHEMA_VERSION = (
 )
 """Finds no version in the table of another application."""
 OLDEST_SCHEMA = 43
-"""The schema of 0.6.0: senders work on it, and processes of that release may run during a migration."""
+"""The schema of 0.6.0: senders work on it, and that release may run during a migration."""
 
 
 class _DatabaseSession:
@@ -105,7 +106,7 @@ class _Unknown(Exception):
 
 @cache
 def _statements(_dialect: str) -> dict[tuple[Any, ...], str]:
-    """Return the cache of SQL by the shape of the statement; all databases of a dialect share it."""
+    """Return the cache of SQL by statement shape, which all databases of a dialect share."""
     return {}
 
 
@@ -120,7 +121,7 @@ class Database(ProcessBound):
         self.driver = driver
         self.clock = clock
         self.publisher = ""
-        """The worker process that publishes what is written to the outbox; empty in other programs."""
+        """The worker process that publishes what is written to the outbox; empty elsewhere."""
         self._required_schema = required_schema
         self._timer = SystemClock()
         self._clock_due = 0.0
@@ -136,15 +137,16 @@ class Database(ProcessBound):
 
     @property
     def unlimited(self) -> Database:
-        """This database with the objects of all networks, for checks that a limited user cannot avoid."""
+        """This database with all networks, for checks that a limited user must not avoid."""
         return self  # `ScopedDatabase` returns the database that it limits
 
     def run(self, work: Callable[[], T], mode: Mode) -> T:
         """Run a unit of work.
 
         Raises:
-            StateUnavailable: the database did not answer within `DATABASE_TIMEOUT`; nothing took effect.
-        OutcomeUnknown: it may have taken effect.
+            StateUnavailable: the database did not answer within `DATABASE_TIMEOUT`; nothing took
+                effect.
+            OutcomeUnknown: it may have taken effect.
             SchemaMismatch: it lacks tables.
         """
         session = self._session()
@@ -282,6 +284,7 @@ class Database(ProcessBound):
         self._begin()
 
     def _begin(self) -> None:
+        """Start without connections, as in a new process."""
         self._paused: list[_DatabaseSession] = []
         """Threads that wait for the end of a fork."""
         self._outage = None
@@ -293,6 +296,7 @@ class Database(ProcessBound):
     def _persist(
         self, session: _DatabaseSession, work: Callable[[], T], mode: Mode, deadline: float
     ) -> T:
+        """Repeat a unit of work until it succeeds, fails for good, or the deadline has passed."""
         for _ in poll(_RETRIES, jitter=_JITTER):
             try:
                 value = self._once(session, work, mode)
@@ -309,6 +313,7 @@ class Database(ProcessBound):
         raise AssertionError
 
     def _once(self, session: _DatabaseSession, work: Callable[[], T], mode: Mode) -> T:
+        """Make one attempt at a unit of work."""
         session.connect()
         session.working = True
         try:
@@ -363,38 +368,38 @@ class Database(ProcessBound):
 
     def _recover(self, session: _DatabaseSession, error: Exception, deadline: float) -> None:
         """Prepare another attempt, or raise the error for the caller."""
-        kind = self.driver.understand(error)
-        if kind.kind is Kind.SCHEMA:
-            raise self._mismatch(session) or kind.error from error
-        table = kind.error.table if isinstance(kind.error, PayloadsHidden) else ""
+        classified = self.driver.understand(error)
+        if classified.kind is Kind.SCHEMA:
+            raise self._mismatch(session) or classified.error from error
+        table = classified.error.table if isinstance(classified.error, PayloadsHidden) else ""
         if table in PARTLY_VISIBLE and table not in self._partly_hidden:
             self._partly_hidden |= {table}
             return
-        is_lost = kind.kind is Kind.LOST
+        is_lost = classified.kind is Kind.LOST
         self.lost_at = (self.lost_at or self._timer.monotonic()) if is_lost else None
         if is_lost:
             session.hang_up()
-        if kind.kind is Kind.FINAL or self._timer.monotonic() >= deadline:
-            raise kind.error from error
+        if classified.kind is Kind.FINAL or self._timer.monotonic() >= deadline:
+            raise classified.error from error
 
     def _mismatch(self, session: _DatabaseSession) -> SchemaMismatch | None:
         """Return the reason for a missing table or column, if the schema version shows it."""
-        found = 0
+        version = 0
         with suppress(self.driver.errors, AttributeError), self.driver.at_work():
             cursor = session.connection.cursor()
             cursor.execute(SCHEMA_VERSION)
-            found = cursor.fetchone()[0] or 0
+            version = cursor.fetchone()[0] or 0
         required = self._required_schema()
-        return None if found == required else SchemaMismatch(found, required)
+        return None if version == required else SchemaMismatch(version, required)
 
     def _took_effect(self, session: _DatabaseSession, transaction: str) -> bool:
         try:
-            found = self._transaction_outcome(session, transaction)
+            outcome = self._transaction_outcome(session, transaction)
         except FlowError as error:
             raise self._unknown_outcome(f": {error.message}") from error
-        if found is None:
+        if outcome is None:
             raise self._unknown_outcome()
-        return found
+        return outcome
 
     def _unknown_outcome(self, why: str = "") -> OutcomeUnknown:
         return OutcomeUnknown(

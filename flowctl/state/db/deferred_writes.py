@@ -1,7 +1,8 @@
-"""A substitute for the database that collects the writes of a commit, to send them in one statement.
+"""A stand-in for the database that collects a commit's writes, to send them in one statement.
 
-The code of the commit runs unchanged against it, and finds an empty database: every row is new. Whatever
-else the code does (a query, an update, another table, another column) raises `NeedsTransaction`.
+The code of the commit runs unchanged against it, and finds an empty database: every row is new.
+Whatever else the code does (a query, an update, another table, another column) raises
+`NeedsTransaction`.
 """
 
 from __future__ import annotations
@@ -18,12 +19,12 @@ class NeedsTransaction(Exception):
 
 
 class DeferredWrites:
-    """Takes the place of a `Database`, its driver and its cursor in the functions of `bulk_sql.py`."""
+    """Replaces a `Database`, its driver and its cursor in the functions of `bulk_sql.py`."""
 
     def __init__(
         self, database: Database, inserts: Mapping[str, set[str]], deletes: Mapping[str, set[str]]
     ) -> None:
-        """Accept inserts into these tables with exactly these columns, and deletions by these keys."""
+        """Accept inserts into these tables with just these columns, and deletes by these keys."""
         self.clock = database.clock
         self.publisher = database.publisher
         self._inserts = inserts
@@ -49,7 +50,7 @@ class DeferredWrites:
     def insert(
         self, _cursor: Any, table: str, columns: Sequence[str], rows: Sequence[Any], _rule: str
     ) -> None:
-        """Collect new rows; the statement writes nothing if one exists, so no conflict rule applies."""
+        """Collect new rows; no conflict rule applies, as nothing is written if one exists."""
         _collect(self.inserted, self._inserts, table, Rows(columns, rows))
 
     def upsert(

@@ -57,7 +57,7 @@ class Rows(NamedTuple):
 
 
 def json_rows(columns: Sequence[str], rows: Sequence[Any]) -> str:
-    """Return rows as one JSON text for Postgres: quoting each value takes psycopg2 four times as long."""
+    """Return rows as one JSON text for Postgres: psycopg2 quotes values four times slower."""
     if bytes in map(type, rows[0]):
         rows = [
             [f"\\x{value.hex()}" if type(value) is bytes else value for value in row]
@@ -102,7 +102,7 @@ class Driver(Protocol):
     errors: type[Exception]
     """The base class of the driver's errors."""
     words: dict[str, str]
-    """For migrations: the types of columns, and `postgres`, which begins a line that SQLite ignores."""
+    """For migrations: the column types, and `postgres`, which begins a line that SQLite ignores."""
     has_procedures: bool = False
     """Whether the server has stored procedures."""
     has_accounts: bool = False
@@ -117,7 +117,7 @@ class Driver(Protocol):
     """Statement that serialises migrations; empty if WRITE is exclusive."""
 
     def compiler(self, run: Any) -> Any:
-        """Return the peewee database that generates SQL of this dialect and executes it with `run`."""
+        """Return the peewee database that writes SQL of this dialect and executes it with `run`."""
         ...
 
     def connect(self) -> Any:
@@ -129,7 +129,7 @@ class Driver(Protocol):
         ...
 
     def leave(self, connection: Any, *, is_busy: bool) -> None:
-        """Drop a connection of the parent process; `is_busy`: it was forked during a unit of work."""
+        """Drop a connection of the parent process; `is_busy`: it forked during a unit of work."""
         ...
 
     def at_work(self) -> AbstractContextManager[None]:

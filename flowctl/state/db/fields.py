@@ -126,7 +126,8 @@ class JsonColumn(TextField):
             return (self._decode or self.decoder())(value)
         except msgspec.MsgspecError as error:
             raise Misconfigured(
-                f"the database contains a {self.name} that this version of flowctl cannot read: {error}",
+                f"the database contains a {self.name} that this version of flowctl cannot read: "
+                f"{error}",
                 remedy="upgrade flowctl on this host",
             ) from error
 
@@ -138,8 +139,8 @@ class _PolicyScale(msgspec.Struct):
 class ProcessorSpecColumn(JsonColumn):
     """A processor, in the stored form that all releases share.
 
-    A project is stored as a source with a `path` that is not absolute, and a `scale` with a policy has
-    another key.
+    A project is stored as a source with a `path` that is not absolute, and a `scale` with a policy
+    has another key.
     """
 
     def db_value(self, value: Any) -> Any:
@@ -162,7 +163,7 @@ class ProcessorSpecColumn(JsonColumn):
             return spec
         snapshot, _, path = spec.source.path.removeprefix(_PROJECT).partition("/")
         source = replace(spec.source, kind=SourceKind.PROJECT, snapshot=snapshot, path=path)
-        # They drop the fields that they do not know.
+        # Earlier releases drop the fields that they do not know.
         return replace(spec, source=replace(source, project=source.project or "/unknown"))
 
 
@@ -171,10 +172,11 @@ class _ReplacedWebhook(msgspec.Struct):
 
 
 class SocketSpecColumn(JsonColumn):
-    """A socket; if the address of its webhook was replaced, that webhook is stored under another key.
+    """A socket; a webhook whose address was replaced is stored under another key.
 
-    An HTTP API of 0.6.0 serves each webhook at the ID of its socket. In place of a replaced one it finds a webhook
-    that needs a secret which does not exist, so it refuses all deliveries and reports the name of that secret.
+    An HTTP API of 0.6.0 serves each webhook at the ID of its socket. In place of a replaced one it
+    finds a webhook that needs a secret which does not exist, so it refuses all deliveries and
+    reports the name of that secret.
     """
 
     @staticmethod

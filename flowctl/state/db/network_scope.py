@@ -3,8 +3,8 @@
 In each SELECT, common table expressions take the place of the tables, so no query can forget the
 condition, which follows from the declaration of the table in `catalogue.py`.
 
-Statements that write or lock rows are not changed: before a change, services check the right to make it
-(`Control.may_write`).
+Statements that write or lock rows are not changed: before a change, services check the right to
+make it (`Control.may_write`).
 """
 
 from __future__ import annotations
@@ -29,8 +29,11 @@ from flowctl.state.db.table_life import (
     Unfiltered,
 )
 
-_CHANGES_OF_NETWORKS = "SELECT seq, at, old, new FROM name_change WHERE old = replace(old, '.', '') || '.' ORDER BY seq"
-"""In the history of names, only that of a network has no other dot than its last."""
+_CHANGES_OF_NETWORKS = (
+    "SELECT seq, at, old, new FROM name_change"
+    " WHERE old = replace(old, '.', '') || '.' ORDER BY seq"
+)
+"""Selects the changes of names whose only dot is at the end (`shop.`): those of networks."""
 _WORD = re.compile(r"\w+")
 
 
@@ -69,7 +72,7 @@ def _visible_rows(declared: Declaration, reader: Reader) -> str:
 
 
 def _rows_of_own_networks(declared: Declaration, reader: Reader) -> str:
-    """Return the condition that a row belongs to a network of the reader; empty if rows belong to none."""
+    """Return the condition that a row is in a network of the reader; empty if rows have none."""
     match declared.network:
         case InColumn(column=column):
             return reader.has_network(column)
@@ -95,7 +98,10 @@ def _reads_records(sql: str) -> bool:
 
 
 class ScopedDatabase:
-    """A database whose queries find only objects of some networks; it shares the connections of another."""
+    """A database whose queries find only objects of some networks.
+
+    It shares the connections of the database that it limits.
+    """
 
     def __init__(self, database: Database, networks: Sequence[str]) -> None:
         self._database = database
@@ -112,7 +118,7 @@ class ScopedDatabase:
         return self._database.execute(self.limit(sql), params)
 
     def limit(self, sql: str) -> str:
-        """Return a statement that reads only the rows of these networks, unless it writes or locks."""
+        """Return a statement that reads only rows of these networks, unless it writes or locks."""
         lock = self._database.driver.lock
         is_locking = bool(lock) and sql.endswith(lock)
         if is_locking or not sql.startswith("SELECT"):

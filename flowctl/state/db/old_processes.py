@@ -2,8 +2,9 @@
 
 The statements are plain SQL, because they run on every schema from that of the first release on.
 
-On a schema before that of 0.6.0, every process is old. On that schema, an old one is known by the release that it
-does not record. A scheduler that does not lead then writes nothing, so it is not found.
+On a schema before that of 0.6.0, every process is old. On that schema, an old one is known by the
+release that it does not record. A scheduler that does not lead then writes nothing, so it is not
+found.
 """
 
 from __future__ import annotations
@@ -23,7 +24,7 @@ _EARLIER = f"before {PREVIOUS}"
 _REPORTS_SCHEMA = 24
 """From this schema on, workers confirm in `worker_report` instead of `lease`."""
 _FINISHING_SCHEMA = 27
-"""That of 0.3.0, whose workers are the first that finish calls of any length when they are stopped."""
+"""That of 0.3.0, the first release whose stopping workers finish calls of any length."""
 _PAUSE_FIRST = (
     "; these workers interrupt calls after 30 s, so first run `flowctl pause network NAME` of their"
     " release, and wait until none is busy"
@@ -33,7 +34,7 @@ _SECOND = 1_000_000
 _AGENT_SILENCE = 30 * _SECOND
 """An agent without a heartbeat for this time has ended."""
 _WORKER_SILENCE = 660 * _SECOND
-"""Workers of 0.1.0 confirm nothing; they exit ten minutes after the last heartbeat of their agent."""
+"""Workers of 0.1.0 confirm nothing; they exit ten minutes after their agent's last heartbeat."""
 _CLOCK_ERROR = 3600 * _SECOND
 """A record that lasts longer than this was written before a clock was set back."""
 _LISTED = 20
@@ -73,7 +74,7 @@ class _Agent(NamedTuple):
 
 
 def refuse(database: Database, schema: int) -> None:
-    """Raise `Refused` while processes of a release before 0.6.0 use a database with this schema version."""
+    """Raise `Refused` while a release before 0.6.0 uses a database with this schema version."""
     if not 0 < schema <= OLDEST_SCHEMA:
         return
     now = micros(server_time(database))

@@ -1,7 +1,8 @@
-"""Lets senders read the database of 0.6.0, so that applications can be upgraded before their cluster.
+"""Lets senders read the database of 0.6.0, so applications can be upgraded before the cluster.
 
-Queries get the values that the migrations would give: defaults for new columns, and no rows for new tables.
-A new table without `older_schema` in the catalogue, and every write to something new, raises `SchemaMismatch`.
+Queries get the values that the migrations would give: defaults for new columns, and no rows for new
+tables. A new table without `older_schema` in the catalogue, and every write to something new,
+raises `SchemaMismatch`.
 """
 
 from __future__ import annotations
@@ -19,7 +20,9 @@ _CREATED = re.compile(r"^CREATE TABLE (\w+)", re.MULTILINE)
 
 @lru_cache(1000)
 def for_older_schema(sql: str, version: int) -> str:
-    """Return a SELECT without the tables and columns that a schema version lacks; other statements are unchanged.
+    """Return a SELECT without the tables and columns that a schema version lacks.
+
+    Other statements are unchanged.
 
     >>> for_older_schema('SELECT "t1"."name", "t1"."key_scope" FROM "socket" AS "t1"', 39)
     'SELECT "t1"."name", \\'\\' FROM "socket" AS "t1"'

@@ -1,4 +1,4 @@
-"""An outage of the database server that a send has met; a thread finds its end, so that sends need not."""
+"""An outage of the database server that a send has met; a thread, not a send, finds its end."""
 
 from __future__ import annotations
 

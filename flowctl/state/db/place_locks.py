@@ -1,4 +1,7 @@
-"""Locks of joins and of held calls, until the end of the transaction. SQLite has one writer, and needs none."""
+"""Locks of joins and of held calls, until the end of the transaction.
+
+SQLite has one writer, and needs none.
+"""
 
 from __future__ import annotations
 
@@ -22,7 +25,7 @@ def lock_places(database: Database, places: Iterable[tuple[str, str]]) -> None:
 
 
 def lock_socket_names(database: Database, *, is_changing: bool) -> None:
-    """Keep a renaming of waiting values apart from the arrival of new ones, which do not wait for each other."""
+    """Keep a renaming of waiting values apart from arrivals, which do not wait for each other."""
     if database.driver.lock:
         function = "pg_advisory_xact_lock" if is_changing else "pg_advisory_xact_lock_shared"
         database.execute(f"SELECT {function}(hashtextextended('names of sockets', 0))")

@@ -1,10 +1,12 @@
 """Sends a commit of new calls to Postgres in one statement, which saves six round trips or more.
 
-This module knows tables and rows, not what they mean: `DeferredWrites` collects them from the code that also
-runs in the general transaction. The server checks what that code assumed, and writes all or nothing.
+This module knows tables and rows, not what they mean: `DeferredWrites` collects them from the code
+that also runs in the general transaction. The server checks what that code assumed, and writes all
+or nothing.
 
-A small commit calls a procedure, whose plans are made once per connection. A large one is sent column by
-column, with a value that all rows share only once, which is worth a second round trip and new plans.
+A small commit calls a procedure, whose plans are made once per connection. A large one is sent
+column by column, with a value that all rows share only once, which is worth a second round trip and
+new plans.
 """
 
 from __future__ import annotations
@@ -65,7 +67,7 @@ class SingleStatement(Repository):
         self._failures = 0
 
     def attempt(self, write: Callable[[Database], T]) -> T | None:
-        """Return the value of `write` if its writes took effect; after None, nothing was written."""
+        """Return the value of `write` if its writes took effect; None if nothing was written."""
         if self._timer.monotonic() < self._paused_until:
             return None
         try:
@@ -101,8 +103,11 @@ def _is_large(writes: DeferredWrites) -> bool:
 _PARAMETERS = {"call": "calls", "result": "results", "event": "told", "outbox": "posted"}
 """Workers of earlier releases call the procedure, too: its parameters must not change."""
 _CALL = "SELECT record_fresh(%s, %s, %s, %s, %s)"
-_CALL_IN_CANVAS = f"{_CALL} FROM (SELECT FROM canvas WHERE id = %s AND NOT failed FOR UPDATE SKIP LOCKED) AS running"
-"""The procedure runs only if the canvas can be locked, so a cancellation comes before or after it."""
+_CALL_IN_CANVAS = (
+    f"{_CALL} FROM (SELECT FROM canvas WHERE id = %s AND NOT failed FOR UPDATE SKIP LOCKED)"
+    " AS running"
+)
+"""The procedure runs only if the canvas can be locked, so no cancellation overlaps with it."""
 _DEFAULTS = """
 SELECT relname, attname, pg_get_expr(adbin, adrelid) FROM pg_attrdef
 JOIN pg_attribute ON attrelid = adrelid AND attnum = adnum AND attnotnull
@@ -119,7 +124,8 @@ def install(database: Database) -> None:
 def procedure(defaults: Mapping[tuple[str, str], str]) -> str:
     """Return the definition of the procedure, which returns false if it has written nothing.
 
-    `defaults` are SQL expressions by table and column: workers of earlier releases omit newer columns.
+    `defaults` are SQL expressions by table and column: workers of earlier releases omit newer
+    columns.
     """
     inserts = "".join(_insert(table, defaults) for table in _PARAMETERS)
     return f"""

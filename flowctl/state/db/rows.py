@@ -70,11 +70,14 @@ def select(
 
     def build() -> Any:
         query = table.select(*fields).order_by(*order).limit(limit)
-        query = query.for_update() if locks else query
+        if locks:
+            query = query.for_update()
         return query.where(*where) if where else query
 
     kind = ("select", table, *[field.name for field in fields], len(order), locks)
-    parts = [*where, *order, *([] if limit is None else [limit])]
+    parts = [*where, *order]
+    if limit is not None:
+        parts.append(limit)
     rows = database.execute(*cached_sql(database, kind, parts, build)).fetchall()
     if not rows:
         return []
@@ -120,15 +123,15 @@ def find(
     # Danger: an empty name matches any object, so a single existing object would be found
     if not name:
         raise NotFound(kind, name)
-    found = load(database, struct, table, *within(table, name=name, network=network))
-    if not found:
+    matches = load(database, struct, table, *within(table, name=name, network=network))
+    if not matches:
         raise NotFound(kind, name, near=_nearest(database, table, name, network))
-    if len(found) > 1:
-        places = ", ".join(sorted(cast("Any", item).network for item in found))
+    if len(matches) > 1:
+        places = ", ".join(sorted(cast("Any", match).network for match in matches))
         raise InvalidInput(
             f'{kind} "{name}" is in several networks: {places}', remedy=f"use NETWORK/{name}"
         )
-    return found[0]
+    return matches[0]
 
 
 def _nearest(database: Database, table: Any, name: str, network: str) -> str:
@@ -172,8 +175,10 @@ def update(database: Database, table: Any, where: Iterable[Any], **values: Any) 
     where = list(where)
     names, parts = _assignments(table, values)
     kind = ("update", table, *names)
-    found = cached_sql(database, kind, parts + where, lambda: table.update(**values).where(*where))
-    return int(database.execute(*found).rowcount)
+    statement = cached_sql(
+        database, kind, parts + where, lambda: table.update(**values).where(*where)
+    )
+    return int(database.execute(*statement).rowcount)
 
 
 def _assignments(table: Any, values: dict[str, Any]) -> tuple[list[str], list[Any]]:
@@ -189,8 +194,8 @@ def _assignments(table: Any, values: dict[str, Any]) -> tuple[list[str], list[An
 
 def delete(database: Database, table: Any, *where: Any) -> int:
     """Delete the rows that match all conditions and return their number."""
-    found = cached_sql(database, ("delete", table), where, lambda: table.delete().where(*where))
-    return int(database.execute(*found).rowcount)
+    statement = cached_sql(database, ("delete", table), where, lambda: table.delete().where(*where))
+    return int(database.execute(*statement).rowcount)
 
 
 EXPIRE_CHUNK = 5_000
@@ -205,8 +210,8 @@ def expire(database: Database, table: Any, before: datetime, *also: Any) -> tupl
     rest = table.select(table.at).where(table.at < before, *also).order_by(table.at)
     cut = database.rows(rest.limit(1).offset(EXPIRE_CHUNK))
     where = table.at <= cut[0][0] if cut else table.at < before
-    gone: int = delete(database, table, where, *also)
-    return gone, not cut
+    deleted: int = delete(database, table, where, *also)
+    return deleted, not cut
 
 
 def identity(database: Database) -> dict[str, Any]:
@@ -244,12 +249,17 @@ def status_events(
     why = f": {reason}" if reason else ""
     return [
         Event(
-            id=0, at=now, kind=kind, object=item.name, action="status",
-            note=f"{item.status} -> {new}{why}", network=getattr(item, "network", ""),
+            id=0,
+            at=now,
+            kind=kind,
+            object=subject.name,
+            action="status",
+            note=f"{subject.status} -> {new}{why}",
+            network=getattr(subject, "network", ""),
         )
-        for item in objects
-        if item.status != new
-    ]  # fmt: skip
+        for subject in objects
+        if subject.status != new
+    ]
 
 
 def write_events(database: Database, events: Iterable[Event]) -> None:
@@ -261,15 +271,15 @@ def event_rows(events: Iterable[Event]) -> Rows:
     """Return the rows of events; they contain no link of an approval."""
     rows = [
         (
-            micros(e.at),
-            e.kind,
-            clean(e.object),
-            e.action,
-            hide_links(clean(e.note)),
-            e.network,
-            e.run_id,
+            micros(event.at),
+            event.kind,
+            clean(event.object),
+            event.action,
+            hide_links(clean(event.note)),
+            event.network,
+            event.run_id,
         )
-        for e in events
+        for event in events
     ]
     return Rows(("at", "kind", "object", "action", "note", "network", "run_id"), rows)
 
@@ -313,5 +323,6 @@ def check_term(database: Database, term: int | None) -> None:
         traffic_tables.LeaseRow.name == "leader",
         locked=True,
     )
-    if (found := next(iter(rows), (0,))[0]) != term:
-        raise Conflict(f"term {term} of the leader is over, now it is {found}")
+    present_term = rows[0][0] if rows else 0
+    if present_term != term:
+        raise Conflict(f"term {term} of the leader is over, now it is {present_term}")

@@ -41,7 +41,7 @@ class Reader(NamedTuple):
         return f"({' OR '.join(tests)})"
 
     def has_record(self) -> str:
-        """Return the condition that the `network` of a record meant one of the networks at its time `at`."""
+        """Return the condition that a record's `network` meant one of the networks at `at`."""
         lasting_names = []
         tests = []
         for span in self.spans:

@@ -37,9 +37,9 @@ def cached_sql(
         return database.write(build())
     sql = database.statements.get(key)
     if sql is None:
-        sql, found = database.write(build())
-        if found != values:  # peewee knows better, and will the next time
-            return sql, found
+        sql, actual_values = database.write(build())
+        if actual_values != values:  # the shape does not determine them, so it is not cached
+            return sql, actual_values
         database.statements[key] = sql
     return sql, values
 

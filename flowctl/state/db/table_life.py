@@ -40,7 +40,7 @@ class OfCall(Struct, frozen=True):
 
 
 class Indirect(Struct, frozen=True):
-    """The network is found in another way, so the table states its own `scope` and `Rights.rows`."""
+    """The network is found in another way: the table states its own `scope` and `Rights.rows`."""
 
     how: str
 
@@ -99,7 +99,7 @@ class Retention(Enum):
 
 
 class Expires(Struct, frozen=True):
-    """A row is deleted when its column `at` is older than the retention time of a kind of records."""
+    """A row is deleted when its column `at` is older than the retention time of its kind."""
 
     kind: str
     """A key of `model.cluster.retention.AGES`."""
@@ -127,8 +127,8 @@ class Rights(Struct, frozen=True, kw_only=True):
     """What Postgres lets accounts do with a table.
 
     An account has the rights of its role; one that is not limited to networks also has each right
-    "everywhere". The roles `agent`, `scheduler` and `api` are rights as well: what only these programs do.
-    `caller` and `metrics` have no others.
+    "everywhere". The roles `agent`, `scheduler` and `api` are rights as well: what only these
+    programs do. `caller` and `metrics` have no others.
     """
 
     writes: Mapping[str, str]
@@ -136,11 +136,11 @@ class Rights(Struct, frozen=True, kw_only=True):
     reads: str = "read"
     """The right that reading requires; empty if every account may read."""
     rows: str = ""
-    """The SQL condition for the rows that an account reads and writes; by default, those of its networks."""
+    """The SQL condition for the rows that an account reads and writes; by default its networks'."""
     checks: str = ""
     """A further condition for rows that are written: workers call what these rows name."""
     limits: Mapping[str, str] = {}
-    """Further SQL conditions by statement: for the new row of an INSERT, else for the present row."""
+    """Further SQL conditions by statement: for an INSERT's new row, else for the present row."""
     updated: str = ""
     """The condition for the new row of an UPDATE; if empty, that for its present row."""
     author: str = ""
@@ -158,7 +158,10 @@ class Unfiltered(Struct, frozen=True):
 
 
 class Payloads(Struct, frozen=True):
-    """The columns with inputs, results or output: some accounts cannot read them, and they keep large values."""
+    """The columns with inputs, results or output.
+
+    Some accounts cannot read them, and they keep large values from being deleted.
+    """
 
     columns: tuple[str, ...] = ()
     future_input: str = ""
@@ -168,7 +171,10 @@ class Payloads(Struct, frozen=True):
 
 
 class Messages(Struct, frozen=True):
-    """The rows hold messages for the queue in their column `queue`, so their calls go on after `recover`."""
+    """The rows hold messages for the queue in their column `queue`.
+
+    Their calls therefore continue after `recover`.
+    """
 
     call_column: str
     is_counted: bool = True
@@ -194,7 +200,7 @@ class Declaration(Struct, frozen=True, kw_only=True):
     payloads: Payloads = Payloads()
     rights: Rights
     scope: Callable[[Reader], str] | Unfiltered | None = None
-    """The rows that a store finds which is limited to networks; by default, those of its networks."""
+    """The rows that a store limited to networks finds; by default, those of its networks."""
     renaming: Renaming | ByCode | Kept
     deletion: Deletion | ByCode | Kept
     retention: Retention | Expires | ByCode | Kept
@@ -207,7 +213,10 @@ class Declaration(Struct, frozen=True, kw_only=True):
     excerpt: Excerpt | None = None
     """None for tables with accounts, secrets, payloads, or messages between programs."""
     older_schema: str = ""
-    """For a new table that senders read before the migration, a value for each column: `'' AS name, 0 AS at`."""
+    """A value for each column of a new table that senders read before the migration.
+
+    For example: `'' AS name, 0 AS at`.
+    """
 
     def __post_init__(self) -> None:
         """Refuse a table whose rows would be open to all networks by mistake."""

@@ -105,7 +105,7 @@ class SecretKeyRow(Table):
 
 
 def _record_columns() -> tuple[TextField, TextField, TextField, TimeColumn, TimeColumn]:
-    """Return the columns of every recorded object; peewee would copy inherited ones slowly at each start."""
+    """Return the columns of every recorded object; peewee copies inherited ones slowly at start."""
     return TextField(), TextField(), TextField(), TimeColumn(), TimeColumn()
 
 
@@ -276,7 +276,7 @@ class NameChangeRow(Table):
 
 
 class SocketIdentityRow(Table):
-    """The ID of each socket that was ever added; one that is added again has the same `key_scope`."""
+    """The ID of each socket that was ever added; one added again has the same `key_scope`."""
 
     id = TextField(primary_key=True)
     network = TextField()

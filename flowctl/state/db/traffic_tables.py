@@ -23,9 +23,9 @@ _UNRUN = "({0}worker = '' AND {0}started_at IS NULL AND {0}status IN ('failed', 
 IS_UNRUN, CALL_IS_UNRUN = _UNRUN.format(""), _UNRUN.format("call.")
 """The SQL condition that a call ended without a worker; if its message returns, it runs."""
 STEP_MARK = "(step)"
-"""Begins the column `error` of a call that fails with a step; not every account may read `failure`."""
+"""Begins the `error` of a call that fails with a step; not every account may read `failure`."""
 IS_UNFINISHED = "status <> 'finished'"
-"""The SQL condition of the index on the status of calls; SQLite uses it only for queries that repeat this."""
+"""The SQL condition of the index on the status of calls; SQLite needs queries to repeat it."""
 CLAIMS = "(SELECT call_id FROM call_owner WHERE queue <> '') AS claims"
 """The claimed calls, in place of a table in SQL."""
 DEPENDENT_TABLES = (CLAIMS, "firing")
@@ -60,7 +60,10 @@ CallRow: Any = type(
         "input_type": TextField(),
     },
 )
-"""Calls: the fields of `Call`, the input, and columns for searches; `error` is the failure in one line."""
+"""Calls: the fields of `Call`, the input, and columns for searches.
+
+`error` is the failure in one line.
+"""
 
 
 class ResultRow(Table):
@@ -100,7 +103,7 @@ class TaskEntryRow(Table):
 
 
 class RunTagRow(Table):
-    """Tags of runs, with the socket that received them; either `value` or `input_value` is empty."""
+    """Tags of runs, with the socket that received them; `value` or `input_value` is empty."""
 
     run_id = TextField()
     name = TextField()
@@ -169,7 +172,10 @@ class QueueTraitRow(Table):
 
 
 class HeldCallRow(Table):
-    """Calls that wait for their partition, their turn or a decision: the fields of `HeldCall`, and their place."""
+    """Calls that await their partition, their turn or a decision.
+
+    The columns are the fields of `HeldCall`, and the place of the call.
+    """
 
     seq = BigIntegerField()
     call_id = TextField()
@@ -302,7 +308,7 @@ class SchedulerRow(Table):
 
 
 class CallOwnerRow(Table):
-    """The worker that runs each call; `queue` and `message` are set only while the call is claimed."""
+    """The worker that runs each call; `queue` and `message` are set only while it is claimed."""
 
     call_id = TextField(primary_key=True)
     worker = TextField()
@@ -358,7 +364,8 @@ class JournalRow(Table):
     undone_by = BigIntegerField()
     version = BigIntegerField()
     comment = TextColumn()
-    # With a default, peewee would name it in the inserts of senders, which fail before the migration.
+    # With a default, peewee would name it in the inserts of senders, which fail before the
+    # migration.
     is_of_deleted = BooleanField()
 
     class Meta:

@@ -47,7 +47,7 @@ class TransactionIds(Repository):
     """The transaction IDs of events, and the positions of their readers."""
 
     def correct(self) -> bool:
-        """Put the events of another server before those of this one; return whether there were any."""
+        """Put another server's events before those of this one; return whether there were any."""
         if not self.has_moved_events():
             return False
         last = self._last_moved_event()

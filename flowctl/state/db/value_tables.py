@@ -12,7 +12,7 @@ from flowctl.state.db.tables import Table
 
 
 class StoredValueRow(Table):
-    """Values that messages refer to; `networks` has the IDs of those whose accounts may read one."""
+    """Values that messages refer to; `networks` has the IDs of those whose accounts may read it."""
 
     id = TextField(primary_key=True)
     store = TextField()
@@ -42,7 +42,7 @@ class ValueStoreRow(Table):
 
 
 def contains(driver: Driver, column: str, text: str = MARK.decode()) -> str:
-    """Return the SQL condition that a column of text or bytes contains a text; two indexes have it."""
+    """Return the SQL condition that a text or bytes column contains a text; two indexes use it."""
     if driver.has_procedures:
         return f"position('{text}' IN {column}) > 0"
     return f"instr({column}, '{text}') > 0"

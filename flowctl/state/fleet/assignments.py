@@ -52,34 +52,35 @@ def _of_network(
     sockets = flow_queries.sockets(
         database, SocketRow.network == network, SocketRow.processor.in_(names)
     )
-    mine = [socket.name for socket in sockets]
-    near = PlugRow.source.in_(mine) | PlugRow.target.in_(mine)
-    plugs = flow_queries.plugs(database, PlugRow.network == network, near)
+    served = [socket.name for socket in sockets]
+    is_connected = PlugRow.source.in_(served) | PlugRow.target.in_(served)
+    plugs = flow_queries.plugs(database, PlugRow.network == network, is_connected)
     others = network_links.from_network(database, network)
     by_field = {socket.name for socket in sockets if socket.spec.join.field}
     linked = network_links.filled_arguments(database, network) if by_field else {}
     collectors = read_collectors(database, network)
     unpaced = _unpaced_plugs(database, network, sockets)
-    targets = _targets(database, network, [plug for plug in plugs if plug.spec.source in mine])
+    targets = _targets(database, network, [plug for plug in plugs if plug.spec.source in served])
     shares = _shares(database, network, names)
     to_kill, to_replace = _pids_to_end(database, network)
     known, canaries = _sides(database, processors)
     secrets = _secrets(database, network, [*processors, *known.values()])
     commits = _running_commits(database, network, list(known.values()))
-    queues = select(database, [SocketRow.name, SocketRow.queue], SocketRow.network == network)
+    queues = dict(select(database, [SocketRow.name, SocketRow.queue], SocketRow.network == network))
     former = name_changes.socket_names(database, network)
-    made, all_queues, divided = [], dict(queues), priorities(database)
+    assigned = []
+    divided = priorities(database)
     for deployment in deployments:
-        own = {socket.name for socket in sockets if socket.processor == deployment.processor}
-        outbound = tuple(plug for plug in (*plugs, *others) if plug.spec.source in own)
-        inbound = tuple(plug for plug in plugs if plug.spec.target in own)
+        hosted = {socket.name for socket in sockets if socket.processor == deployment.processor}
+        outbound = tuple(plug for plug in (*plugs, *others) if plug.spec.source in hosted)
+        inbound = tuple(plug for plug in plugs if plug.spec.target in hosted)
         ends = {target_place(network, plug.spec) for plug in outbound}
-        consumed = {all_queues[name] for name in own} | {plug.queue for plug in inbound}
-        made.append(
+        consumed = {queues[name] for name in hosted} | {plug.queue for plug in inbound}
+        assigned.append(
             Assignment(
                 deployment=deployment,
                 processor=known[deployment.processor],
-                sockets=tuple(socket for socket in sockets if socket.name in own),
+                sockets=tuple(socket for socket in sockets if socket.name in hosted),
                 inbound=inbound,
                 outbound=outbound,
                 collectors=collectors,
@@ -87,8 +88,8 @@ def _of_network(
                 targets=tuple(
                     socket for socket in targets if (socket.network, socket.name) in ends
                 ),
-                linked={name: linked[name] for name in own & by_field & linked.keys()},
-                queues=all_queues,
+                linked={name: linked[name] for name in hosted & by_field & linked.keys()},
+                queues=queues,
                 names=former,
                 priorities={queue: divided[queue] for queue in consumed & divided.keys()},
                 secrets=secrets.get(deployment.processor, ()),
@@ -99,7 +100,7 @@ def _of_network(
                 commit=commits.get(deployment.processor, ""),
             )
         )
-    return made
+    return assigned
 
 
 def _sides(
@@ -127,11 +128,13 @@ def _sides(
 def _targets(database: Database, network: str, plugs: Sequence[Plug]) -> list[Socket]:
     """Return the sockets that plugs lead to, also those of other networks."""
     reached = sorted({plug.spec.target for plug in plugs})
-    found = flow_queries.sockets(
+    local = flow_queries.sockets(
         database, SocketRow.network == network, SocketRow.name.in_(reached)
     )
     others = sorted({plug.queue for plug in plugs if leaves_network(plug.spec)})
-    return found + (flow_queries.sockets(database, SocketRow.queue.in_(others)) if others else [])
+    if not others:
+        return local
+    return local + flow_queries.sockets(database, SocketRow.queue.in_(others))
 
 
 def _secrets(
@@ -144,29 +147,35 @@ def _secrets(
     if not (names := sorted(set().union(*used.values()))):
         return {}
     where = SecretRow.network == network, SecretRow.name.in_(names)
-    found = load(database, Secret, SecretRow, *where)
-    return {name: tuple(item for item in found if item.name in used[name]) for name in used}
+    secrets = load(database, Secret, SecretRow, *where)
+    return {name: tuple(secret for secret in secrets if secret.name in used[name]) for name in used}
 
 
 def _unpaced_plugs(database: Database, network: str, sockets: Sequence[Socket]) -> frozenset[str]:
-    """Return `unpaced` for the plugs from the streams, and into the shared limits, among these sockets."""
-    mine = {socket.name for socket in sockets if socket.spec.stream}
+    """Return `unpaced` for the plugs from these sockets' streams and into their shared limits."""
+    own_streams = {socket.name for socket in sockets if socket.spec.stream}
     sharing = _shared_limits(sockets)
-    if not (mine or sharing):
+    if not (own_streams or sharing):
         return frozenset()
-    every = flow_queries.sockets(database, SocketRow.network == network)
-    streams = {socket.name for socket in every if socket.spec.stream}
+    all_sockets = flow_queries.sockets(database, SocketRow.network == network)
+    streams = {socket.name for socket in all_sockets if socket.spec.stream}
     plugs = flow_queries.plugs(database, PlugRow.network == network)
     specs = [plug.spec for plug in plugs]
-    limits = _shared_limits(every)
-    own = [plug for plug in plugs if plug.spec.source in mine or plug.spec.target in sharing]
-    return frozenset(plug.name for plug in own if waiting_cycle(specs, plug.spec, streams, limits))
+    limits = _shared_limits(all_sockets)
+    relevant = [
+        plug for plug in plugs if plug.spec.source in own_streams or plug.spec.target in sharing
+    ]
+    return frozenset(
+        plug.name for plug in relevant if waiting_cycle(specs, plug.spec, streams, limits)
+    )
 
 
 def _shared_limits(sockets: Sequence[Socket]) -> dict[str, str]:
     """Return the names of the limits with places that other sockets may have, by socket."""
     limits = ((socket.name, socket.spec.limit) for socket in sockets)
-    return {name: own.name for name, own in limits if own and own.name and own.concurrency}
+    return {
+        name: limit.name for name, limit in limits if limit and limit.name and limit.concurrency
+    }
 
 
 def _running_commits(

@@ -78,7 +78,7 @@ S = TypeVar("S", bound=Struct)
 
 
 class KnownRows(Generic[S]):
-    """The values of all rows of a table; an unchanged row gives the same object again. Thread-safe."""
+    """The values of all rows of a table; an unchanged row gives the same object. Thread-safe."""
 
     def __init__(
         self, struct: type[S], table: Any, *order: Any, derived: Sequence[Any] = ()
@@ -131,10 +131,10 @@ class KnownProcessors:
         last = self._last
         if (bare, sockets) == last[:2]:
             return last[2]
-        own: dict[tuple[str, str], list[OwnSocket]] = defaultdict(list)
+        by_processor: dict[tuple[str, str], list[OwnSocket]] = defaultdict(list)
         for socket in sockets:
-            own[socket.network, socket.processor].append((socket.spec, socket.paused))
-        whole = tuple(with_sockets(row, own[row.network, row.name]) for row in bare)
+            by_processor[socket.network, socket.processor].append((socket.spec, socket.paused))
+        whole = tuple(with_sockets(row, by_processor[row.network, row.name]) for row in bare)
         self._last = bare, sockets, whole
         return whole
 
@@ -175,9 +175,9 @@ class Fleets(Repository):
             update(self.database, AgentRow, [AgentRow.name == beat.name], **values)
         else:
             self._register(beat, values, enabled=all(spec.enabled for spec in specs))
-        found = load(self.database, Agent, AgentRow, AgentRow.name == beat.name)[0]
-        record_status(self.database, "agent", known, found.status)
-        return found
+        agent = load(self.database, Agent, AgentRow, AgentRow.name == beat.name)[0]
+        record_status(self.database, "agent", known, agent.status)
+        return agent
 
     @reading
     def running_daemons(self) -> list[str]:
@@ -242,9 +242,9 @@ class Fleets(Repository):
             Conflict: another term has begun.
         """
         check_term(self.database, term)
-        for some in chunks(names):
-            found = load(self.database, Agent, AgentRow, AgentRow.name.in_(some))
-            others = [agent for agent in found if agent.status is not status]
+        for chunk in chunks(names):
+            agents = load(self.database, Agent, AgentRow, AgentRow.name.in_(chunk))
+            others = [agent for agent in agents if agent.status is not status]
             marked = [other.name for other in others]
             update(self.database, AgentRow, [AgentRow.name.in_(marked)], status=status)
             record_status(self.database, "agent", others, status)
@@ -308,14 +308,14 @@ class Fleets(Repository):
     def assignment(self, deployment_name: str, network: str) -> Assignment | None:
         """Return the assignment of one deployment; None if it was deleted."""
         where = within(DeploymentRow, network=network, name=deployment_name)
-        found = load(self.database, Deployment, DeploymentRow, *where)
-        return next(iter(assignments(self.database, found)), None)
+        deployments = load(self.database, Deployment, DeploymentRow, *where)
+        return next(iter(assignments(self.database, deployments)), None)
 
     @snapshot
     def any_assignment(self) -> Assignment | None:
         """Return the assignment of some deployment, by the statements of `assignment`."""
-        found = select(self.database, [DeploymentRow.name, DeploymentRow.network], limit=1)
-        return self.assignment(*found[0]) if found else None
+        rows = select(self.database, [DeploymentRow.name, DeploymentRow.network], limit=1)
+        return self.assignment(*rows[0]) if rows else None
 
     @writing
     def report(
@@ -347,15 +347,15 @@ class Fleets(Repository):
         lock_desired_state(self.database)
         where = exactly(DeploymentRow, network=network, name=deployment_name)
         where.append(DeploymentRow.requested_status == Desired.REMOVED)
-        found = load(self.database, Deployment, DeploymentRow, *where)
-        for deployment in found:
+        deployments = load(self.database, Deployment, DeploymentRow, *where)
+        for deployment in deployments:
             delete(self.database, DeploymentRow, *where)
             record(
                 self.database, "deployment", deployment_name, "removed", deployment.agent, network
             )
             remove_if_idle(self.database, network, deployment.processor)
             bump_revision(self.database)
-        return bool(found)
+        return bool(deployments)
 
     @telemetry_writing
     def beat_worker(self, beat: WorkerBeat) -> None:
@@ -387,13 +387,13 @@ class Fleets(Repository):
             Refused: it has no process now.
         """
         lock_desired_state(self.database)
-        found = find(self.database, Worker, WorkerRow, "worker", name)
-        if not found.pid:
+        worker = find(self.database, Worker, WorkerRow, "worker", name)
+        if not worker.pid:
             raise Refused(f"worker {name} has no process now", remedy="its agent starts one")
-        update(self.database, WorkerRow, [WorkerRow.name == name], doomed=found.pid)
+        update(self.database, WorkerRow, [WorkerRow.name == name], doomed=worker.pid)
         bump_revision(self.database)
-        record(self.database, "worker", name, "requested", "kill", found.network)
-        return found
+        record(self.database, "worker", name, "requested", "kill", worker.network)
+        return worker
 
     @telemetry_writing
     def forget_worker(self, name: str) -> None:
@@ -468,15 +468,13 @@ class Fleets(Repository):
         record(self.database, "agent", beat.name, "registered", plural(beat.slots, "slot"))
 
     def _lose(self, agents: Sequence[str]) -> None:
+        """Mark the deployments of these agents as lost."""
         there = DeploymentRow.agent.in_(list(agents))
         lost = DeploymentStatus.LOST
-        events = [
-            event
-            for old in load(self.database, Deployment, DeploymentRow, there)
-            for event in status_events(
-                self.database, "deployment", [old], lost, f"agent {old.agent} is lost"
-            )
-        ]
+        events = []
+        for old in load(self.database, Deployment, DeploymentRow, there):
+            why = f"agent {old.agent} is lost"
+            events += status_events(self.database, "deployment", [old], lost, why)
         reason = SQL("'agent ' || agent || ' is lost'")
         update(self.database, DeploymentRow, [there], status=lost, reason=reason)
         write_events(self.database, events)

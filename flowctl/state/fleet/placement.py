@@ -1,8 +1,8 @@
 """Validates the planner's steps against the present state, in one transaction.
 
 The planner used a snapshot that may be outdated. Here the revision counter is locked, so the free
-slots, memory and GPUs are exact and no agent is overcommitted, however many planners there are. Rows are read and
-written in bulk: ten thousand steps take about a second.
+slots, memory and GPUs are exact and no agent is overcommitted, however many planners there are.
+Rows are read and written in bulk: ten thousand steps take about a second.
 """
 
 from __future__ import annotations
@@ -178,14 +178,14 @@ def place(database: Database, steps: Sequence[PlacementStep]) -> list[tuple[Plac
 def _read(database: Database, steps: Sequence[PlacementStep]) -> Placement:
     """Read the agents of the steps with their deployments, and the named objects."""
     agents: dict[str, Agent] = {}
-    found: list[Deployment] = []
+    deployments: list[Deployment] = []
     for names in chunks(sorted({step.agent for step in steps})):
         near = load(database, Agent, AgentRow, AgentRow.name.in_(names))
         agents |= {agent.name: agent for agent in near}
-        found += load(database, Deployment, DeploymentRow, DeploymentRow.agent.in_(names))
+        deployments += load(database, Deployment, DeploymentRow, DeploymentRow.agent.in_(names))
     for network, names in _by_network((step.network, step.deployment) for step in steps):
         named = [DeploymentRow.network == network, DeploymentRow.name.in_(names)]
-        found += load(database, Deployment, DeploymentRow, *named)
+        deployments += load(database, Deployment, DeploymentRow, *named)
     needs = reservations(database)
     sharing = calls_per_executor(database)
     claims = {
@@ -196,7 +196,7 @@ def _read(database: Database, steps: Sequence[PlacementStep]) -> Placement:
             sharing.get((deployment.network, deployment.processor), 1),
             deployment.requested_status is Desired.REMOVED,
         )
-        for deployment in found
+        for deployment in deployments
     }
     fields = (ProcessorRow.network, ProcessorRow.name, ProcessorRow.requested_status)
     rows = select(database, fields, ProcessorRow.requested_status != Desired.REMOVED)
@@ -241,11 +241,16 @@ def _write(database: Database, placement: Placement) -> None:
     now = database.clock.now()
     events = [
         Event(
-            id=0, at=now, kind="deployment", object=step.deployment, action=action, note=note,
+            id=0,
+            at=now,
+            kind="deployment",
+            object=step.deployment,
+            action=action,
+            note=note,
             network=step.network,
         )
         for step, action, note in placement.events
-    ]  # fmt: skip
+    ]
     write_events(database, events)
 
 

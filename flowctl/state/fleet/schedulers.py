@@ -1,4 +1,4 @@
-"""The scheduler processes: the leader, the standbys, and those that have ended without a successor."""
+"""The scheduler processes: the leader, the standbys, and ended ones without a successor."""
 
 from __future__ import annotations
 
@@ -64,19 +64,23 @@ class Schedulers(Repository):
     def schedulers(self) -> list[Scheduler]:
         """Return the schedulers, the leader first."""
         now = server_time(self.database)
-        found = {item.holder: item for item in self._recorded(now)}
+        by_holder = {scheduler.holder: scheduler for scheduler in self._recorded(now)}
         is_held = (LeaseRow.name == "leader", LeaseRow.expires_at > now)
         for lease in load(self.database, Lease, LeaseRow, *is_held):
-            found[lease.holder] = structs.replace(
-                found.get(lease.holder) or Scheduler(holder=lease.holder, release=""),
+            by_holder[lease.holder] = structs.replace(
+                by_holder.get(lease.holder) or Scheduler(holder=lease.holder, release=""),
                 role=SchedulerRole.LEADER,
                 term=lease.term,
                 expires_at=lease.expires_at,
             )
-        running = {item.name for item in found.values() if item.is_running}
-        listed = [item for item in found.values() if item.is_running or item.name not in running]
+        running = {scheduler.name for scheduler in by_holder.values() if scheduler.is_running}
+        listed = [
+            scheduler
+            for scheduler in by_holder.values()
+            if scheduler.is_running or scheduler.name not in running
+        ]
         roles = list(SchedulerRole)
-        return sorted(listed, key=lambda item: (roles.index(item.role), item.holder))
+        return sorted(listed, key=lambda scheduler: (roles.index(scheduler.role), scheduler.holder))
 
     def _recorded(self, now: datetime) -> list[Scheduler]:
         row = SchedulerRow

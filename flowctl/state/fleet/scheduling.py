@@ -35,7 +35,7 @@ from flowctl.state.db.tables import SocketRow
 from flowctl.state.db.traffic_tables import CallRow, FireRow, LeaseRow, SampleRow
 
 KEPT_RUNS = 1000
-"""Due times of each socket that are kept however old they are, so that a backfill knows what has run."""
+"""Due times of each socket that are kept at any age, so that a backfill knows what has run."""
 _LEADER = LeaseRow.name == "leader"
 _WAITS = FireRow.waiting_since.is_null(is_null=False)
 
@@ -86,8 +86,8 @@ class Scheduling(Repository):
     @reading
     def extensions(self) -> SchedulerExtensions:
         """Return the last report of a leader about its extensions."""
-        found = select(self.database, [LeaseRow.extensions], _LEADER)
-        return next((report for (report,) in found), SchedulerExtensions())
+        rows = select(self.database, [LeaseRow.extensions], _LEADER)
+        return next((report for (report,) in rows), SchedulerExtensions())
 
     @writing
     def report_extensions(self, report: SchedulerExtensions) -> None:
@@ -103,8 +103,8 @@ class Scheduling(Repository):
     def fire(self, fires: Sequence[tuple[Fire, Outgoing | None]], *, term: int | None) -> int:
         """Write the messages of due times into the outbox, once each; return how many were new.
 
-        A due time without a message is only recorded, so that no later leader fires it. One that waits is
-        replaced.
+        A due time without a message is only recorded, so that no later leader fires it. One that
+        waits is replaced.
 
         Raises:
             Conflict: another term has begun.
@@ -116,7 +116,7 @@ class Scheduling(Repository):
 
     @writing
     def backfill(self, socket: str, due_times: Sequence[datetime]) -> None:
-        """Let the scheduler run due times of a socket, also those that were skipped or cancelled."""
+        """Let the scheduler run due times of a socket, including skipped or cancelled ones."""
         bump_revision(self.database)  # wakes the scheduler
         now = micros(self.database.clock.now())
         rows = [(socket, micros(due), "", now, True) for due in due_times]
@@ -131,7 +131,7 @@ class Scheduling(Repository):
 
     @reading
     def covered_times(self, socket: str, start: datetime, end: datetime) -> list[datetime]:
-        """Return the due times in a range that wait, or have a call that was not cancelled; oldest first."""
+        """Return the due times in a range that wait or have an uncancelled call; oldest first."""
         cancelled = CallRow.select(SQL("1")).where(
             CallRow.id == FireRow.call_id, CallRow.status == CallStatus.CANCELLED
         )
@@ -185,7 +185,9 @@ class Scheduling(Repository):
     def last_fire(self, socket: str, *, called: bool = False) -> datetime | None:
         """Return the latest handled due time of a socket; with `called` the latest one that ran."""
         query = FireRow.select(fn.MAX(FireRow.due_at).python_value(_maybe_moment))
-        where = [FireRow.socket == socket, *([FireRow.call_id != ""] if called else [])]
+        where = [FireRow.socket == socket]
+        if called:
+            where.append(FireRow.call_id != "")
         last: datetime | None = self.database.rows(query.where(*where))[0][0]
         return last
 
@@ -213,28 +215,27 @@ class Scheduling(Repository):
     ) -> list[Sample]:
         """Return samples, oldest first; an empty argument matches all."""
         where = within(SampleRow, kind=kind, object=object, metric=metric)
-        where += [SampleRow.at >= since, *([SampleRow.at <= until] if until else [])]
+        where.append(SampleRow.at >= since)
+        if until:
+            where.append(SampleRow.at <= until)
         return load(self.database, Sample, SampleRow, *where, order=(SampleRow.at,))
 
     @reading
     def samples_of(
         self, kind: str, objects: Sequence[str], metrics: Sequence[str], since: datetime
     ) -> list[Sample]:
-        """Return the samples of several objects and metrics, oldest first; all of it uses the index."""
+        """Return the samples of several objects and metrics, oldest first, using only the index."""
         where = [SampleRow.kind == kind, SampleRow.metric.in_(list(metrics)), SampleRow.at >= since]
         order = (SampleRow.object, SampleRow.metric, SampleRow.at)
-        found = [
-            sample
-            for some in chunks(list(objects))
-            for sample in load(
-                self.database, Sample, SampleRow, *where, SampleRow.object.in_(some), order=order
-            )
-        ]
-        return sorted(found, key=lambda sample: sample.at)
+        samples: list[Sample] = []
+        for chunk in chunks(list(objects)):
+            in_chunk = SampleRow.object.in_(chunk)
+            samples += load(self.database, Sample, SampleRow, *where, in_chunk, order=order)
+        return sorted(samples, key=lambda sample: sample.at)
 
     @writing
     def expire(self, before: datetime) -> int:
-        """Delete older due times, except the last `KEPT_RUNS` of each socket; return their number."""
+        """Delete older due times, except each socket's last `KEPT_RUNS`; return their number."""
         is_old = (
             FireRow.due_at < before,
             FireRow.sent_at.is_null() | (FireRow.sent_at < before),
@@ -244,18 +245,19 @@ class Scheduling(Repository):
         newer = later.select(SQL("1")).where(
             later.socket == FireRow.socket, later.due_at > FireRow.due_at
         )
-        gone = delete(self.database, FireRow, *is_old, FireRow.call_id == "", fn.EXISTS(newer))
+        deleted = delete(self.database, FireRow, *is_old, FireRow.call_id == "", fn.EXISTS(newer))
         is_removed = FireRow.socket.not_in(SocketRow.select(SocketRow.queue))
         last_used = fn.COALESCE(FireRow.sent_at, FireRow.waiting_since, FireRow.due_at)
-        gone += delete(self.database, FireRow, is_removed, last_used < micros(before))
+        deleted += delete(self.database, FireRow, is_removed, last_used < micros(before))
         ran = FireRow.select(FireRow.socket).where(FireRow.call_id != "")
         crowded = ran.group_by(FireRow.socket).having(fn.COUNT(SQL("*")) > KEPT_RUNS)
         for (socket,) in self.database.rows(crowded):
             older = FireRow.socket == socket, FireRow.due_at < self.remembered_since(socket)
-            gone += delete(self.database, FireRow, *is_old, *older)
-        return gone
+            deleted += delete(self.database, FireRow, *is_old, *older)
+        return deleted
 
     def _first(self, fire: Fire) -> bool:
+        """Record a due time; return False if it was recorded before and does not wait."""
         row = {name: value for name, value in structs.asdict(fire).items() if name != "missed"}
         statement = FireRow.insert(**row).on_conflict(
             conflict_target=[FireRow.socket, FireRow.due_at],
@@ -270,8 +272,8 @@ class Scheduling(Repository):
         return True
 
     def _lease(self, *, locked: bool = False) -> Lease | None:
-        found = load(self.database, Lease, LeaseRow, _LEADER, locked=locked)
-        return found[0] if found else None
+        leases = load(self.database, Lease, LeaseRow, _LEADER, locked=locked)
+        return leases[0] if leases else None
 
     def _announce(self, holder: str, term: int, *, new: bool) -> Lease | None:
         """Return the present lease; another process may have written the first one."""

@@ -15,7 +15,7 @@ class Upgrades(Repository):
 
     @writing
     def supersede(self, workers: Sequence[Worker]) -> None:
-        """Request that agents replace the present processes of these workers, after their running calls."""
+        """Request that agents replace the processes of these workers after their running calls."""
         lock_desired_state(self.database)
         for worker in workers:
             where = [WorkerRow.name == worker.name, WorkerRow.pid == worker.pid]

@@ -1,8 +1,9 @@
-"""What the worker of each deployment has read, so that a command can wait until a change is in effect.
+"""What each deployment's worker has read, so that a command can wait for a change to apply.
 
-It confirms the cancelled calls that it is certain not to start, and reports the plugs that it sends results
-over and its paused sockets. A worker writes its first confirmation before it reads the cancellations and receives any message. So
-whoever cancels a call finds every worker that could start it without knowing of the cancellation.
+It confirms the cancelled calls that it is certain not to start, and reports the plugs that it sends
+results over and its paused sockets. A worker writes its first confirmation before it reads the
+cancellations and receives any message. So whoever cancels a call finds every worker that could
+start it without knowing of the cancellation.
 """
 
 from __future__ import annotations
@@ -52,18 +53,18 @@ class WorkerReports(Repository):
     def report_plugs(
         self, process: Confirmation, outbound: Iterable[Plug], paused: Iterable[str] = ()
     ) -> None:
-        """Record that a worker uses these plugs for the calls that it receives from now on, and knows these pauses."""
+        """Record the plugs that a worker uses for calls from now on, and the pauses it knows."""
         self._write(process, plugs_checksum=_checksum(outbound, paused))
 
     def _write(self, process: Confirmation, **values: Any) -> None:
-        """Update the report of a process; its first one replaces that of the deployment's former process."""
+        """Update a process's report; its first replaces that of the deployment's former process."""
         place = exactly(WorkerReportRow, network=process.network, deployment=process.deployment)
-        mine = [
+        of_process = [
             *place,
             WorkerReportRow.worker == process.worker,
             WorkerReportRow.pid == process.pid,
         ]
-        if update(self.database, WorkerReportRow, mine, **values):
+        if update(self.database, WorkerReportRow, of_process, **values):
             return
         # Nobody reports the end of workers whose host was lost.
         is_old = WorkerReportRow.expires_at < server_time(self.database) - _KEPT
@@ -73,7 +74,7 @@ class WorkerReports(Repository):
         insert_new(
             self.database, "worker_report", ("network", "deployment", "worker", "pid"), [row]
         )
-        update(self.database, WorkerReportRow, mine, **values)
+        update(self.database, WorkerReportRow, of_process, **values)
 
     @reading
     def unconfirmed_workers(self, position: int) -> list[str]:
@@ -83,7 +84,8 @@ class WorkerReports(Repository):
         """
         from flowctl.state.accounts.accounts import Accounts  # only now: workers do not need them
 
-        (live, expired), limits = self._confirmations(), Accounts(self.database).limits()
+        live, expired = self._confirmations()
+        limits = Accounts(self.database).limits()
         late = [
             worker
             for (network, _), (worker, _, confirmed) in live.items()
@@ -101,8 +103,8 @@ class WorkerReports(Repository):
         """Return the worker processes that may hold messages."""
         live, expired = self._confirmations()
         serving = {(worker, pid) for worker, pid, _, _ in self._serving_workers()}
-        found = {(worker, pid) for worker, pid, _ in live.values()} | (serving & expired)
-        return {process_name(worker, pid) for worker, pid in found}
+        processes = {(worker, pid) for worker, pid, _ in live.values()} | (serving & expired)
+        return {process_name(worker, pid) for worker, pid in processes}
 
     @reading
     def releases(self) -> dict[tuple[str, int], str]:
@@ -116,12 +118,14 @@ class WorkerReports(Repository):
 
     @snapshot
     def with_old_plugs(self, network: str, processors: Collection[str]) -> list[str]:
-        """Return those of these processors whose running workers have not read their present plugs and pauses.
+        """Return those of these processors whose running workers have outdated plugs or pauses.
 
         A worker without a report has not read any plugs yet, and counts as up to date.
         """
         fields = (WorkerReportRow.worker, WorkerReportRow.pid, WorkerReportRow.plugs_checksum)
-        reports = {(worker, pid): found for worker, pid, found in select(self.database, fields)}
+        reports = {
+            (worker, pid): checksum for worker, pid, checksum in select(self.database, fields)
+        }
         plugs = flow_queries.plugs(self.database, PlugRow.network == network)
         outbound: dict[str, list[Plug]] = defaultdict(list)
         for plug in (*plugs, *network_links.from_network(self.database, network)):
@@ -148,7 +152,10 @@ class WorkerReports(Repository):
     def _confirmations(
         self,
     ) -> tuple[dict[tuple[str, str], tuple[str, int, int]], set[tuple[str, int]]]:
-        """Return worker, process and position by network and deployment, and the processes that stopped renewing."""
+        """Return the live confirmations, and the processes that stopped renewing theirs.
+
+        The former are worker, process and position, by network and deployment.
+        """
         table = WorkerReportRow
         now = server_time(self.database)
         fields = (table.network, table.deployment, table.worker, table.pid, table.last_cancellation)
@@ -164,7 +171,7 @@ class WorkerReports(Repository):
 
 
 def forget_reports(database: Database, worker: str, pid: int | None = None) -> None:
-    """Delete the report of a worker whose process has ended; without `pid`, whichever process it had."""
+    """Delete the report of a worker whose process has ended; without `pid`, of any process."""
     process = [] if pid is None else [WorkerReportRow.pid == pid]
     delete(database, WorkerReportRow, WorkerReportRow.worker == worker, *process)
 
@@ -175,7 +182,10 @@ def _has_living_agent() -> Any:
 
 
 def _checksum(plugs: Iterable[Plug], paused: Iterable[str]) -> int:
-    """Return a number that changes with the plugs and the paused sockets; later releases must compute the same one."""
+    """Return a number that changes with the plugs and the paused sockets.
+
+    Later releases must compute the same one.
+    """
     lines = (
         f"{plug.queue} {plug.spec.source} {plug.spec.kind} {plug.spec.route} {plug.spec.argument}"
         for plug in plugs

@@ -64,7 +64,9 @@ def carry_out(database: Database, network: str, change: Change) -> None:
     """Apply one change and write its event."""
     _WRITERS[change.kind](database, network, change)
     fields = [current_of(change.kind, field) for field in change.fields]
-    note = ", ".join((*fields, *(["code"] if change.edited else [])))
+    if change.edited:
+        fields.append("code")
+    note = ", ".join(fields)
     record(database, change.kind, change.name, _PAST[change.action], note, network)
 
 
@@ -100,10 +102,10 @@ def write_comments(database: Database, network: str, comments: Sequence[Comment]
 
 
 def _by_path(comments: Sequence[Comment]) -> dict[str, list[Comment]]:
-    found: dict[str, list[Comment]] = {}
+    grouped: dict[str, list[Comment]] = {}
     for comment in comments:
-        found.setdefault(comment.path, []).append(comment)
-    return found
+        grouped.setdefault(comment.path, []).append(comment)
+    return grouped
 
 
 def _processor(database: Database, network: str, change: Change) -> None:
@@ -147,7 +149,8 @@ def last_version(database: Database, network: str) -> int:
 def new_version(database: Database, network: str, spec: ProcessorSpec) -> int:
     """Return the `network_version` of a processor that this transaction changes.
 
-    It is the number that the entry in the journal will get. No recipe contains copies, so they make no versions.
+    It is the number that the entry in the journal will get. No recipe contains copies, so they make
+    no versions.
     """
     if spec.original is None:
         return last_version(database, network) + 1
@@ -218,16 +221,16 @@ def _standbys(database: Database, network: str, name: str) -> list[str]:
     if not specs or not is_serial(specs[0][0]):
         return []
     fields = [DeploymentRow.created_at, DeploymentRow.name, DeploymentRow.requested_status]
-    own = exactly(DeploymentRow, network=network, processor=name)
-    successors = sorted(select(database, fields, *own))[1:]
+    of_processor = exactly(DeploymentRow, network=network, processor=name)
+    successors = sorted(select(database, fields, *of_processor))[1:]
     return [deployment for _, deployment, status in successors if status is Desired.PAUSED]
 
 
 def _followers(database: Database, network: str, user: str) -> list[str]:
     """Return the copies that a processor stands for, if their requested status is the same."""
     fields = (ProcessorRow.name, ProcessorRow.spec, ProcessorRow.requested_status)
-    found = select(database, fields[1:], *exactly(ProcessorRow, network=network, name=user))
-    if not found or not found[0][0].network:
+    users = select(database, fields[1:], *exactly(ProcessorRow, network=network, name=user))
+    if not users or not users[0][0].network:
         return []
     # The text also occurs in other keys, such as labels.
     is_likely = ProcessorRow.spec.cast("TEXT").contains(f'"user":"{user}"')
@@ -236,7 +239,7 @@ def _followers(database: Database, network: str, user: str) -> list[str]:
         for name, spec, status in select(
             database, fields, *exactly(ProcessorRow, network=network), is_likely
         )
-        if spec.original and spec.original.user == user and status is found[0][1]
+        if spec.original and spec.original.user == user and status is users[0][1]
     ]
 
 
@@ -270,8 +273,9 @@ def _plug(database: Database, network: str, change: Change) -> None:
         return
     spec = cast("PlugSpec", change.after)
     queue = plug_queue(network, spec)
-    own = [end for end in (spec.source, spec.target) if not has_network(end)]  # see network_links
-    values = {"source": own[0], "target": own[-1], "spec": spec, "queue": queue}
+    # The columns have only ends in this network; see `network_links`.
+    local_ends = [end for end in (spec.source, spec.target) if not has_network(end)]
+    values = {"source": local_ends[0], "target": local_ends[-1], "spec": spec, "queue": queue}
     _write(database, PlugRow, network, change, values)
 
 

@@ -1,4 +1,4 @@
-"""Ends and reopens the records of calls for which no message has to move, such as values in joins."""
+"""Ends and reopens the records of calls for which no message moves, such as values in joins."""
 
 from __future__ import annotations
 

@@ -23,10 +23,10 @@ def forget_canvases(database: Database, ids: Sequence[str]) -> None:
 
 
 def forget_abandoned(database: Database, *is_deleted: Any) -> None:
-    """Delete the failed canvases that nothing can continue without the calls that are about to be deleted.
+    """Delete the failed canvases that cannot continue without the calls about to be deleted.
 
-    A canvas stays while it has a record, or one of its failed steps has: that step can be retried, or
-    return from the trash.
+    A canvas stays while it has a record, or one of its failed steps has: that step can be retried,
+    or return from the trash.
     """
 
     def has_call(column: Any, *where: Any) -> Any:
@@ -47,5 +47,5 @@ def forget_abandoned(database: Database, *is_deleted: Any) -> None:
         ~has_failure(keeps_step),
     )
     abandoned = sorted(id_ for (id_,) in database.unlimited.rows(query))
-    for some in chunks(abandoned):
-        forget_canvases(database, some)
+    for chunk in chunks(abandoned):
+        forget_canvases(database, chunk)

@@ -1,4 +1,4 @@
-"""What a change of sockets and plugs does to the calls that wait for them, in the transaction of the change."""
+"""What a change of sockets and plugs does, in its transaction, to the calls that await them."""
 
 from __future__ import annotations
 
@@ -39,7 +39,10 @@ _NO_PLUG = Failure(type=REMOVED, message="the plug that gathers it was removed")
 
 
 def update_waiting_calls(database: Database, changes: Changes) -> None:
-    """Let values follow their plug, end those that lost it, and reopen calls whose socket or plug is back."""
+    """Let values follow their plug, and end those that lost it.
+
+    Calls whose socket or plug is back are reopened.
+    """
     _protect_approvals(database, changes)
     _follow_targets(database, changes)
     _follow_arguments(database, changes)
@@ -58,15 +61,18 @@ def update_waiting_calls(database: Database, changes: Changes) -> None:
         CallRow.network == changes.network,
     ]
     ended += [SQL(IS_UNRUN), CallRow.error.startswith(f"{REMOVED}:")]
-    for some in chunks([change.name for change in changes.of("socket", "add")]):
-        where = [*ended, CallRow.plug == "", CallRow.socket.in_(some)]
+    for chunk in chunks([change.name for change in changes.of("socket", "add")]):
+        where = [*ended, CallRow.plug == "", CallRow.socket.in_(chunk)]
         record_reopened(database, where, CallStatus.QUEUED)
-    for some in chunks([change.name for change in changes.of("plug", "add")]):
-        record_reopened(database, [*ended, CallRow.plug.in_(some)], CallStatus.QUEUED)
+    for chunk in chunks([change.name for change in changes.of("plug", "add")]):
+        record_reopened(database, [*ended, CallRow.plug.in_(chunk)], CallStatus.QUEUED)
 
 
 def _protect_approvals(database: Database, changes: Changes) -> None:
-    """Refuse another type for an approval at which calls wait: they would wait for ever, or run although rejected."""
+    """Refuse another type for an approval at which calls wait.
+
+    They would wait for ever, or run although they were rejected.
+    """
     for change in changes.of("processor", "update"):
         before, after = (
             isinstance(spec, ProcessorSpec) and spec.type is ProcessorType.APPROVAL
@@ -75,8 +81,8 @@ def _protect_approvals(database: Database, changes: Changes) -> None:
         if before and not after:
             row = HeldCallRow
             prefix = processor_queue_prefix(changes.network, change.name)
-            own = SocketRow.select(SocketRow.queue).where(SocketRow.queue.startswith(prefix))
-            where = row.socket.in_(own), row.reason == HoldReason.APPROVAL
+            sockets = SocketRow.select(SocketRow.queue).where(SocketRow.queue.startswith(prefix))
+            where = row.socket.in_(sockets), row.reason == HoldReason.APPROVAL
             if held := count(database, row, *where):
                 raise Refused(
                     f"{change.name} must stay an approval while it holds {plural(held, 'call')}",
@@ -145,7 +151,10 @@ def _follow_zip(database: Database, changes: Changes) -> None:
 
 
 def _follow_arguments(database: Database, changes: Changes) -> None:
-    """Rename the waiting values of plugs, and those of failed calls, unless another plug still brings such."""
+    """Rename the arguments of waiting values of plugs, and of the values of failed calls.
+
+    An argument keeps its name if another plug still fills it.
+    """
     if not (pairs := with_new_argument(changes)):
         return
     changed = {change.name for change in changes.of("plug")}

@@ -31,7 +31,10 @@ def read_collectors(database: Database, network: str) -> Collectors:
 
 
 def _may_have_collectors(database: Database, network: str) -> bool:
-    """Return whether a plug gathers or has an argument, or a socket waits for all plugs, without decoding them."""
+    """Return whether a plug gathers or has an argument, or a socket waits for all plugs.
+
+    The specs are searched as text, without decoding them.
+    """
     spec = PlugRow.spec.cast("TEXT")
     is_joined = ~(spec.contains('"gather":""') & spec.contains('"argument":""'))
     if select(database, [PlugRow.name], PlugRow.network == network, is_joined, limit=1):

@@ -1,7 +1,7 @@
-"""Keeps the records and the history of a deleted network from the users of the next network with its name.
+"""Hides a deleted network's records and history from users of the next network of its name.
 
-Nothing is deleted or moved. The rules of accounts and `network_scope.py` hide what is marked here from accounts
-and tokens that are limited to networks.
+Nothing is deleted or moved. The rules of accounts and `network_scope.py` hide what is marked here
+from accounts and tokens that are limited to networks.
 """
 
 from __future__ import annotations
@@ -51,7 +51,7 @@ def close_records(database: Database, name: str) -> bool:
 
 
 def name_taken_at(database: Database, name: str) -> datetime | None:
-    """Return when a network got its name from a deleted or renamed one; None if it is the first with it."""
+    """Return when a network got its name from a deleted or renamed one; None if it did not."""
     ends = select(database, [DeletedNetworkRow.until], DeletedNetworkRow.name == name)
     changes = name_changes.history(database).changes
     taken = (change.at for change in changes if change.old == queue_prefix(name) and not change.new)

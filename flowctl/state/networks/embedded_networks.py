@@ -1,6 +1,7 @@
-"""Copies of networks that are used as processors of others: made with each change of a recipe, and kept up to date.
+"""Copies of networks that others use as processors; each change of a recipe updates them.
 
-A transaction that changes a network also updates its copies, so both always have the same processors and plugs.
+A transaction that changes a network also updates its copies, so both always have the same
+processors and plugs.
 """
 
 from __future__ import annotations
@@ -68,30 +69,32 @@ def _expand(database: Database, spec: NetworkSpec, present: NetworkSpec | None) 
             return None
 
     notes = Notes()
-    found = expand_networks(spec, find, notes, present=present)
+    expanded = expand_networks(spec, find, notes, present=present)
     for problem in notes.in_order():
         raise Refused(problem.message, remedy=problem.remedy)
     # Only new ones: what an earlier release accepted can still be changed and restored.
-    for crossing in new_crossings(spec, find, present) if present else ():
-        raise Refused(crossing.message, remedy=crossing.remedy)
-    return found
+    if present:
+        for crossing in new_crossings(spec, find, present):
+            raise Refused(crossing.message, remedy=crossing.remedy)
+    return expanded
 
 
 def update_copies(database: Database, changes: Changes) -> None:
     """Update the copies of a network that has changed, in all networks that use it.
 
-    The scheduler updates those in networks that the account may not develop, or that others locked. It also
-    follows mere changes of the concurrency, which are frequent and would have to search all networks.
+    The scheduler updates those in networks that the account may not develop, or that others locked.
+    It also follows mere changes of the concurrency, which are frequent and would have to search all
+    networks.
 
     Raises:
         Refused: one of them needs a socket that the network no longer has.
     """
     if all(change.fields == ("cpus",) for change in changes.changes):
         return
-    every = database.unlimited
-    for user in _changeable_networks(every, users(every, changes.network)):
+    unlimited = database.unlimited
+    for user in _changeable_networks(unlimited, users(unlimited, changes.network)):
         try:
-            renew_copies(every, user, changes)
+            renew_copies(unlimited, user, changes)
         except Refused as error:
             (name,) = _visible(database, [user])
             message = f"{name} uses network {changes.network}: {error.message}"
@@ -124,14 +127,14 @@ def _edited_files(spec: NetworkSpec, changes: Changes) -> dict[str, tuple[str, .
     """Return the edited code files of copies, whose executors must load them again."""
     files = {(changes.network, change.name): change.edited for change in changes.changes}
     return {
-        copy.name: found
+        copy.name: edited
         for copy in spec.processors
-        if copy.original and (found := files.get((copy.original.network, copy.original.name)))
+        if copy.original and (edited := files.get((copy.original.network, copy.original.name)))
     }
 
 
 def _changeable_networks(database: Database, networks: Sequence[str]) -> list[str]:
-    """Return the networks whose recipes the present account may change, without those that others locked."""
+    """Return the networks whose recipes the present account may change, unless others lock them."""
     if not networks:
         return []
     from flowctl.state.accounts.accounts import Accounts  # only now: most changes need no accounts
@@ -139,11 +142,11 @@ def _changeable_networks(database: Database, networks: Sequence[str]) -> list[st
     account = Accounts(database).current()
     if account is None:
         return list(networks)
-    found = [name for name in networks if account.may(Right.DEVELOP, name)]
+    permitted = [name for name in networks if account.may(Right.DEVELOP, name)]
     if Right.ADMINISTER in account.rights:  # it ignores locks
-        return found
+        return permitted
     locked = {lock.network for lock in locks(database) if lock.locked_by != account.name}
-    return [name for name in found if name not in locked]
+    return [name for name in permitted if name not in locked]
 
 
 def users(database: Database, network: str) -> list[str]:
@@ -159,15 +162,15 @@ def refuse_used(database: Database, network: str) -> None:
     Raises:
         Refused: there is such a network.
     """
-    if found := _visible(database, users(database.unlimited, network)):
+    if user_names := _visible(database, users(database.unlimited, network)):
         raise Refused(
-            f"network {network} cannot be deleted: {found[0]} uses it as a processor",
-            remedy=f"remove it from {found[0]} first",
+            f"network {network} cannot be deleted: {user_names[0]} uses it as a processor",
+            remedy=f"remove it from {user_names[0]} first",
         )
 
 
 def _visible(database: Database, users: Sequence[str]) -> list[str]:
-    """Return networks as messages name them, without the names of those that the user may not see."""
+    """Return networks as messages name them, hiding the names that the user may not see."""
     known = {name for (name,) in select(database, [NetworkRow.name])} if users else set()
     return [f"network {user}" if user in known else "another network" for user in users]
 
@@ -175,9 +178,10 @@ def _visible(database: Database, users: Sequence[str]) -> list[str]:
 def follow_renaming(
     database: Database, old: str, new: str, plugs: Mapping[str, str] = MappingProxyType({})
 ) -> None:
-    """Replace the beginning of addresses in the declared plugs of processors that stand for networks.
+    """Replace the start of addresses in the declared plugs of processors that are networks.
 
-    `old` and `new` are such as `shop/` or `shop/price.`. `plugs` are the new names of plugs of that network.
+    `old` and `new` are such as `shop/` or `shop/price.`. `plugs` are the new names of plugs of that
+    network.
     """
     home = network_in(Address(old))
     fields = (ProcessorRow.network, ProcessorRow.name, ProcessorRow.spec)
@@ -197,7 +201,7 @@ def follow_renaming(
 
 
 def _rename_ends(plug: PlugSpec, old: str, new: str, names: Mapping[str, str]) -> PlugSpec:
-    """Return a declared plug with new ends; its name stays that of the plug that carries the messages."""
+    """Return a declared plug with new ends; it keeps the name of the plug with the messages."""
     source, target, gather = (
         new + end.removeprefix(old) if end.startswith(old) else end
         for end in (plug.source, plug.target, plug.gather)

@@ -74,7 +74,7 @@ def spec(database: Database, name: str) -> NetworkSpec:
     Raises:
         NotFound: there is none of that name.
     """
-    found = commented_network(database, name)
+    network = commented_network(database, name)
     pinned = load(
         database,
         DeploymentSpec,
@@ -85,12 +85,14 @@ def spec(database: Database, name: str) -> NetworkSpec:
     )
     inner = plugs(database, PlugRow.network == name)
     return NetworkSpec(
-        name=found.name,
-        strategy=found.strategy,
-        description=found.description,
-        comments=found.comments,
-        pages=found.pages,
-        processors=tuple(own.spec for own in processors(database, ProcessorRow.network == name)),
+        name=network.name,
+        strategy=network.strategy,
+        description=network.description,
+        comments=network.comments,
+        pages=network.pages,
+        processors=tuple(
+            member.spec for member in processors(database, ProcessorRow.network == name)
+        ),
         plugs=tuple(sorted((plug.spec for plug in inner), key=plug_name)),
         agents=agents(database, name),
         deployments=tuple(pinned),
@@ -129,9 +131,9 @@ def sockets(database: Database, *where: Any) -> list[Socket]:
 
 def agents(database: Database, network: str) -> tuple[AgentSpec, ...]:
     """Return the agents that the recipe of a network declares."""
-    mine = AgentSpecRow.network == network
+    in_network = AgentSpecRow.network == network
     order = (AgentSpecRow.name,)
-    rows = select(database, [AgentSpecRow.spec], mine, order=order)
+    rows = select(database, [AgentSpecRow.spec], in_network, order=order)
     return tuple(spec for (spec,) in rows)
 
 
@@ -147,17 +149,21 @@ def socket(database: Database, name: str, network: str = "") -> Socket:
         NotFound: there is none.
         InvalidInput: several networks have one.
     """
-    found = find(database, _Place, SocketRow, "socket", name, network)
-    return sockets(database, *within(SocketRow, network=found.network, name=found.name))[0]
+    place = find(database, _Place, SocketRow, "socket", name, network)
+    return sockets(database, *within(SocketRow, network=place.network, name=place.name))[0]
 
 
-def with_sockets(bare: Processor, found: list[OwnSocket]) -> Processor:
+def with_sockets(bare: Processor, own_sockets: list[OwnSocket]) -> Processor:
     """Return a processor with its sockets and their pauses."""
     return structs.replace(
         bare,
-        spec=structs.replace(bare.spec, sockets=tuple(own for own, _ in found)),
+        spec=structs.replace(
+            bare.spec, sockets=tuple(socket_spec for socket_spec, _ in own_sockets)
+        ),
         paused_sockets=tuple(
-            socket_name(bare.name, own.name) for own, is_paused in found if is_paused
+            socket_name(bare.name, socket_spec.name)
+            for socket_spec, is_paused in own_sockets
+            if is_paused
         ),
     )
 
@@ -175,16 +181,16 @@ def refuse_in_rollout(
             )
 
 
-def with_locks(database: Database, found: Topology) -> Topology:
+def with_locks(database: Database, topology: Topology) -> Topology:
     """Return a network whose record and processors contain their locks."""
-    held = {lock.name: lock for lock in locks.locks(database, found.network.name)}
+    held = {lock.name: lock for lock in locks.locks(database, topology.network.name)}
     whole = held.get("")
     return structs.replace(
-        found,
-        network=structs.replace(found.network, lock=whole),
+        topology,
+        network=structs.replace(topology.network, lock=whole),
         processors=tuple(
             structs.replace(processor, lock=held.get(processor.name) or whole)
-            for processor in found.processors
+            for processor in topology.processors
         ),
     )
 
@@ -197,10 +203,10 @@ def _specs(
         where.append(SocketRow.processor.in_(list(names)))
     fields = (SocketRow.network, SocketRow.processor, SocketRow.spec, IS_PAUSED)
     rows = select(database, fields, *where, order=(SocketRow.name,))
-    found: defaultdict[tuple[str, str], list[OwnSocket]] = defaultdict(list)
+    by_processor: defaultdict[tuple[str, str], list[OwnSocket]] = defaultdict(list)
     for network, name, spec, is_paused in rows:
-        found[network, name].append((spec, is_paused))
-    return found
+        by_processor[network, name].append((spec, is_paused))
+    return by_processor
 
 
 def _tasks(database: Database, networks: set[str]) -> dict[_Key, Task]:

@@ -93,13 +93,13 @@ class Flows(Repository):
     @snapshot
     def topology(self, network: str) -> Topology:
         """Return a consistent snapshot of the network with all its objects, and their locks."""
-        found = Topology(
+        topology = Topology(
             network=self.network(network),
             processors=tuple(self.processors(network)),
             sockets=tuple(self.sockets(network)),
             plugs=tuple(self.plugs(network)),
         )
-        return flow_queries.with_locks(self.database, found)
+        return flow_queries.with_locks(self.database, topology)
 
     @reading
     def locks(self, network: str = "") -> list[Lock]:
@@ -145,7 +145,7 @@ class Flows(Repository):
 
     @snapshot
     def webhook_addresses(self, network: str = "") -> dict[str, str]:
-        """Return the ends of the addresses of the webhooks of a network, or of all, by the IDs of their sockets."""
+        """Return the ends of the webhook addresses of a network, or of all, by socket ID."""
         return webhook_addresses.by_socket(self.database, network)
 
     @writing
@@ -171,7 +171,7 @@ class Flows(Repository):
 
     @reading
     def name_taken_at(self, network: str) -> datetime | None:
-        """Return when a network got its name from a deleted or renamed one; None if it is the first with it."""
+        """Return when a network got its name from a deleted or renamed one; None if it did not."""
         return deleted_networks.name_taken_at(self.database, network)
 
     @reading
@@ -200,10 +200,12 @@ class Flows(Repository):
     ) -> Network:
         """Apply all changes, or none, and return the network.
 
-        Changes that restore an earlier state have its time in `as_of`: sockets get their former IDs.
+        Changes that restore an earlier state have its time in `as_of`: sockets get their former
+        IDs.
 
         Raises:
-            Conflict: the network is not at revision `expect`, or its existence contradicts `changes`.
+            Conflict: the network is not at revision `expect`, or its existence contradicts
+                `changes`.
         """
         lock_desired_state(self.database)
         self._expect(changes, expect)
@@ -221,7 +223,7 @@ class Flows(Repository):
             update(self.database, NetworkRow, where, recipe=recipe)
         done = {"add": "added", "update": "changed", "remove": "removed", "restart": "restarted"}
         counts = changes.summary().items()
-        summary = ", ".join(f"{count} {done[word]}" for word, count in counts if count)
+        summary = ", ".join(f"{count} {done[action]}" for action, count in counts if count)
         record(self.database, "network", changes.network, "applied", summary, changes.network)
         return self.network(changes.network)
 
@@ -246,7 +248,7 @@ class Flows(Repository):
 
     @writing
     def comment(self, network: str, comments: Sequence[Comment]) -> set[str]:
-        """Replace the comments of a recipe, and return the paths of those that differ; the revision stays."""
+        """Replace the comments of a recipe, but not its revision; return the paths that differ."""
         return apply_changes.write_comments(self.database, network, comments)
 
     @snapshot
@@ -295,7 +297,8 @@ class Flows(Repository):
         processor = present.name
         if not may_request(present.requested_status, desired):
             raise Refused(
-                f'cannot change processor "{processor}" from {present.requested_status} to {desired}'
+                f'cannot change processor "{processor}" from {present.requested_status} to '
+                f"{desired}"
             )
         if present.requested_status is desired:
             return present
@@ -404,15 +407,15 @@ class Flows(Repository):
         inside = exactly(TaskRow, network=network, processor=processor)
         known = load(self.database, Task, TaskRow, *inside)
         codes = {task.name: task.code for task in known}
-        seen = {
+        new_tasks = {
             task.name: structs.replace(
                 task, processor=processor, code=codes.get(task.name, task.code)
             )
             for task in tasks
         }
-        if {task.name: task for task in known} != seen:
+        if {task.name: task for task in known} != new_tasks:
             delete(self.database, TaskRow, *inside)
-            rows = [structs.asdict(task) | {"network": network} for task in seen.values()]
+            rows = [structs.asdict(task) | {"network": network} for task in new_tasks.values()]
             insert_many(self.database, TaskRow, rows)
 
     @writing
@@ -438,24 +441,34 @@ class Flows(Repository):
         Unchanged values are not written again.
         """
         names = sorted({name for _, name in seen})
-        near = [ProcessorRow.name.in_(names)] if len(names) < READ_ALL_FROM else []
+        where = [ProcessorRow.name.in_(names)] if len(names) < READ_ALL_FROM else []
         groups: dict[tuple[str, health.Health], list[Processor]] = defaultdict(list)
-        for old in load(self.database, Processor, ProcessorRow, *near):
-            found = seen.get((old.network, old.name))
-            if found is not None and found != health.Health.of(old):
-                groups[old.network, found].append(old)
-        for (network, found), alike in groups.items():
-            self._record_health(network, found, alike)
+        for old in load(self.database, Processor, ProcessorRow, *where):
+            observed = seen.get((old.network, old.name))
+            if observed is not None and observed != health.Health.of(old):
+                groups[old.network, observed].append(old)
+        for (network, observed), alike in groups.items():
+            self._record_health(network, observed, alike)
 
-    def _record_health(self, network: str, seen: health.Health, alike: Sequence[Processor]) -> None:
-        for some in chunks(alike):
-            names = [processor.name for processor in some]
+    def _record_health(
+        self, network: str, observed: health.Health, alike: Sequence[Processor]
+    ) -> None:
+        for chunk in chunks(alike):
+            names = [processor.name for processor in chunk]
             where = [ProcessorRow.network == network, ProcessorRow.name.in_(names)]
-            values = {"deployed_concurrency": seen.deployed, "running_concurrency": seen.running}
+            values = {
+                "deployed_concurrency": observed.deployed,
+                "running_concurrency": observed.running,
+            }
             update(
-                self.database, ProcessorRow, where, status=seen.status, error=seen.error, **values
+                self.database,
+                ProcessorRow,
+                where,
+                status=observed.status,
+                error=observed.error,
+                **values,
             )
-        record_status(self.database, "processor", alike, seen.status, seen.error)
+        record_status(self.database, "processor", alike, observed.status, observed.error)
 
     def _expect(self, changes: diff.Changes, expect: int | None) -> None:
         rows = select(self.database, [NetworkRow.revision], NetworkRow.name == changes.network)
@@ -473,8 +486,8 @@ class Flows(Repository):
     def _with_spec(self, present: Processor, spec: ProcessorSpec) -> Processor:
         """Return a processor after its row was written; `spec` has its sockets."""
         names = present.name, present.network
-        found = find(self.database, Processor, ProcessorRow, "processor", *names)
-        return structs.replace(found, spec=spec, paused_sockets=present.paused_sockets)
+        stored = find(self.database, Processor, ProcessorRow, "processor", *names)
+        return structs.replace(stored, spec=spec, paused_sockets=present.paused_sockets)
 
     def _present(self, network: str, name: str, receipt: str | None) -> Processor:
         present = flow_queries.processor(self.database, name, network)
@@ -489,10 +502,10 @@ class Flows(Repository):
             flow_queries.refuse_in_rollout(self.database, changes.network, names)
 
     def _check_plugs(self, network: str, changes: diff.Changes) -> None:
-        gone = [change.name for change in changes.of("socket", "remove")]
-        if not gone:
+        removed = [change.name for change in changes.of("socket", "remove")]
+        if not removed:
             return
-        used = PlugRow.source.in_(gone) | PlugRow.target.in_(gone)
+        used = PlugRow.source.in_(removed) | PlugRow.target.in_(removed)
         rows = select(self.database, [PlugRow.name], PlugRow.network == network, used)
         if rows:
             raise Refused(f'plug "{rows[0][0]}" uses a socket that would be removed')

@@ -80,8 +80,10 @@ def follow_network(database: Database, old: str, new: str) -> None:
     update(database, JournalRow, inside, network=new)
     if last:
         is_copy = ProcessorRow.spec.cast("TEXT").contains('"original":{')
-        own = [ProcessorRow.network == new, ProcessorRow.network_version > 0, ~is_copy]
-        update(database, ProcessorRow, own, network_version=ProcessorRow.network_version + last)
+        declared = [ProcessorRow.network == new, ProcessorRow.network_version > 0, ~is_copy]
+        update(
+            database, ProcessorRow, declared, network_version=ProcessorRow.network_version + last
+        )
 
 
 def _is_version(entry: Entry) -> bool:
@@ -114,7 +116,10 @@ class Journal(Repository):
         value, entry = work()
         if entry is not None:
             self._refuse_locked(held, entry)
-            self._add(entry, None) if entry.undoes else self._insert(entry)
+            if entry.undoes:
+                self._add(entry, None)
+            else:
+                self._insert(entry)
         return value
 
     @writing
@@ -153,7 +158,9 @@ class Journal(Repository):
     @writing
     def record_result(self, number: int, result: str, *, final: bool = False) -> None:
         """Write the result of a change; a `final` one cannot be undone."""
-        values = {"result": result} | ({"shift": "null"} if final else {})
+        values = {"result": result}
+        if final:
+            values["shift"] = "null"
         update(self.database, JournalRow, [JournalRow.id == number], **values)
 
     @writing
@@ -169,10 +176,10 @@ class Journal(Repository):
         Raises:
             NotFound: there is none of this number.
         """
-        found = self._entries(JournalRow.id == number)
-        if not found:
+        entries = self._entries(JournalRow.id == number)
+        if not entries:
             raise NotFound("change", str(number), remedy="flowctl history")
-        return found[0]
+        return entries[0]
 
     @reading
     def entries(
@@ -198,7 +205,7 @@ class Journal(Repository):
 
     @snapshot
     def since_version(self, network: str, number: int) -> tuple[NetworkSpec | None, list[Entry]]:
-        """Return a network, None if it does not exist, and the changes of its recipe from a version on.
+        """Return a network (None if it is missing), and its recipe's changes from a version on.
 
         The newest change is first, and the one that made the version is last. All changes are
         returned for version 0, the network before the first change.
@@ -207,10 +214,10 @@ class Journal(Repository):
             NotFound: there is no such version, or a change after it has expired.
         """
         inside = JournalRow.network == network
-        made = self._entries(inside, JournalRow.version == number) if number else []
-        numbered = self._entries(inside, JournalRow.version > number, limit=None) + made
+        of_version = self._entries(inside, JournalRow.version == number) if number else []
+        numbered = self._entries(inside, JournalRow.version > number, limit=None) + of_version
         # Changes that an earlier release stored have no number.
-        since = JournalRow.version == 0, JournalRow.id > (made[0].id if made else 0)
+        since = JournalRow.version == 0, JournalRow.id > (of_version[0].id if of_version else 0)
         others = map(self._with_differences, self._entries(inside, *since, limit=None))
         changed = [*map(self._with_differences, numbered), *filter(_is_version, others)]
 
@@ -220,21 +227,22 @@ class Journal(Repository):
 
         changed.sort(key=place, reverse=True)
         known = [entry.version for entry in changed if entry.version]
-        first = number - len(made)
+        first = number - len(of_version)
         if known != [*range(first + len(known), first, -1)] or not all(map(_is_version, changed)):
             raise _no_version(network, number)
-        if number and not made:
+        if number and not of_version:
             raise _no_version(network, number)
         return self._spec(network), changed
 
     def _with_differences(self, entry: Entry) -> Entry:
-        """Return an entry with its differences, for an undo by an earlier release those of its change."""
+        """Return an entry with its differences; an earlier release's undo gets its change's."""
         if entry.differences or not entry.undoes:
             return entry
         # Danger: an account could name a change of another network, whose code it may not read.
         same = JournalRow.id == entry.undoes, JournalRow.network == entry.network
-        changed = next((found.differences for found in self._entries(*same)), ())
-        changed = reversed_differences(changed) if entry.action == "undo" else changed
+        changed = next((undone.differences for undone in self._entries(*same)), ())
+        if entry.action == "undo":
+            changed = reversed_differences(changed)
         return structs.replace(entry, differences=changed)
 
     @reading
@@ -301,7 +309,7 @@ class Journal(Repository):
 
     @writing
     def restore(self, network: str, desired: DesiredState, present: DesiredState) -> None:
-        """Restore requests, gates, overrides and locks of a network whose spec is already restored."""
+        """Restore requests, gates, overrides and locks of a network, after its spec."""
         lock_desired_state(self.database)
         columns = [ProcessorRow.name, ProcessorRow.requested_status]
         held = dict(select(self.database, columns, *exactly(ProcessorRow, network=network)))
@@ -317,9 +325,9 @@ class Journal(Repository):
             return
         for name, status in requested.items():
             request_processor(self.database, network, name, status)
-        for name, word in gates.items():
+        for name, gate in gates.items():
             where = exactly(ProcessorRow, network=network, name=name)
-            update(self.database, ProcessorRow, where, closed=word == "closed")
+            update(self.database, ProcessorRow, where, closed=gate == "closed")
         self._restore_code(network, stale, fresh)
         replace_locks(self.database, present.locks, desired.locks)
         bump_revision(self.database, network)
@@ -341,16 +349,16 @@ class Journal(Repository):
             Refused: another person locked the object.
         """
         lock_desired_state(self.database)
-        found = next(
+        present = next(
             (lock for lock in locks(self.database, network) if lock.name == processor), None
         )
-        if found is None:
+        if present is None:
             return None
-        if found.locked_by != who:
-            refuse(self.database, [found], who, force=force)
+        if present.locked_by != who:
+            refuse(self.database, [present], who, force=force)
         remove_lock(self.database, network, processor)
         bump_revision(self.database)
-        return found
+        return present
 
     def _insert(self, entry: Entry) -> None:
         row = structs.asdict(entry) | {"shift": encode(entry.shift)}

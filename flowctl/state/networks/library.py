@@ -23,13 +23,13 @@ class Library(Repository):
 
     @writing
     def add(self, entry: LibraryEntry) -> LibraryEntry:
-        """Add the next version of an entry, higher than the given one, and return it with its number."""
+        """Add an entry's next version, higher than the given one; return it with its number."""
         lock_desired_state(self.database)
         known = self.entries(entry.name)
-        last = max(entry.version, *(item.version for item in known), 0)
-        made = structs.replace(entry, version=last + 1)
-        insert(self.database, LibraryRow, [structs.asdict(made)])
-        return made
+        last = max(entry.version, *(earlier.version for earlier in known), 0)
+        numbered = structs.replace(entry, version=last + 1)
+        insert(self.database, LibraryRow, [structs.asdict(numbered)])
+        return numbered
 
     @writing
     def delete(self, name: str) -> int:

@@ -57,7 +57,7 @@ def replace_locks(database: Database, old: Iterable[Lock], new: Iterable[Lock]) 
 def refuse_locked(
     database: Database, held: Iterable[Lock], entry: Entry, changed: Sequence[Difference]
 ) -> None:
-    """Refuse a change of objects that another person had locked before it, except to administrators.
+    """Refuse a change of objects that another person had locked, except to administrators.
 
     `changed` are the differences that the change makes.
 
@@ -80,10 +80,12 @@ def refuse_locked(
 
 
 def refuse(database: Database, broken: Sequence[Lock], who: str, *, force: bool = False) -> None:
-    """Refuse a change that these locks of others prevent, except to accounts and tokens of administrators.
+    """Refuse a change that these locks of others prevent.
 
-    `force` permits it where people share an account, so that there is no administrator, and to the HTTP API,
-    which has checked the right of the token.
+    Accounts and tokens of administrators are exempt.
+
+    `force` permits it where people share an account, so that there is no administrator, and to the
+    HTTP API, which has checked the right of the token.
 
     Raises:
         Refused: the message contains all locks.
@@ -120,14 +122,14 @@ def _affected_processors(
 ) -> dict[str, set[str]]:
     """Return the networks that a change concerns, each with its processors that it concerns."""
     named = [name.partition("/")[::2] for name in entry.objects]
-    found: dict[str, set[str]] = {}
+    affected: dict[str, set[str]] = {}
     for queue in (name for kind, name in named if kind == "queue"):
-        found.setdefault(network_of(QueueName(queue)), set()).update(_consumers(database, queue))
+        affected.setdefault(network_of(QueueName(queue)), set()).update(_consumers(database, queue))
     # New workers for the same recipe are no difference, nor are changes of calls.
     others = {name for kind, name in named if kind == "processor" and not entry.undoes}
     if changed or others or any(kind in {"secret", "network"} for kind, _ in named):
-        found.setdefault(entry.network, set()).update(others, *map(_processors, changed))
-    return found
+        affected.setdefault(entry.network, set()).update(others, *map(_processors, changed))
+    return affected
 
 
 def _processors(changed: Difference) -> set[str]:
@@ -140,13 +142,13 @@ def _processors(changed: Difference) -> set[str]:
         return {changed.name.removeprefix("processor/")}
     if changed.kind not in {"plug", "deployment"}:
         return set()
-    found: set[str] = set()
+    processors: set[str] = set()
     for value in (changed.before, changed.after):
         spec: dict[str, Any] = msgspec.to_builtins(value) or {}
-        found |= {
+        processors |= {
             processor_of(spec[key]) for key in ("source", "target", "processor") if key in spec
         }
-    return found
+    return processors
 
 
 def _consumers(database: Database, queue: str) -> set[str]:
@@ -154,6 +156,6 @@ def _consumers(database: Database, queue: str) -> set[str]:
     origin, _, number = queue.rpartition(TRASH)
     queue = origin if "." in origin and "." not in number else queue
     direct = select(database, [SocketRow.processor], SocketRow.queue == queue.removesuffix(DEAD))
-    own = PlugRow.network == network_of(QueueName(queue))
-    carried = select(database, [PlugRow.source, PlugRow.target], own, PlugRow.queue == queue)
+    in_network = PlugRow.network == network_of(QueueName(queue))
+    carried = select(database, [PlugRow.source, PlugRow.target], in_network, PlugRow.queue == queue)
     return {processor_of(name) for row in (*direct, *carried) for name in row}

@@ -1,4 +1,4 @@
-"""Carries out the changes of a network so that sockets keep their identity when they move, or are restored."""
+"""Applies the changes of a network so that moved or restored sockets keep their identity."""
 
 from __future__ import annotations
 
@@ -69,7 +69,7 @@ def carry_out_all(database: Database, changes: Changes, as_of: datetime | None =
 
 
 def _prepare(database: Database, changes: Changes, *, is_restored: bool) -> None:
-    """Refuse what would separate waiting values, and settle what depends on the names before the changes."""
+    """Refuse what would separate waiting values; do what needs the names before the changes."""
     _protect_streams(database, changes)
     if moves(changes):
         _protect_joins(database, changes)
@@ -79,8 +79,9 @@ def _prepare(database: Database, changes: Changes, *, is_restored: bool) -> None
 
 
 def _identify(database: Database, network: str, added: set[str], as_of: datetime | None) -> None:
-    """Record the IDs of new sockets, or return the former ones: tickets and the addresses of webhooks need them.
+    """Record the IDs of new sockets, or restore the former ones.
 
+    Tickets and the addresses of webhooks need them.
     Only a socket that returns continues the due times of its schedule.
     """
     row = SocketIdentityRow
@@ -104,7 +105,7 @@ def _identify(database: Database, network: str, added: set[str], as_of: datetime
 def _record_others(
     database: Database, changes: Changes, moved: dict[str, str], paused: set[str]
 ) -> None:
-    """Record the new names of plugs, and of sockets whose messages join those of another one, with their pause."""
+    """Record the new names of plugs, and of sockets that merge into another, with their pause."""
     network = changes.network
     for old, new in renames(changes, flow_queries.spec(database, network)).items():
         if old not in moved:
@@ -116,7 +117,7 @@ def _record_others(
 
 
 def _move(database: Database, network: str, old: str, new: str) -> None:
-    """Give the row of a socket another name; its ID, and so its webhook, and the scope of its keys stay."""
+    """Give the row of a socket another name; its ID, its webhook and its key scope stay."""
     from flowctl.state.accounts.accounts import Accounts  # only now: most changes move nothing
     from flowctl.state.accounts.tokens import Tokens
 
@@ -133,21 +134,21 @@ def _move(database: Database, network: str, old: str, new: str) -> None:
 
 
 def _after_moves(changes: Changes, moved: dict[str, str]) -> list[Change]:
-    """Return the changes with one update in place of the removal and the addition of each moved socket."""
+    """Return the changes with one update in place of each moved socket's removal and addition."""
     removed = changes.of("socket", "remove")
     before = {moved[change.name]: change.before for change in removed if change.name in moved}
-    found = []
+    rewritten = []
     for change in changes.changes:
         if change.kind == "socket" and change.name in before:
             update_ = {"action": "update", "before": before[change.name], "fields": ("processor",)}
-            found.append(structs.replace(change, **update_))
+            rewritten.append(structs.replace(change, **update_))
         elif change.kind != "socket" or change.name not in moved:
-            found.append(change)
-    return found
+            rewritten.append(change)
+    return rewritten
 
 
 def _protect_joins(database: Database, changes: Changes) -> None:
-    """Refuse a move after which waiting values would never meet the others: they are matched by their plug."""
+    """Refuse a move after which waiting values, matched by their plug, never meet the others."""
     network = changes.network
     for plug in meeting_plugs(changes, flow_queries.spec(database, network)):
         if waiting := count(
@@ -155,13 +156,15 @@ def _protect_joins(database: Database, changes: Changes) -> None:
         ):
             name = plug_name(plug)
             raise Refused(
-                f"the move would rename the plug {name}, while {plug.target} holds {plural(waiting, 'value')}",
-                remedy=f'give the plug the `name` "{name}", or wait until `flowctl ls joins` lists none',
+                f"the move would rename the plug {name}, "
+                f"while {plug.target} holds {plural(waiting, 'value')}",
+                remedy=f'give the plug the `name` "{name}", '
+                "or wait until `flowctl ls joins` lists none",
             )
 
 
 def _protect_streams(database: Database, changes: Changes) -> None:
-    """Refuse to rename a gather while a stream may continue: its later values would go into a second list."""
+    """Refuse to rename a gather while a stream may continue, and would fill a second list."""
     for plug in renamed_gathers(changes):
         is_own = name_changes.calls_under_all_names(database, changes.network, "", plug.gather)
         if is_own is None:
@@ -179,6 +182,8 @@ def _protect_streams(database: Database, changes: Changes) -> None:
             name = plug_name(plug)
             call_id = unfinished[0][0]
             raise Refused(
-                f"the plug {name} would get another name, while call {call_id} has yielded only a part of its values",
-                remedy=f'give the plug the `name` "{name}", let that call finish, or end its run: flowctl cancel --run {call_id}',
+                f"the plug {name} would get another name, "
+                f"while call {call_id} has yielded only a part of its values",
+                remedy=f'give the plug the `name` "{name}", let that call finish, or end its run: '
+                f"flowctl cancel --run {call_id}",
             )

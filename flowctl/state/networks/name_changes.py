@@ -1,7 +1,8 @@
-"""The history of names (`model/networks/name_history.py`), written in the transaction that changes a name.
+"""The history of names, written in the transaction that changes a name.
 
-It does not expire. Work that waits in the database gets the new name at once; messages at the broker and
-timers are moved afterwards (`services/networks/renamed_queues.py`).
+Its model is `model/networks/name_history.py`.
+It does not expire. Work that waits in the database gets the new name at once; messages at the
+broker and timers are moved afterwards (`services/networks/renamed_queues.py`).
 """
 
 from __future__ import annotations
@@ -56,14 +57,14 @@ def history(database: Database) -> NameHistory:
 
 def socket_names(database: Database, network: str) -> SocketNames:
     """Return the former names of the sockets of a network, and the scopes of their keys."""
-    found = history(database)
-    if not found.changes:
+    name_history = history(database)
+    if not name_history.changes:
         return NO_NAMES
     fields = [SocketRow.name, SocketRow.queue, SocketRow.key_scope]
     rows = select(database, fields, SocketRow.network == network)
     names = {queue: name for name, queue, _ in rows}
     scopes = {name: scope or queue for name, queue, scope in rows}
-    former = sorted(found.former(names).items(), key=lambda item: item[1][1])
+    former = sorted(name_history.former(names).items(), key=lambda item: item[1][1])
     present: dict[str, str] = {socket_of(old): names[queue] for old, (queue, _) in former}
     present = {old: name for old, name in present.items() if old not in scopes}
     scopes |= {old: scopes[name] for old, name in present.items()}
@@ -72,9 +73,11 @@ def socket_names(database: Database, network: str) -> SocketNames:
 
 
 def rename(database: Database, old: QueueName, new: QueueName, *, merges: bool = False) -> None:
-    """Record the new name of a queue, or of all that begin with a name and a dot; waiting work follows.
+    """Record the new name of a queue, or of all that begin with a name and a dot.
 
-    Unless it `merges` into a queue that exists, it inherits only the messages of a removed object of that name.
+    Waiting work follows.
+    Unless it `merges` into a queue that exists, it inherits only the messages of a removed object
+    of that name.
     """
     network = network_of(new)
     former_network = network_of(old)
@@ -104,7 +107,7 @@ def _follow_network(database: Database, old: str, new: str) -> None:
 
 
 def _follow_socket(database: Database, network: str, old: str, new: str) -> None:
-    """Replace the name of a socket (`price.total`), or of all of a processor (`price.`), within a network."""
+    """Rename a socket (`price.total`), or all of a processor (`price.`), within a network."""
     for column in catalogue.following_columns(table_life.Name.SOCKET):
         rename_in(database, column, old, new, column.model.network == network)
 
@@ -117,44 +120,47 @@ def follow_processor(database: Database, network: str, old: str, new: str) -> No
 
 
 def forget_former_values(database: Database, name: str) -> None:
-    """Delete the used values that the joins of a removed network or socket have left under a name."""
+    """Delete the used values that a removed network's or socket's joins left under a name."""
     forget_used_values(database, is_covered(SlotRow.socket, name))
 
 
 def take(database: Database, name: QueueName) -> str:
-    """Record the name of a new network (`shop.`) or socket if another one had it; return the scope of its keys.
+    """Return the key scope of a new network (`shop.`) or socket.
+
+    If another one had its name, the reuse of the name is recorded.
 
     Raises:
         Refused: work of the other one is still under way with that name.
     """
-    found = history(database)
-    if found.present(name) != name:
-        _refuse_in_use(database, name, found.present(name))
+    names = history(database)
+    if names.present(name) != name:
+        _refuse_in_use(database, name, names.present(name))
         _write(database, network_of(name), name, "", keeps_keys=False)
-        found = history(database)
-    return found.key_scope(name)
+        names = history(database)
+    return names.key_scope(name)
 
 
 def confirm_names(database: Database, network: str) -> None:
-    """Record which present names in a network have meant other objects; call it after names have changed."""
-    found = history(database)
-    if not found.renamings:
+    """Record which present names in a network have meant other objects; call it after a change."""
+    name_history = history(database)
+    if not name_history.renamings:
         return
     sockets = select(database, [SocketRow.queue], SocketRow.network == network)
     plugs = select(database, [PlugRow.name], PlugRow.network == network)
     names = [queue_prefix(network), *(queue for (queue,) in sockets)]
-    # A plug may have kept a name that begins with the former one of its processor, and its messages.
+    # A plug may have kept a name that begins with the former one of its processor, and its
+    # messages.
     kept = {named_queue(network, name) for (name,) in plugs}
     for name in sorted([*names, *kept]):
-        if found.present(name) != name:
+        if name_history.present(name) != name:
             if name not in kept:
-                _refuse_in_use(database, name, found.present(name))
+                _refuse_in_use(database, name, name_history.present(name))
             _write(database, network, name, "", keeps_keys=True)
-            found = history(database)
+            name_history = history(database)
 
 
 def _refuse_in_use(database: Database, name: QueueName, present: str) -> None:
-    """Refuse to reuse a former name while messages are addressed to it, or a running call will do so."""
+    """Refuse to reuse a former name while messages are sent to it, or a running call will do so."""
     is_running = CallRow.status.in_([CallStatus.RECEIVED, CallStatus.RUNNING]), SQL(IS_UNFINISHED)
     running = select(database, [CallRow.id], _in_span(Span(name)), *is_running, limit=1)
     renamed = f"{name.removesuffix('.')} is the former name of {present.removesuffix('.')}"
@@ -176,7 +182,10 @@ def _refuse_in_use(database: Database, name: QueueName, present: str) -> None:
 
 
 def _find_open_canvas(database: Database, name: QueueName) -> str:
-    """Return a canvas that began with a former name of a network or socket, and may continue; else empty."""
+    """Return a canvas that began with a network's or socket's former name and may continue.
+
+    Return an empty text if there is none.
+    """
     network, socket = split_queue(name)
     text = CanvasRow.canvas.cast("TEXT")
     is_own = CallRow.network == network
@@ -191,7 +200,10 @@ def _find_open_canvas(database: Database, name: QueueName) -> str:
 
 
 def _has_messages_to_move(database: Database, name: str) -> bool:
-    """Return whether the database has messages for a former name; those in the trash or of removed objects stay."""
+    """Return whether the database has messages for a former name.
+
+    Those in the trash and those of removed objects stay, and do not count.
+    """
     queues = {
         queue
         for table in (TimerRow, OutboxRow)
@@ -259,7 +271,7 @@ def is_covered(column: Any, name: str) -> Any:
 
 
 def rows_of_network(declared: table_life.Declaration, network: str) -> Any:
-    """Return the condition for the rows of a table that have the name of a network; false if no column has it."""
+    """Return the condition for a table's rows that name a network; false if no column does."""
     match declared.network:
         case table_life.InColumn(column=column):
             return declared.column(column) == network
@@ -272,27 +284,27 @@ def rows_of_network(declared: table_life.Declaration, network: str) -> Any:
 
 
 def calls_under_all_names(database: Database, network: str, processor: str, socket: str) -> Any:
-    """Return the condition for the calls of a network, processor or socket, also those under former names.
+    """Return the condition for the calls of a network, processor or socket, under all its names.
 
     Empty names match all. None if the present names select exactly these calls.
     """
     if not (network or processor or socket):
         return None
-    found = history(database)
-    if not found.renamings:
+    name_history = history(database)
+    if not name_history.renamings:
         return None
     inner = socket or (socket_prefix(processor) if processor else "")
     networks = [network] if network else [name for (name,) in select(database, [NetworkRow.name])]
     names = [named_queue(name, inner) for name in networks]
-    spans = [span for name in names for span in found.spans(name)]
+    spans = [span for name in names for span in name_history.spans(name)]
     # Without those that have no calls any more, queries can use the order of an index again.
     spans = [span for span in spans if span.name in names or _has_calls(database, span)]
     if spans == [Span(name) for name in names]:
         return None
     conditions = [_in_span(span) for span in spans]
     if not network:  # deleted networks, and former names of networks
-        own = CallRow.socket == socket if socket else CallRow.processor == processor
-        conditions.append(own & CallRow.network.not_in(networks))
+        is_named = CallRow.socket == socket if socket else CallRow.processor == processor
+        conditions.append(is_named & CallRow.network.not_in(networks))
     either = reduce(or_, conditions, Value(1) == 0)
     is_consistent = not (socket and processor) or socket.startswith(socket_prefix(processor))
     return either if is_consistent else None

@@ -59,7 +59,7 @@ def delete_network(database: Database, name: str, *, purge: bool) -> dict[str, i
 
 
 def _purge(database: Database, network: str) -> dict[str, int]:
-    """Delete records, and the values of joins that were used; the others go to the trash with their queues."""
+    """Delete records, and used values of joins; the others go to the trash with their queues."""
     is_at_socket = name_changes.is_covered(SlotRow.socket, queue_prefix(network))
     delete(database, SlotRow, is_at_socket, SQL(f"NOT {IS_LEFT}"))
     is_own = name_changes.calls_under_all_names(database, network, "", "")
@@ -83,18 +83,18 @@ def _purge(database: Database, network: str) -> dict[str, int]:
     is_left = CallRow.id.in_(SlotRow.select(SlotRow.call_id))
     is_deleted = is_own, ~is_purged, ~is_left
     canvas_deletion.forget_abandoned(database, *is_deleted)
-    gone = delete(database, CallRow, *is_deleted)
-    return {"call": gone, "result": counts["result"], "event": counts["event"]}
+    deleted_calls = delete(database, CallRow, *is_deleted)
+    return {"call": deleted_calls, "result": counts["result"], "event": counts["event"]}
 
 
 def _purged(kind: type) -> list[table_life.Declaration]:
-    """Return the tables that are purged without special code, and find their network in this way."""
+    """Return the tables that are purged without special code, and find their network this way."""
     tables = catalogue.with_fate(table_life.Deletion.PURGED)
     return [declared for declared in tables if isinstance(declared.network, kind)]
 
 
 def _is_of_network(database: Database, table: Any, network: str) -> Any:
-    """Return the condition for the events or tags under the name of a network, since it has that name."""
+    """Return the condition for the events or tags under a network's name, since it has had it."""
     spans = name_changes.history(database).spans(queue_prefix(network))
     present = (span for span in spans if span.name == queue_prefix(network) and not span.until)
     since = next((span.since for span in present), None)
@@ -103,7 +103,7 @@ def _is_of_network(database: Database, table: Any, network: str) -> Any:
 
 
 def _has_stored_message() -> Any:
-    """Return the condition that the run of a tag has a delayed or held message, which `undo` can return."""
+    """Return the condition that a tag's run has a delayed or held message, for `undo` to return."""
     timers = TimerRow.select(SQL("1")).where(TimerRow.run_id == RunTagRow.run_id)
     held = HeldCallRow.select(SQL("1")).where(HeldCallRow.run_id == RunTagRow.run_id)
     return fn.EXISTS(timers) | fn.EXISTS(held)

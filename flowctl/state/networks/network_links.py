@@ -1,7 +1,7 @@
 """Plugs between two networks.
 
-Each belongs to one of them, whose recipe contains it. In its row, the columns `source` and `target`, which can only
-refer to sockets of this network, both contain the end that is in it.
+Each belongs to one of them, whose recipe contains it. In its row, the columns `source` and
+`target`, which can only refer to sockets of this network, both contain the end that is in it.
 """
 
 from __future__ import annotations
@@ -42,7 +42,7 @@ def links(database: Database) -> list[Plug]:
 
 
 def from_network(database: Database, network: str) -> list[Plug]:
-    """Return the plugs of other networks that begin in this one, as if they were plugs of this one."""
+    """Return the plugs of other networks that begin in this one, as if they belonged to it."""
     return [
         structs.replace(
             plug,
@@ -59,11 +59,11 @@ def from_network(database: Database, network: str) -> list[Plug]:
 
 def filled_arguments(database: Database, network: str) -> dict[str, frozenset[str]]:
     """Return the arguments that plugs of other networks fill, by the socket of this one."""
-    found = defaultdict[str, frozenset[str]](frozenset)
+    filled = defaultdict[str, frozenset[str]](frozenset)
     for plug in links(database):
         if plug.spec.argument and plug.spec.target.startswith(address_prefix(network)):
-            found[plug.spec.target.removeprefix(address_prefix(network))] |= {plug.spec.argument}
-    return dict(found)
+            filled[plug.spec.target.removeprefix(address_prefix(network))] |= {plug.spec.argument}
+    return dict(filled)
 
 
 def check_links(database: Database, changes: Changes) -> None:
@@ -127,12 +127,12 @@ def _check_cycles(database: Database, changes: Changes) -> None:
 def _connected_networks(between: Sequence[Plug], network: str) -> set[str]:
     """Return a network with all that plugs connect it with, directly or through others."""
     pairs = [{plug.network, network_in(_outer_end(plug.spec))} for plug in between]
-    found = {network}
+    connected = {network}
     size = 0
-    while len(found) > size:
-        size = len(found)
-        found.update(*(pair for pair in pairs if pair & found))
-    return found
+    while len(connected) > size:
+        size = len(connected)
+        connected.update(*(pair for pair in pairs if pair & connected))
+    return connected
 
 
 def _outer_end(spec: PlugSpec) -> Address:
@@ -167,10 +167,14 @@ def _check_plug(database: Database, spec: PlugSpec) -> None:
         return
     address = _outer_end(spec)
     network, name = split_address(address)
-    processor, own = split_socket(SocketName(name))
+    processor, socket_part = split_socket(SocketName(name))
     where = exactly(ProcessorRow, network=network, name=processor)
-    owner = next((found.spec for found in flow_queries.processors(database, *where)), None)
-    socket = next((item for item in owner.sockets if item.name == own), None) if owner else None
+    owner = next((stored.spec for stored in flow_queries.processors(database, *where)), None)
+    socket = (
+        next((candidate for candidate in owner.sockets if candidate.name == socket_part), None)
+        if owner
+        else None
+    )
     if owner is None or socket is None:
         remedy = f"apply network {network} first, or remove this plug"
         raise NotFound("socket", address, remedy=remedy)
@@ -192,7 +196,7 @@ def _check_target(address: Address, owner: ProcessorSpec, socket: SocketSpec) ->
 
 
 def _check_source(address: str, owner: ProcessorSpec, spec: PlugSpec) -> None:
-    """Refuse a plug that would get no message; `spec` is written as in the network of its source."""
+    """Refuse a plug that would get no message; `spec` is written as in its source's network."""
     from flowctl.recipe.load.nodes import check_ends
     from flowctl.recipe.syntax.diagnostics import Notes  # only now: daemons do not need them
 

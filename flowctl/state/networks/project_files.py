@@ -1,4 +1,4 @@
-"""The files of uploaded projects. Each network has its own blobs, so rights to the network apply to them."""
+"""The files of uploaded projects. Each network has its own blobs, so its rights apply to them."""
 
 from __future__ import annotations
 
@@ -44,10 +44,10 @@ class ProjectFiles(Repository):
             InvalidInput: one is damaged.
         """
         rows = _rows(self.database, network, digests, ProjectBlobRow.digest, ProjectBlobRow.content)
-        found = {digest: _content(digest, packed) for digest, packed in rows}
-        for digest in set(digests) - found.keys():
+        blobs = {digest: _content(digest, packed) for digest, packed in rows}
+        for digest in set(digests) - blobs.keys():
             raise NotFound("uploaded code", digest[:12], remedy="apply the project again")
-        return found
+        return blobs
 
     @reading
     def network_with(self, snapshot: str, preferred: str) -> str:
@@ -59,8 +59,8 @@ class ProjectFiles(Repository):
     @reading
     def blobs_of(self, network: str, snapshot: str) -> Blobs:
         """Return all blobs of a snapshot. For errors, see `read`."""
-        found = snapshots.entries(snapshot, partial(self.read, network))
-        return self.read(network, {snapshot, *(entry.digest for entry in found.values())})
+        entries = snapshots.entries(snapshot, partial(self.read, network))
+        return self.read(network, {snapshot, *(entry.digest for entry in entries.values())})
 
     @writing
     def provide(self, network: str, snapshot: str) -> None:
@@ -74,7 +74,7 @@ class ProjectFiles(Repository):
 
     @writing
     def rename(self, old: str, new: str) -> None:
-        """Assign the blobs of a network to its new name, of which a deleted network may have left some."""
+        """Assign a network's blobs to its new name, where a deleted one may have left some."""
         for batch in _batches(self._digests(new)):
             where = ProjectBlobRow.network == old, ProjectBlobRow.digest.in_(batch)
             delete(self.database, ProjectBlobRow, *where)
@@ -108,9 +108,9 @@ class ProjectFiles(Repository):
         while level:
             folders |= level
             blobs = self.read(network, level).values()
-            found = [entry for blob in blobs for entry in snapshots.folder_entries(blob).values()]
-            files |= {entry.digest for entry in found}
-            level = {entry.digest for entry in found if entry.kind == "folder"} - folders
+            entries = [entry for blob in blobs for entry in snapshots.folder_entries(blob).values()]
+            files |= {entry.digest for entry in entries}
+            level = {entry.digest for entry in entries if entry.kind == "folder"} - folders
         return folders | files
 
 

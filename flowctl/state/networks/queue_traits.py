@@ -1,4 +1,4 @@
-"""What senders have used in each queue, so that the others cost nothing: priorities and `expires`."""
+"""What senders have used in each queue (priorities, `expires`), so that the rest costs nothing."""
 
 from __future__ import annotations
 
@@ -18,13 +18,13 @@ EXPIRES = "expires"
 
 
 def priorities(database: Database) -> dict[str, tuple[str, ...]]:
-    """Return the priorities that have a separate queue, the highest first, by the queue of their socket or plug."""
-    found: dict[str, tuple[str, ...]] = {}
+    """Return the priorities with a separate queue, highest first, by socket's or plug's queue."""
+    by_queue: dict[str, tuple[str, ...]] = {}
     rows = select(database, [QueueTraitRow.queue, QueueTraitRow.trait])
     for queue, priority in sorted(rows, key=lambda row: rank_of(row[1])):
         if priority in PRIORITIES:
-            found[queue] = (*found.get(queue, ()), priority)
-    return found
+            by_queue[queue] = (*by_queue.get(queue, ()), priority)
+    return by_queue
 
 
 class QueueTraits(Repository):
@@ -48,16 +48,18 @@ class QueueTraits(Repository):
 
     @reading
     def owner(self, queue: QueueName) -> tuple[Socket, Plug | None] | None:
-        """Return the socket that consumes a queue, and the plug if it is that of one; None for other queues."""
+        """Return the socket that consumes a queue, and its plug if any; None for other queues."""
         database = self.database
         network = network_of(queue)
-        own = SocketRow.network == network
-        if sockets := flow_queries.sockets(database, own, SocketRow.queue == queue):
+        in_network = SocketRow.network == network
+        if sockets := flow_queries.sockets(database, in_network, SocketRow.queue == queue):
             return sockets[0], None
         for plug in flow_queries.plugs(
             database, PlugRow.network == network, PlugRow.queue == queue
         ):
-            for socket in flow_queries.sockets(database, own, SocketRow.name == plug.spec.target):
+            for socket in flow_queries.sockets(
+                database, in_network, SocketRow.name == plug.spec.target
+            ):
                 return socket, plug
         return None
 

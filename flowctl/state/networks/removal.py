@@ -1,7 +1,8 @@
 """Deletes objects together with everything that refers to them.
 
-Rows with foreign keys are deleted by cascades of the database. This module handles the rest. Waiting
-messages and the due times of schedules are never deleted here: they continue if their socket returns.
+Rows with foreign keys are deleted by cascades of the database. This module handles the rest.
+Waiting messages and the due times of schedules are never deleted here: they continue if their
+socket returns.
 """
 
 from __future__ import annotations
@@ -36,21 +37,28 @@ from flowctl.state.networks.locks import remove_lock
 
 _NO_SOCKET = Failure(type=REMOVED, message="its socket was removed")
 IS_LEFT = (
-    "EXISTS (SELECT 1 FROM call WHERE call.id = call_id AND call.worker = '' AND call.started_at IS NULL"
+    "EXISTS (SELECT 1 FROM call WHERE call.id = call_id AND call.worker = '' "
+    "AND call.started_at IS NULL"
     f" AND call.status || '' IN ('{CallStatus.CANCELLED}', '{CallStatus.QUEUED}'))"
 )
-"""The SQL condition that a row of `slot` was unused when its socket was removed; a move first reopens its call."""
+"""The SQL condition that a row of `slot` was unused when its socket was removed.
+
+A move first reopens its call.
+"""
 
 
 def end_waits(database: Database, socket: str) -> None:
-    """End the calls that wait in the join or approval of a removed socket, like those in its queue."""
+    """End the calls that wait in a removed socket's join or approval, like those in its queue."""
     for ids in (_value_ids(socket), _approval_ids(socket)):
         where = [CallRow.status == CallStatus.WAITING, CallRow.id.in_(ids)]
         record_cancelled(database, where, _NO_SOCKET, worker="")
 
 
 def reopen_waits(database: Database, socket: str) -> None:
-    """Let the calls wait again that `end_waits` has ended; the values of a gather do so when its plug returns."""
+    """Let the calls wait again that `end_waits` has ended.
+
+    The values of a gather wait again only when its plug returns.
+    """
     is_counted = (GatheringRow.socket == SlotRow.socket) & (GatheringRow.key == SlotRow.key)
     is_gathered = fn.EXISTS(GatheringRow.select(SQL("1")).where(is_counted))
     left = _value_ids(socket).where(SQL(IS_LEFT), ~is_gathered)
@@ -60,10 +68,10 @@ def reopen_waits(database: Database, socket: str) -> None:
 
 
 def reopen_left_values(database: Database, ids: Any) -> None:
-    """Let calls wait again whose values are in joins of removed sockets, so that they can be cancelled for good."""
+    """Let calls with values in joins of removed sockets wait again, so they can be cancelled."""
     left = select(database, [SlotRow.call_id], SlotRow.call_id.in_(ids), SQL(IS_LEFT))
-    for some in chunks([call_id for (call_id,) in left]):
-        record_reopened(database, [CallRow.id.in_(some)], CallStatus.WAITING)
+    for chunk in chunks([call_id for (call_id,) in left]):
+        record_reopened(database, [CallRow.id.in_(chunk)], CallStatus.WAITING)
 
 
 def forget_used_values(database: Database, is_chosen: Any) -> None:
@@ -83,12 +91,12 @@ def _value_ids(socket: str) -> Any:
 
 
 def detach_held_calls(database: Database, queues: Sequence[str]) -> None:
-    """Let held calls whose plug was removed belong to the queue of their socket, at which they have arrived."""
+    """Let held calls whose plug was removed belong to the queue of the socket that they reached."""
     row = HeldCallRow
     has_socket = row.socket.in_(SocketRow.select(SocketRow.queue))
     has_no_plug = row.queue.not_in(PlugRow.select(PlugRow.queue))
-    for some in chunks(queues):
-        where = [row.queue.in_(some), SQL("reason <> 'ended'"), has_socket, has_no_plug]
+    for chunk in chunks(queues):
+        where = [row.queue.in_(chunk), SQL("reason <> 'ended'"), has_socket, has_no_plug]
         update(database, row, where, queue=row.socket)
 
 

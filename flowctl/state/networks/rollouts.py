@@ -1,7 +1,8 @@
 """Rollouts: their beginning, the readiness of their canaries, and their end.
 
-The `generation` of a processor is that of its stable side, whose executors run on through the beginning and through a
-withdrawal. A promotion increases it, and agents then replace the executors as after any change of code.
+The `generation` of a processor is that of its stable side, whose executors run on through the
+beginning and through a withdrawal. A promotion increases it, and agents then replace the executors
+as after any change of code.
 """
 
 from __future__ import annotations
@@ -81,7 +82,8 @@ class Rollouts(Repository):
         flow_queries.refuse_in_rollout(self.database, network)
         if embedded_networks.users(self.database.unlimited, network):
             raise Refused(
-                f"another network uses {network} as a processor, and would get the new version at once",
+                f"another network uses {network} as a processor, "
+                "and would get the new version at once",
                 remedy="apply it with --canary 0",
             )
 
@@ -95,9 +97,10 @@ class Rollouts(Repository):
         recipe: str = "",
         who: str = "",
     ) -> Network:
-        """Apply changes as `Flows.apply` does, and keep the present code of the planned processors running.
+        """Apply changes as `Flows.apply` does; the planned processors' present code keeps running.
 
-        Call it in the transaction that records the changes in the journal. Also raises as `check` does.
+        Call it in the transaction that records the changes in the journal. Also raises as `check`
+        does.
         """
         database = self.database
         name = changes.network
@@ -107,15 +110,24 @@ class Rollouts(Repository):
         stable = load(database, Processor, ProcessorRow, *chosen)
         network = Flows(database).apply(changes, expect=expect, recipe=recipe)
         rollout = Rollout(
-            id=new_id(), network=name, share=planned.share, within=planned.within,
-            version=last_version(database, name) + 1, who=who, started_at=database.clock.now(),
+            id=new_id(),
+            network=name,
+            share=planned.share,
+            within=planned.within,
+            version=last_version(database, name) + 1,
+            who=who,
+            started_at=database.clock.now(),
             previous={processor.name: processor.network_version for processor in stable},
-        )  # fmt: skip
+        )
         for processor in stable:
             update(
-                database, ProcessorRow, exactly(ProcessorRow, network=name, name=processor.name),
-                generation=processor.generation, rollout=rollout.id, stable=processor.spec,
-            )  # fmt: skip
+                database,
+                ProcessorRow,
+                exactly(ProcessorRow, network=name, name=processor.name),
+                generation=processor.generation,
+                rollout=rollout.id,
+                stable=processor.spec,
+            )
         for old in self.latest(name, None)[KEPT - 1 :]:
             delete(database, RolloutRow, RolloutRow.id == old.id)
         insert(database, RolloutRow, [structs.asdict(rollout)])
@@ -123,7 +135,7 @@ class Rollouts(Repository):
         return network
 
     def observe(self, rollout: Rollout) -> str:
-        """Return why the canary cannot run, if so; when all workers have loaded it, begin to divide the runs."""
+        """Return why the canary cannot run, if so; divide the runs once all workers loaded it."""
         failure, is_loaded = self._readiness(rollout)
         if is_loaded and not failure and rollout.serving_at is None:
             self._serve(rollout)
@@ -131,12 +143,15 @@ class Rollouts(Repository):
 
     @snapshot
     def _readiness(self, rollout: Rollout) -> tuple[str, bool]:
+        """Return the first error of a canary, and whether all workers have reported on it."""
         deployments = _serving(self._deployments(rollout.network, rollout.previous))
         fields = WorkerRow.deployment, WorkerRow.agent, WorkerRow.canary_error
-        mine = WorkerRow.network == rollout.network, WorkerRow.canary == rollout.id
-        reports = select(self.database, fields, *mine, order=(WorkerRow.deployment,))
+        of_rollout = WorkerRow.network == rollout.network, WorkerRow.canary == rollout.id
+        reports = select(self.database, fields, *of_rollout, order=(WorkerRow.deployment,))
         errors = (f"{name} on {agent}: {error}" for name, agent, error in reports if error)
-        missing = {item.name for item in deployments} - {report[0] for report in reports}
+        missing = {deployment.name for deployment in deployments} - {
+            report[0] for report in reports
+        }
         return next(errors, ""), not missing
 
     @writing
@@ -165,7 +180,9 @@ class Rollouts(Repository):
     def end(
         self, rollout: Rollout, state: RolloutState, reason: str, entry: Entry, *, term: int | None
     ) -> bool:
-        """Keep only one side, and add `entry` to the journal with the differences; return False if it had ended.
+        """Keep only one side, and add `entry` to the journal with the differences.
+
+        Return False if the rollout had ended.
 
         Raises:
             Conflict: another term has begun.
@@ -185,21 +202,28 @@ class Rollouts(Repository):
     def _keep_one_side(self, rollout: Rollout, *, is_promoted: bool) -> Changes | None:
         database = self.database
         network = rollout.network
-        mine = [ProcessorRow.network == network, ProcessorRow.rollout == rollout.id]
-        changes = None if is_promoted else self._restore(network, mine)
+        in_rollout = [ProcessorRow.network == network, ProcessorRow.rollout == rollout.id]
+        changes = None if is_promoted else self._restore(network, in_rollout)
         update(
-            database, ProcessorRow, mine, rollout="", stable=None,
-            generation=ProcessorRow.generation + int(is_promoted), **write_stamp(database),
-        )  # fmt: skip
+            database,
+            ProcessorRow,
+            in_rollout,
+            rollout="",
+            stable=None,
+            generation=ProcessorRow.generation + int(is_promoted),
+            **write_stamp(database),
+        )
         bump_revision(database, network)
         return changes
 
-    def _restore(self, network: str, mine: list[Any]) -> Changes:
+    def _restore(self, network: str, in_rollout: list[Any]) -> Changes:
         """Give processors the code of their stable side, without new executors."""
-        stable = dict(select(self.database, [ProcessorRow.name, ProcessorRow.stable], *mine))
-        specs = tuple(found.spec for found in flow_queries.processors(self.database, *mine))
+        stable = dict(select(self.database, [ProcessorRow.name, ProcessorRow.stable], *in_rollout))
+        specs = tuple(
+            processor.spec for processor in flow_queries.processors(self.database, *in_rollout)
+        )
         restored = tuple(with_code_of(spec, stable[spec.name]) for spec in specs)
-        changes = diff(*(NetworkSpec(name=network, processors=both) for both in (specs, restored)))
+        changes = diff(*(NetworkSpec(name=network, processors=side) for side in (specs, restored)))
         for change in changes.changes:
             carry_out(self.database, network, structs.replace(change, restarts=False))
         return changes
@@ -211,7 +235,8 @@ class Rollouts(Repository):
 def _serving(deployments: Collection[Deployment]) -> list[Deployment]:
     """Return the deployments that have a worker, or are to get one."""
     return [
-        item
-        for item in deployments
-        if item.requested_status not in HALTED and item.status is not DeploymentStatus.LOST
+        deployment
+        for deployment in deployments
+        if deployment.requested_status not in HALTED
+        and deployment.status is not DeploymentStatus.LOST
     ]

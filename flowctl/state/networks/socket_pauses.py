@@ -1,7 +1,7 @@
 """The pauses of single sockets.
 
-A pause is a counter that is named after the ID of its socket. No recipe contains it, and it lasts as long as
-that ID: through changes, renamings and moves, and through a deletion that is undone.
+A pause is a counter that is named after the ID of its socket. No recipe contains it, and it lasts
+as long as that ID: through changes, renamings and moves, and through a deletion that is undone.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """The addresses of webhooks: secrets that only those read who may send.
 
-An address belongs to the ID of its socket, so it lasts through changes, renamings and moves, and through a
-deletion that is undone.
+An address belongs to the ID of its socket, so it lasts through changes, renamings and moves, and
+through a deletion that is undone.
 """
 
 from __future__ import annotations

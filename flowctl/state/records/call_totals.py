@@ -26,12 +26,12 @@ class CallTotals(Repository):
     def read(self) -> Totals:
         """Return the totals of all processors and tasks, including those of removed ones."""
         query = CounterRow.select(CounterRow.name, CounterRow.value)
-        found: Totals = {}
-        mine = fn.SUBSTR(CounterRow.name, 1, len(_PREFIX)) == _PREFIX
-        for name, value in self.database.rows(query.where(mine)):
-            _, network, processor, item = name.split("/")
-            found.setdefault((network, processor), Counter())[item] = value
-        return found
+        totals: Totals = {}
+        is_total = fn.SUBSTR(CounterRow.name, 1, len(_PREFIX)) == _PREFIX
+        for name, value in self.database.rows(query.where(is_total)):
+            _, network, processor, measure = name.split("/")
+            totals.setdefault((network, processor), Counter())[measure] = value
+        return totals
 
     @reading
     def mark(self) -> Mark | None:
@@ -49,18 +49,18 @@ class CallTotals(Repository):
         """
         Events(self.database).advance(_CURSOR, mark, term=term)
         rows = [
-            (_name(*place, item), value)
-            for place, items in totals.items()
-            for item, value in items.items()
+            (_name(*place, measure), value)
+            for place, measures in totals.items()
+            for measure, value in measures.items()
         ]
         insert_rows(self.database, "counter", ("name", "value"), sorted(rows), _REPLACE)
 
     @writing
     def forget(self, totals: Totals, places: Iterable[tuple[str, str]]) -> None:
         """Delete the totals of these processors and tasks."""
-        names = [_name(*place, item) for place in places for item in totals[place]]
+        names = [_name(*place, measure) for place in places for measure in totals[place]]
         delete_keys(self.database, "counter", "name", names)
 
 
-def _name(network: str, processor: str, item: str) -> str:
-    return f"{_PREFIX}{network}/{processor}/{item}"
+def _name(network: str, processor: str, measure: str) -> str:
+    return f"{_PREFIX}{network}/{processor}/{measure}"

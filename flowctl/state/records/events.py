@@ -43,10 +43,13 @@ class Events(Repository):
     ) -> list[Event]:
         """Return events in order; with `newest` the last ones, else the first after `since_id`.
 
-        All committed events are returned, so a lower id may still appear later. Use `stream` to follow them.
+        All committed events are returned, so a lower id may still appear later. Use `stream` to
+        follow them.
         """
         where = within(EventRow, kind=kind, object=object, network=network, action=action)
-        where += [EventRow.id > since_id, *([EventRow.at >= since] if since else [])]
+        where.append(EventRow.id > since_id)
+        if since:
+            where.append(EventRow.at >= since)
         where += [*_by_index(kind), *_listing_condition(kind)]
         order = EventRow.id.desc() if newest else EventRow.id.asc()
         events = load(self.database, Event, EventRow, *where, order=(order,), limit=limit)
@@ -56,7 +59,7 @@ class Events(Repository):
     def emitted(
         self, network: str, processor: str, since: datetime, limit: int
     ) -> Sequence[tuple[datetime, str]]:
-        """Return the time and note of the latest events with data that a processor emitted, oldest first."""
+        """Return time and note of the latest data events that a processor emitted, oldest first."""
         where = within(EventRow, kind="call", action="data", network=network)
         where += [EventRow.at >= since, EventRow.note.contains(f'"{processor}.')]
         query = EventRow.select(EventRow.at, EventRow.note).where(*where)
@@ -67,8 +70,11 @@ class Events(Repository):
         """Count the starts of each call since its last outcome."""
         counts: Counter[str] = Counter()
         fields = [EventRow.id, EventRow.object, EventRow.action]
-        for some in chunks(call_ids):
-            where = [EventRow.object.in_(some), EventRow.action.in_([STARTED, ORPHANED, *OUTCOMES])]
+        for chunk in chunks(call_ids):
+            where = [
+                EventRow.object.in_(chunk),
+                EventRow.action.in_([STARTED, ORPHANED, *OUTCOMES]),
+            ]
             # Sorted here: the database would read all events in the order of their IDs.
             for _, call_id, action in sorted(
                 select(self.database, fields, *where, EventRow.kind == "call")
@@ -101,7 +107,8 @@ class Events(Repository):
         order = _order(self.database)
         way = [column.desc() for column in order] if newest else order
         rows = self.database.rows(query.where(*where).order_by(*way).limit(limit))
-        rows = rows[::-1] if newest else rows
+        if newest:
+            rows = rows[::-1]
         events = [(by, Event(**dict(zip(names, row, strict=True)))) for by, *row in rows]
         return [(Mark(int(by), event.id), event) for by, event in events]
 
@@ -121,7 +128,7 @@ class Events(Repository):
 
     @reading
     def first_held_at(self) -> datetime | None:
-        """Return the time of the first event that `stream` holds back because of an open transaction."""
+        """Return the time of the first event that an open transaction keeps from `stream`."""
         if not _stable_condition(self.database):
             return None
         held = SQL(f"written_by >= {_HORIZON} AND written_by < {NEXT_ID}")
@@ -143,8 +150,8 @@ class Events(Repository):
     @reading
     def cursor(self, name: str) -> Mark | None:
         """Return the stored position of a reader, or None before its first one."""
-        mine = CounterRow.name.in_(list(_places(name)))
-        rows = dict(select(self.database, [CounterRow.name, CounterRow.value], mine))
+        of_reader = CounterRow.name.in_(list(_places(name)))
+        rows = dict(select(self.database, [CounterRow.name, CounterRow.value], of_reader))
         return Mark(*(rows[place] for place in _places(name))) if rows else None
 
     @writing
@@ -163,11 +170,11 @@ class Events(Repository):
 
     def expire(self, before: datetime, network: str = "") -> int:
         """Delete older events (of a network) in short transactions; return their number."""
-        gone, is_over = self._expire(before, network)
+        deleted, is_over = self._expire(before, network)
         while not is_over:
             count, is_over = self._expire(before, network)
-            gone += count
-        return gone
+            deleted += count
+        return deleted
 
     @writing
     def _expire(self, before: datetime, network: str) -> tuple[int, bool]:
@@ -189,14 +196,15 @@ def _listing_condition(kind: str) -> list[Any]:
 # "999" after "1000".
 _WRITER = "written_by::text AS writer"
 
-_HORIZON = """(SELECT COALESCE(MIN(running::text::bigint)::text::xid8, pg_snapshot_xmax(pg_current_snapshot()))
+_HORIZON = """(SELECT COALESCE(MIN(running::text::bigint)::text::xid8, \
+pg_snapshot_xmax(pg_current_snapshot()))
     FROM pg_snapshot_xip(pg_current_snapshot()) AS running
     WHERE NOT EXISTS (
         SELECT 1 FROM pg_stat_activity WHERE backend_xid = running::xid AND (
             datname <> current_database() OR NOT has_table_privilege(usesysid, 'event', 'INSERT')
         )
     ))"""
-"""The oldest running transaction that can write events; the numbers are those of the whole server."""
+"""The oldest running transaction that can write events; the numbers are the whole server's."""
 
 
 def _order(database: Database) -> tuple[Any, ...]:
@@ -204,7 +212,7 @@ def _order(database: Database) -> tuple[Any, ...]:
 
 
 def _stable_condition(database: Database) -> list[Any]:
-    """Return the condition that no earlier event can still appear (ids are assigned before commit)."""
+    """Return the condition that no earlier event can still appear (IDs precede the commit)."""
     if database.driver.name != "Postgres":
         return []
     return [SQL(f"written_by < {_HORIZON}")]

@@ -1,7 +1,8 @@
 """Which socket sends to which, as the leading scheduler has learned it from the calls.
 
-A pair is one counter, named after the IDs of its sockets, which a renaming keeps and which reveal nothing
-to the readers of other networks. So reading them takes the same time with any number of calls.
+A pair is one counter, named after the IDs of its sockets, which a renaming keeps and which reveal
+nothing to the readers of other networks. So reading them takes the same time with any number of
+calls.
 """
 
 from __future__ import annotations
@@ -31,8 +32,8 @@ class LearnedSends(Repository):
     @reading
     def read(self) -> dict[Pair, int]:
         """Return the pairs of all networks, with their times in seconds since 1970."""
-        mine = fn.SUBSTR(CounterRow.name, 1, len(_PREFIX)) == _PREFIX
-        query = CounterRow.select(CounterRow.name, CounterRow.value).where(mine)
+        is_pair = fn.SUBSTR(CounterRow.name, 1, len(_PREFIX)) == _PREFIX
+        query = CounterRow.select(CounterRow.name, CounterRow.value).where(is_pair)
         rows = ((name.split("/"), at) for name, at in self.database.rows(query))
         return {(source, target): at for (_, source, target), at in rows}
 

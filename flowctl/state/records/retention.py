@@ -67,8 +67,9 @@ class Retention(Repository):
     @writing
     def propose(self, ages: Mapping[str, float]) -> None:
         """Set the scheduler's retention times, where no user has set one."""
-        set_by_users = {age.kind for age in load(self.database, Age, RetentionRow, RetentionRow.who != "",
-                                           order=(RetentionRow.kind,))}  # fmt: skip
+        is_by_user = RetentionRow.who != ""
+        of_users = load(self.database, Age, RetentionRow, is_by_user, order=(RetentionRow.kind,))
+        set_by_users = {age.kind for age in of_users}
         for kind in ages.keys() - set_by_users:
             self._write(Age(kind=kind, seconds=ages[kind]))
 
@@ -97,7 +98,7 @@ class Retention(Repository):
         return count(self.database, table, *where)
 
     def expire(self, kind: str, before: datetime, network: str = "") -> int:
-        """Delete the older rows of the tables that declare `Expires(kind)`; return the number of such records."""
+        """Delete older rows of the tables that declare `Expires(kind)`; count such records."""
         records = 0
         for declared in catalogue.with_fate(table_life.Expires(kind)):
             where = [name_changes.rows_of_network(declared, network)] if network else []
@@ -116,8 +117,9 @@ class Retention(Repository):
 def expired_calls(before: datetime, network: str, letters: DeadLetterSockets) -> list[Any]:
     """Return the conditions for the calls that ended earlier, and to which no open work refers.
 
-    A failure is kept with its dead letter. So are the first call of its run, which has the key, the other
-    failed calls, which have a part of the state of its canvases, and the retries, which show their outcome.
+    A failure is kept with its dead letter. So are the first call of its run, which has the key, the
+    other failed calls, which have a part of the state of its canvases, and the retries, which show
+    their outcome.
     """
     where = [CallRow.at < before, CallRow.status.in_(sorted(TERMINAL))]
     # A retried call keeps its `at`, and the events of its run must outlast its outputs.
@@ -133,14 +135,18 @@ def expired_calls(before: datetime, network: str, letters: DeadLetterSockets) ->
 
 
 def _runs_with_dead_letters(letters: DeadLetterSockets) -> Any:
-    """Return the runs whose failure has a dead letter, or may have one whose retry needs stored state."""
+    """Return the runs whose failure has a dead letter, or may have one that needs stored state.
+
+    That state is what a retry of the dead letter continues from.
+    """
     failed = CallRow.alias("failed")
     socket = failed.network.concat(".").concat(failed.socket)
     gathered = EventRow.select(EventRow.run_id).where(SQL("kind <> 'call'"), _is_of_gather())
     needs_state = failed.run_id.in_(gathered)
     for table in (FiringRow, StreamValueRow, CanvasFailureRow):
         needs_state |= fn.EXISTS(table.select(SQL("1")).where(table.call_id == failed.id))
-    # A failure that went over an error plug has outputs instead of a dead letter, unless it has expired.
+    # A failure that went over an error plug has outputs instead of a dead letter, unless it has
+    # expired.
     may_have_letter = (failed.outputs == 0) | failed.error.startswith("expired:")
     has_letter = socket.in_(sorted(letters.seen)) & may_have_letter
     return failed.select(failed.run_id).where(
@@ -154,8 +160,9 @@ def _runs_with_dead_letters(letters: DeadLetterSockets) -> Any:
 def _has_needed_value() -> Any:
     """Return the condition that a call has ended, but its value is still in use.
 
-    At a socket, that is the last value of a `latest` join, or an absence; only the values of a removed plug are
-    cancelled there. Without a socket, the cancelled values are the ones that wait for its return.
+    At a socket, that is the last value of a `latest` join, or an absence; only the values of a
+    removed plug are cancelled there. Without a socket, the cancelled values are the ones that wait
+    for its return.
     """
     has_socket = fn.EXISTS(SocketRow.select(SQL("1")).where(SocketRow.queue == SlotRow.socket))
     is_cancelled = CallRow.status == CallStatus.CANCELLED
@@ -164,7 +171,7 @@ def _has_needed_value() -> Any:
 
 
 def _has_stored_message() -> Any:
-    """Return the condition that a call was ended by a removal or purge, but its message may still return."""
+    """Return the condition that a removal or purge ended a call whose message may still return."""
     is_delayed = TimerRow.message_id == CallRow.id, SQL("in_trash + 0 = 0")
     is_held = HeldCallRow.call_id == CallRow.id, SQL("reason <> 'ended'")
     has_timer = fn.EXISTS(TimerRow.select(SQL("1")).where(*is_delayed))
@@ -192,7 +199,7 @@ def _may_repeat_purged_key() -> Any:
 
 
 def _runs_with_returning_steps() -> Any:
-    """Return the runs in which a canvas has failed for lack of a step whose message may still return."""
+    """Return the runs in which a canvas failed for lack of a step whose message may return."""
     step = CallRow.alias("step")
     may_return = step.error.startswith(f"{REMOVED}:") | _is_in_trash(step)
     causes = step.id.in_(CanvasFailureRow.select(CanvasFailureRow.call_id))
@@ -200,7 +207,7 @@ def _runs_with_returning_steps() -> Any:
 
 
 def _begins_open_run() -> Any:
-    """Return the condition that a call is the first of a run that goes on: it has the key and keeps the tags.
+    """Return the condition that a call is the first of an open run: it has the key and the tags.
 
     The other calls of such a run expire, or a run without an end would fill the database.
     """

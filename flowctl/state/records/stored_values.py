@@ -1,4 +1,4 @@
-"""Stored values: their rows, their content if the database is their store, and what refers to them."""
+"""Stored values: their rows, their content if the database stores it, and what refers to them."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ from flowctl.state.db.traffic_tables import LeaseRow
 from flowctl.state.db.value_tables import StoredValueRow, ValueChunkRow, ValueStoreRow, contains
 
 _IN_BASE64 = [b64encode(MARK[skip:][: (len(MARK) - skip) // 3 * 3]).decode() for skip in range(3)]
-"""A stored message has its body as base64, which contains one of these texts if it has a reference."""
+"""A stored message has its body as base64; with a reference, that contains one of these texts."""
 _BODY = re.compile(rb'"body":"([A-Za-z0-9+/]+)')
 
 
@@ -75,8 +75,8 @@ class StoredValues(Repository):
         """Return those of these values that exist."""
         return {
             value.id: value
-            for some in chunks(ids)
-            for value in self._load(StoredValueRow.id.in_(some))
+            for chunk in chunks(ids)
+            for value in self._load(StoredValueRow.id.in_(chunk))
         }
 
     @reading
@@ -91,15 +91,15 @@ class StoredValues(Repository):
     def begin(self, value: StoredValue, network: str) -> None:
         """Record a value before its content is written; this replaces an incomplete one."""
         self.discard(value.id)
-        own = Accounts(self.database).current()
+        account = Accounts(self.database).current()
         # A caller does not see all values of its network.
-        caller = f"@{own.name} " if own and own.sockets else ""
+        caller = f"@{account.name} " if account and account.sockets else ""
         row = structs.asdict(value) | {"networks": self._network_id(network) + caller}
         insert(self.database, StoredValueRow, [row])
 
     @idempotent_writing
     def complete(self, value: StoredValue) -> bool:
-        """Record that the content of a value is written; False if a collection or a crash has removed some."""
+        """Record that a value's content is written; False if a collection or crash removed some."""
         parts = count(self.database, ValueChunkRow, ValueChunkRow.value_id == value.id)
         if value.store == DATABASE and parts * CHUNK < value.size:
             return False
@@ -119,11 +119,13 @@ class StoredValues(Repository):
     @idempotent_writing
     def share(self, ids: Sequence[str], network: str) -> None:
         """Let the accounts of a network read values that have reached it."""
-        own = self._network_id(network)
+        network_id = self._network_id(network)
         networks = StoredValueRow.networks
-        for some in chunks(ids):
-            where = [StoredValueRow.id.in_(some), ~networks.contains(own)]
-            self.database.change(StoredValueRow.update(networks=networks.concat(own)).where(*where))
+        for chunk in chunks(ids):
+            where = [StoredValueRow.id.in_(chunk), ~networks.contains(network_id)]
+            self.database.change(
+                StoredValueRow.update(networks=networks.concat(network_id)).where(*where)
+            )
 
     def _network_id(self, name: str) -> str:
         rows = select(self.database, [NetworkRow.id], NetworkRow.name == name)
@@ -152,22 +154,22 @@ class StoredValues(Repository):
     @idempotent_writing
     def mark_used(self, ids: Collection[str]) -> None:
         """Record that something refers to these values."""
-        for some in chunks(sorted(ids)):
-            where = [StoredValueRow.id.in_(some), StoredValueRow.unused_since > EPOCH]
+        for chunk in chunks(sorted(ids)):
+            where = [StoredValueRow.id.in_(chunk), StoredValueRow.unused_since > EPOCH]
             update(self.database, StoredValueRow, where, unused_since=None)
 
     @idempotent_writing
     def mark_unused(self, ids: Collection[str], now: datetime) -> None:
         """Record that no reference to these values was found; an earlier time stays."""
-        for some in chunks(sorted(ids)):
-            where = [StoredValueRow.id.in_(some), StoredValueRow.unused_since.is_null()]
+        for chunk in chunks(sorted(ids)):
+            where = [StoredValueRow.id.in_(chunk), StoredValueRow.unused_since.is_null()]
             update(self.database, StoredValueRow, where, unused_since=now)
 
     @idempotent_writing
     def expire(self, ids: Collection[str], before: datetime) -> None:
-        """Give up those of these values that have been unused since `before`; this cannot be undone."""
-        for some in chunks(sorted(ids)):
-            where = [StoredValueRow.id.in_(some), StoredValueRow.unused_since <= before]
+        """Give up those of these values that are unused since `before`; this cannot be undone."""
+        for chunk in chunks(sorted(ids)):
+            where = [StoredValueRow.id.in_(chunk), StoredValueRow.unused_since <= before]
             update(self.database, StoredValueRow, where, is_complete=False, unused_since=EPOCH)
 
     @reading

@@ -1,6 +1,7 @@
 """New names of networks and processors in the networks that use them as processors.
 
-The name of a copy contains those of the processor that stands for its network and of its original, as in `vat-rate`.
+The name of a copy contains those of the processor that stands for its network and of its original,
+as in `vat-rate`.
 """
 
 from __future__ import annotations
@@ -43,10 +44,10 @@ def users(database: Database, address: Address) -> list[str]:
     network, name = split_address(address)
     if name:
         processor = processor_of(SocketName(name))
-        found = {copy.network for copy in copies(database, network, processor, processor)}
+        networks = {copy.network for copy in copies(database, network, processor, processor)}
     else:
-        found = set(embedded_networks.users(database.unlimited, network))
-    return sorted(user for user in found - {network} if renamed_links.is_visible(database, user))
+        networks = set(embedded_networks.users(database.unlimited, network))
+    return sorted(user for user in networks - {network} if renamed_links.is_visible(database, user))
 
 
 def rename_network(database: Database, old: str, new: str) -> None:
@@ -79,7 +80,7 @@ def copies(database: Database, network: str, old: str, new: str) -> list[Renamed
     is_copy = _SPEC.contains('"original":{')
     rows = select(database.unlimited, _FIELDS, is_copy, order=_FIELDS[:2])
     known = [(user, name, spec.original) for user, name, spec in rows if spec.original]
-    found: list[RenamedCopy] = []
+    renamed_copies: list[RenamedCopy] = []
     renamed = [(network, old, new)]
     for place, was, becomes in renamed:  # copies of copies are appended
         for user, name, former in known:
@@ -96,9 +97,9 @@ def copies(database: Database, network: str, old: str, new: str) -> list[Renamed
                 former=former,
                 original=original,
             )
-            found.append(copy)
+            renamed_copies.append(copy)
             renamed.append((user, name, copy.new))
-    return found
+    return renamed_copies
 
 
 def check(database: Database, network: str, name: str, renamed: Sequence[RenamedCopy]) -> None:
@@ -128,8 +129,8 @@ def follow(database: Database, copy: RenamedCopy) -> None:
         return
     user = flow_queries.processor(database, original.user, network).spec
     names = {
-        word: renamed_socket(socket, copy.former.name, original.name)
-        for word, socket in user.open_sockets.items()
+        alias: renamed_socket(socket, copy.former.name, original.name)
+        for alias, socket in user.open_sockets.items()
     }
     if names != user.open_sockets:
         _write(database, network, user.name, replace(user, open_sockets=names))

@@ -22,13 +22,13 @@ from flowctl.state.networks import flow_queries, network_links
 
 
 def users(database: Database, address: Address) -> list[str]:
-    """Return the other networks that use sockets whose addresses begin so: `shop/` or `shop/price.`.
+    """Return the other networks that use sockets with this prefix: `shop/` or `shop/price.`.
 
     Networks that the user cannot see are left out.
     """
-    found = _networks(_plugs(database, address), _callers(database, address))
-    found.discard(network_in(address))
-    return sorted(name for name in found if is_visible(database, name))
+    networks = _networks(_plugs(database, address), _callers(database, address))
+    networks.discard(network_in(address))
+    return sorted(name for name in networks if is_visible(database, name))
 
 
 def rename(database: Database, old: str, new: str) -> None:
@@ -71,11 +71,11 @@ def _callers(database: Database, address: Address) -> list[Processor]:
     """Return the processors of other networks whose canvases call such sockets."""
     others = ProcessorRow.network != network_in(address)
     mentions = ProcessorRow.spec.cast("TEXT").contains(address)
-    found = flow_queries.processors(database.unlimited, others, mentions)
+    candidates = flow_queries.processors(database.unlimited, others, mentions)
     return [
-        item
-        for item in found
-        if any(name.startswith(address) for name in called_sockets([item.spec]))
+        processor
+        for processor in candidates
+        if any(name.startswith(address) for name in called_sockets([processor.spec]))
     ]
 
 

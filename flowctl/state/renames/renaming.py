@@ -1,7 +1,8 @@
 """Renames networks and processors in place.
 
-Their rows keep their IDs, so requests, schedules, replaced code, locks, keys and webhooks stay as they are. Plugs and
-canvases of other networks refer to the new name (`renamed_links`). Waiting work follows by `name_changes`.
+Their rows keep their IDs, so requests, schedules, replaced code, locks, keys and webhooks stay as
+they are. Plugs and canvases of other networks refer to the new name (`renamed_links`). Waiting work
+follows by `name_changes`.
 """
 
 from __future__ import annotations
@@ -111,8 +112,8 @@ class Renaming(Repository):
 
     def _rename(self, network: str, old: str, new: str) -> None:
         where = exactly(ProcessorRow, network=network)
-        found = flow_queries.processors(self.database, *where)
-        known: set[str] = {address_of(network, processor.name) for processor in found}
+        processors = flow_queries.processors(self.database, *where)
+        known: set[str] = {address_of(network, processor.name) for processor in processors}
         _check_names(known, "processor", address_of(network, old), address_of(network, new))
         renamed_links.rename(
             self.database,
@@ -120,10 +121,10 @@ class Renaming(Repository):
             socket_prefix(address_of(network, new)),
         )
         plugs = flow_queries.plugs(self.database, PlugRow.network == network)
-        for processor in found:
+        for processor in processors:
             changed = renamed_processor(with_own_steps(processor.spec, network), old, new)
             self._processor(network, processor.spec, changed)
-        sockets = next(item.spec.sockets for item in found if item.name == old)
+        sockets = next(processor.spec.sockets for processor in processors if processor.name == old)
         for socket in sockets:
             values = {
                 "name": socket_name(new, socket.name),
@@ -131,7 +132,7 @@ class Renaming(Repository):
             }
             place = exactly(SocketRow, network=network, name=socket_name(old, socket.name))
             update(self.database, SocketRow, place, **values, **write_stamp(self.database))
-        joins = wait_all_sockets(processor.spec for processor in found)
+        joins = wait_all_sockets(processor.spec for processor in processors)
         names = {}
         for plug in plugs:
             changed_plug = renamed_plug(plug.spec, old, new)
@@ -166,10 +167,12 @@ class Renaming(Repository):
         ):
             if comments or pages:
                 update(
-                    self.database, NetworkRow, where,
+                    self.database,
+                    NetworkRow,
+                    where,
                     comments=renamed_comments(comments, old, new, plugs),
                     pages=renamed_pages(pages, old, new, plugs),
-                )  # fmt: skip
+                )
 
     def _processor(self, network: str, spec: ProcessorSpec, changed: ProcessorSpec) -> None:
         if changed == spec:
@@ -204,7 +207,8 @@ class Renaming(Repository):
         `secrets` are those of the network, encrypted for the new name.
 
         Raises:
-            Conflict: the new name is in use, the network does not exist any more, or a secret changed.
+            Conflict: the new name is in use, the network does not exist any more, or a secret
+                changed.
             Refused: a network that the user cannot see uses it.
         """
         lock_desired_state(self.database)
@@ -252,7 +256,7 @@ class Renaming(Repository):
 
     @writing
     def return_values(self, sockets: Sequence[str]) -> int:
-        """Send values back to their queues that were joined under these former names; return their number.
+        """Send values joined under these former names back to their queues; return their number.
 
         Workers of 0.5.0 stored such values until they had read the new name of their socket.
         """
@@ -260,20 +264,20 @@ class Renaming(Repository):
         # An undo may have returned one of these names since the caller has read them.
         present = {name for (name,) in select(self.database, [SocketRow.queue])}
         sockets = [name for name in sockets if name not in present]
-        found = [
+        values = [
             value
-            for some in chunks(sockets)
+            for chunk in chunks(sockets)
             for value in load_values(
-                self.database, SlotRow.socket.in_(some), is_confirmed(SlotRow.call_id)
+                self.database, SlotRow.socket.in_(chunk), is_confirmed(SlotRow.call_id)
             )
         ]
-        if not found:
+        if not values:
             return 0
-        take(self.database, [call for call, _ in found])
-        for some in chunks(sockets):
-            delete(self.database, GatheringRow, GatheringRow.socket.in_(some))
-        put(self.database, [(slot.message.id, _to_queue(slot)) for _, slot in found])
-        return len(found)
+        take(self.database, [call for call, _ in values])
+        for chunk in chunks(sockets):
+            delete(self.database, GatheringRow, GatheringRow.socket.in_(chunk))
+        put(self.database, [(slot.message.id, _to_queue(slot)) for _, slot in values])
+        return len(values)
 
 
 def _to_queue(slot: Slot) -> Outgoing:

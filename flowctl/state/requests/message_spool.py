@@ -18,10 +18,13 @@ from flowctl.state.db.fields import encode, micros
 COLUMNS = ("message_id", "attempt", "owner", "queue", "created_at", "outgoing")
 """The columns of the outbox, in the order of the rows here."""
 _BEFORE = 3600 * 1_000_000
-"""Microseconds by which messages of queues are older than the backup: they are sent before others."""
+"""Microseconds by which messages of queues predate the backup: they are sent before others."""
 _PAGE = 100
 _NAMES = ", ".join(COLUMNS)
-_TABLE = f"CREATE TABLE message (place INTEGER PRIMARY KEY, {_NAMES}, UNIQUE (message_id, attempt, queue))"
+_TABLE = (
+    f"CREATE TABLE message (place INTEGER PRIMARY KEY, {_NAMES},"
+    " UNIQUE (message_id, attempt, queue))"
+)
 
 
 class MessageSpool:
@@ -58,8 +61,8 @@ class MessageSpool:
         """Return whether there is a message that runs a call; a dead letter does not."""
         query = "SELECT 1 FROM message WHERE message_id = ? AND queue NOT LIKE ? LIMIT 1"
         with _translate_errors():
-            found = self._connection.execute(query, (call_id, f"%{DEAD}")).fetchone()
-        return found is not None
+            row = self._connection.execute(query, (call_id, f"%{DEAD}")).fetchone()
+        return row is not None
 
     def pages(self) -> Iterator[list[tuple[Any, ...]]]:
         """Yield all rows in the order of `COLUMNS`."""

@@ -1,7 +1,7 @@
 """Requests to agents, workers and the scheduler, and their responses.
 
-They pass through the database because every host can reach it. A response is deleted when it is taken, or with
-its request.
+They pass through the database because every host can reach it. A response is deleted when it is
+taken, or with its request.
 """
 
 from __future__ import annotations
@@ -45,7 +45,7 @@ class Requests(Repository):
 
     @writing
     def replace(self, request: Request, now: datetime) -> list[str]:
-        """Add a request in place of all others of its kind; return their responses that were not taken."""
+        """Add a request in place of all others of its kind; return their untaken responses."""
         lock_desired_state(self.database)
         same_kind = DaemonRequestRow.kind == request.kind
         # The lock waits for responses that are being added: they refer to the request.
@@ -83,18 +83,18 @@ class Requests(Repository):
         return True
 
     def take(self, request_id: str, limit: int = _MOST_TAKEN) -> list[str]:
-        """Return and delete new responses, oldest first; only the sender of the request may call this."""
-        found = self._responses(request_id, limit)
-        if found:
-            self._delete_responses([response_id for response_id, _ in found])
-        return [body for _, body in found]
+        """Return and delete new responses, oldest first; only for the sender of the request."""
+        responses = self._responses(request_id, limit)
+        if responses:
+            self._delete_responses([response_id for response_id, _ in responses])
+        return [body for _, body in responses]
 
     @reading
     def _responses(self, request_id: str, limit: int | None) -> list[tuple[Any, ...]]:
         fields = (DaemonResponseRow.id, DaemonResponseRow.body)
         order = (DaemonResponseRow.id,)
-        mine = DaemonResponseRow.request_id == request_id
-        return select(self.database, fields, mine, order=order, limit=limit)
+        of_request = DaemonResponseRow.request_id == request_id
+        return select(self.database, fields, of_request, order=order, limit=limit)
 
     @idempotent_writing
     def _delete_responses(self, ids: Sequence[int]) -> None:
@@ -102,7 +102,7 @@ class Requests(Repository):
 
     @reading
     def are_checked(self) -> bool:
-        """Return whether the database checks requests for queues: without that, no scheduler accepts any."""
+        """Return whether the database checks requests for queues; else no scheduler accepts any."""
         if not self.database.driver.has_accounts:
             return True
         query = "SELECT to_regprocedure('flowctl_check_queue_request()') IS NOT NULL"
@@ -111,7 +111,7 @@ class Requests(Repository):
     def accept(
         self, now: datetime, term: int | None = None, kind: RequestKind = RequestKind.QUEUE
     ) -> list[Request]:
-        """Return new requests to the scheduler; each is returned once, so none is carried out twice.
+        """Return new requests to the scheduler; each only once, so none is carried out twice.
 
         Raises:
             Conflict: another leader follows that of `term`.
@@ -130,10 +130,10 @@ class Requests(Repository):
         check_term(self.database, term)
         # Other accounts cannot see, and so not delete, the requests for queues that one has left.
         delete(self.database, DaemonRequestRow, DaemonRequestRow.expires_at < now)
-        found = self._list_unaccepted(now, kind)
-        where = [DaemonRequestRow.id.in_([request.id for request in found])]
+        requests = self._list_unaccepted(now, kind)
+        where = [DaemonRequestRow.id.in_([request.id for request in requests])]
         update(self.database, DaemonRequestRow, where, is_accepted=True)
-        return found
+        return requests
 
     @reading
     def is_accepted(self, request_id: str) -> bool:

@@ -36,7 +36,7 @@ _FORMER_TABLE = "sent_message"
 _NAME = LeaseRow.name == "backup"
 _TO_WORKERS = DaemonRequestRow.kind == RequestKind.RECEIVED_MESSAGES
 _BEFORE = timedelta(hours=2)
-"""Time by which held messages are older than the backup: they are sent before those of the queues."""
+"""Time by which held messages predate the backup: they are sent before those of the queues."""
 _NAMES = ", ".join(COLUMNS)
 _IS_LEASED = "EXISTS (SELECT 1 FROM lease WHERE name = 'backup' AND expires_at > {now})"
 _SQLITE = (
@@ -107,10 +107,10 @@ class SentMessages(Repository):
     def renew_backup(self, holder: str) -> bool:
         """Renew the lease; return False if it has expired, so that messages may be missing."""
         now = server_time(self.database)
-        mine = [_NAME, LeaseRow.holder == holder, LeaseRow.expires_at > now]
+        is_held = [_NAME, LeaseRow.holder == holder, LeaseRow.expires_at > now]
         until = now + timedelta(seconds=LEASE)
         update(self.database, DaemonRequestRow, [_TO_WORKERS], expires_at=until)
-        return update(self.database, LeaseRow, mine, expires_at=until) > 0
+        return update(self.database, LeaseRow, is_held, expires_at=until) > 0
 
     @writing
     def forget_sent(self, holder: str) -> None:
@@ -121,7 +121,7 @@ class SentMessages(Repository):
 
     @writing
     def keep_received(self, messages: Sequence[Outgoing]) -> None:
-        """Add copies of a worker's messages to the backup that is being made, by passing them through the outbox."""
+        """Add copies of a worker's messages to the running backup, by way of the outbox."""
         at = micros(server_time(self.database) - _BEFORE)
         # Rows that are in the outbox already stay there, and are in the backup, too.
         mark = new_id()
@@ -136,7 +136,7 @@ class SentMessages(Repository):
 
         Calls of dead workers are omitted: their messages have returned to the queues.
         """
-        one = self.database.driver.parameter
+        mark = self.database.driver.parameter
         missing = " AND ".join(
             f"NOT EXISTS (SELECT 1 FROM {table} WHERE {key} = call.id)"
             for table, key in (
@@ -147,7 +147,7 @@ class SentMessages(Repository):
         )
         is_alive = "EXISTS (SELECT 1 FROM worker WHERE name = call.worker)"
         rows = self.database.execute(
-            f"SELECT id FROM call WHERE status = '{CallStatus.RUNNING}' AND at < {one}"
+            f"SELECT id FROM call WHERE status = '{CallStatus.RUNNING}' AND at < {mark}"
             f" AND {IS_UNFINISHED} AND {is_alive} AND {missing}",
             (micros(before),),
         )
