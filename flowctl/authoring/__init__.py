@@ -1,8 +1,8 @@
 """Networks as Python classes: decorators, and the recipe of decorated classes.
 
-Decorators return classes and functions unchanged, so that tests can use them directly. `recipe_of` returns
-the values of the corresponding recipe, which are validated by the same rules. The package only needs the
-standard library; executors provide it to code on hosts without flowctl.
+Decorators return classes and functions unchanged, so that tests can use them directly. `recipe_of`
+returns the values of the corresponding recipe, which are validated by the same rules. The package
+only needs the standard library; executors provide it to code on hosts without flowctl.
 
     >>> from flowctl.authoring import network, plug, processor, recipe_of, socket
     >>> @processor(track="errors")

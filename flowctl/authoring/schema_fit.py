@@ -9,7 +9,8 @@ from flowctl.model.networks.naming import nearest
 
 _JSON_TYPES = {str: "string", bool: "boolean", int: "integer", float: "number", type(None): "null"}
 _Reasons = dict[tuple[int, int], str]
-"""By the identities of two schemas. A type may contain itself, so a pair fits while it is compared."""
+"""By the identities of two schemas. A type may contain itself, so a pair fits while it is compared.
+"""
 
 
 class Schema:

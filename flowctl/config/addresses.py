@@ -1,7 +1,7 @@
 """Normalization of server URLs as Celery, kombu, SQLAlchemy and others write them (pure).
 
-The results are understood by pika and libpq. Error messages do not contain the URL, which may include
-a password.
+The results are understood by pika and libpq. Error messages do not contain the URL, which may
+include a password.
 """
 
 from __future__ import annotations
@@ -146,7 +146,8 @@ def _with_password(parts: SplitResult) -> str:
 def _virtual_host(path: str) -> str:
     """Return the path in the form that all clients read as the same virtual host.
 
-    Some clients use only the part before a second slash, others (Celery) everything after the first.
+    Some clients use only the part before a second slash, others (Celery) everything after the
+    first.
 
     >>> [_virtual_host(path) for path in ("", "/", "//", "/%2f", "/shop", "//shop", "/a/b")]
     ['', '/', '/%2F', '/%2F', '/shop', '/%2Fshop', '/a%2Fb']

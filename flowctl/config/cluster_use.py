@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable
 
 PARENT_NETWORK = "FLOWCTL_PARENT_NETWORK"
-"""In a task and the programs that it starts: its network, for an application that runs in several."""
+"""In a task and the programs that it starts: its network, for an application that runs in several.
+"""
 observers: list[Callable[[bool], None]] = []
 """Called by `note_use`; one that raises prevents the use."""
 local_flows: list[object] = []

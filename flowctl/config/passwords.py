@@ -1,8 +1,9 @@
 """Passwords that replace those in the URLs of running processes; `flowctl host passwd` writes them.
 
-A process keeps the URLs that it was started with, and reads this file before each new connection. A server
-knows one password of a user at a time, so during a change the file lists both, and they are tried in turn.
-An entry applies only to URLs with a password that it knows: one that was set in another way is used as it is.
+A process keeps the URLs that it was started with, and reads this file before each new connection. A
+server knows one password of a user at a time, so during a change the file lists both, and they are
+tried in turn. An entry applies only to URLs with a password that it knows: one that was set in
+another way is used as it is.
 """
 
 from __future__ import annotations
@@ -32,7 +33,8 @@ class _Entry(NamedTuple):
     """The passwords of one user at one server."""
 
     passwords: tuple[str, ...] = ()
-    """Oldest first: in this order, one of them is accepted even if the server changes in between."""
+    """Oldest first: in this order, one of them is accepted even if the server changes in between.
+    """
     known: tuple[str, ...] = ()
     """Digests of these and of all earlier ones."""
 

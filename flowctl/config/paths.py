@@ -60,7 +60,9 @@ _PLACES = {
     "run": ("run", "XDG_STATE_HOME", ".local/state", "flowctl/run"),
     "cache": ("cache", "XDG_CACHE_HOME", ".cache", "flowctl"),
 }
-"""Each path: its name in `FLOWCTL_HOME`; the XDG variable, its default, and the name in that folder."""
+"""Each path: its name in `FLOWCTL_HOME`; the XDG variable, its default, and the name in that
+folder.
+"""
 
 
 def find_paths(environ: Mapping[str, str]) -> Paths:

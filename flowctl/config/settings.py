@@ -1,8 +1,8 @@
 """Settings of a process: read once, immutable, with the origin of each value.
 
 Precedence: command line, environment, systemd credentials, project file, configuration file,
-the cluster that this host was installed for, default. The values of a context have the precedence of the place that selects it: `--context`
-overrides the environment, `flowctl context use` does not.
+the cluster that this host was installed for, default. The values of a context have the precedence
+of the place that selects it: `--context` overrides the environment, `flowctl context use` does not.
 `FLOWCTL_HOME` moves everything (configuration, state, broker, logs, run files) into one folder;
 without it, the XDG folders are used.
 """
@@ -49,7 +49,8 @@ DEFAULTS = {
     "production": "",
     "secret_keys": "",
 }
-"""All settings with their defaults; empty `state` and `broker` mean SQLite files in `paths.data`."""
+"""All settings with their defaults; empty `state` and `broker` mean SQLite files in `paths.data`.
+"""
 _LISTS = frozenset({"adaptors", "allowed_sources", "allowed_users"})
 """Settings whose items are separated by spaces or line ends."""
 
@@ -68,9 +69,13 @@ class Settings:
 
     paths: Paths
     state: str
-    """URL of the database: `postgresql://USER@HOST/DB` or `sqlite:////PATH`. Default: a SQLite file."""
+    """URL of the database: `postgresql://USER@HOST/DB` or `sqlite:////PATH`. Default: a SQLite
+    file.
+    """
     broker: str
-    """URL of the broker: `amqp://USER@HOST/VHOST`, `amqps://` or `embedded:////PATH`. Default: embedded."""
+    """URL of the broker: `amqp://USER@HOST/VHOST`, `amqps://` or `embedded:////PATH`. Default:
+    embedded.
+    """
     network: str = ""
     """Network of commands that name none."""
     agent: str = field(default_factory=socket.gethostname)
@@ -116,7 +121,8 @@ class Settings:
         They contain URLs with passwords, so pass them only to daemons and workers. The values of
         the context are included as variables.
         """
-        # Private instances, as of `flowctl try`, can be changed although the shared one is read-only.
+        # Private instances, as of `flowctl try`, can be changed although the shared one is
+        # read-only.
         inherited = {} if self.readonly else {"FLOWCTL_READONLY": ""}
         return inherited | {
             "FLOWCTL_CONTEXT": DEFAULT,

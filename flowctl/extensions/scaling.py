@@ -55,8 +55,8 @@ def backlog(load: Load) -> int:
 def cpu(load: Load) -> int:
     """Return the concurrency at which each executor uses `target` percent of a core.
 
-    The result follows from the sum, not from an average: executors that are starting or have no host
-    add nothing, so they cause no further growth.
+    The result follows from the sum, not from an average: executors that are starting or have no
+    host add nothing, so they cause no further growth.
     """
     if not (load.waiting or load.received or load.running) and load.cpu_percent < IDLE_PERCENT:
         return 0

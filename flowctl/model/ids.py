@@ -1,8 +1,9 @@
 """IDs: random for new objects, derived where repeats must be recognised.
 
-The first digits of an ID are its time of creation; outputs inherit those of their call. Rows that are written
-together are therefore close to each other in the indexes of the database. With random digits each call would
-change a separate page of each index, and a large database would write six times as much.
+The first digits of an ID are its time of creation; outputs inherit those of their call. Rows that
+are written together are therefore close to each other in the indexes of the database. With random
+digits each call would change a separate page of each index, and a large database would write six
+times as much.
 """
 
 from __future__ import annotations
@@ -31,7 +32,8 @@ def new_id() -> str:
 def was_made_before(id_: str, moment: datetime, seconds: float) -> bool:
     """Return whether `new_id` made an ID in so many seconds before a moment.
 
-    Its time repeats after 19 hours. For an ID without a time, it is true with the chance `seconds` in 19 hours.
+    Its time repeats after 19 hours. For an ID without a time, it is true with the chance `seconds`
+    in 19 hours.
     """
     if not is_id(id_):
         return False

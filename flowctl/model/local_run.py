@@ -30,7 +30,9 @@ class LocalRunOrder(Struct, frozen=True, kw_only=True):
     post_mortem: bool = False
     """Open the debugger if a call fails."""
     capture: bool = False
-    """Record what functions print, and each call as soon as it starts. Stdout must be a readable file."""
+    """Record what functions print, and each call as soon as it starts. Stdout must be a readable
+    file.
+    """
     seconds: float = 0.0
     """Time limit after the code is loaded; the run then ends with what is recorded. 0 for none."""
     calls: int = 0

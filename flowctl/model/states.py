@@ -1,7 +1,7 @@
 """The states of objects, and the allowed changes of desired states.
 
-Users write `requested_status` (a `Desired`), daemons write `status`. Daemons compare both periodically, so
-nothing depends on a notification.
+Users write `requested_status` (a `Desired`), daemons write `status`. Daemons compare both
+periodically, so nothing depends on a notification.
 """
 
 from __future__ import annotations

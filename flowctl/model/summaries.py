@@ -210,7 +210,8 @@ class JoinRow(Struct, frozen=True):
     rule: str
     """`zip`, `latest` or `gather`, and whether by run."""
     key: str
-    """What values must share to be joined: nothing, a run, a plug and the scattering call, or a field.
+    """What values must share to be joined: nothing, a run, a plug and the scattering call, or a
+    field.
 
     Accounts with hidden payloads get the digest of a field.
     """

@@ -23,7 +23,9 @@ from flowctl.model.calls.comparisons import (
 
 _EXAMPLES, _GROUPS = 3, 100
 _NOISE_SHARE = 0.25
-"""A random field that differs between both versions also differs in half of the second runs, or more."""
+"""A random field that differs between both versions also differs in half of the second runs, or
+more.
+"""
 _DEVIATIONS = 3.5
 _UNIQUE_LENGTH = 16
 """Characters of a random value that chance does not repeat, such as a UUID or an exact time."""
@@ -81,8 +83,9 @@ def _noise(findings: Iterable[CallFinding]) -> set[str]:
 def _is_chance(stable: int, varied: Sequence[FieldChange]) -> bool:
     """Return whether a field that varies in some calls may have kept its value in so many others by chance.
 
-    A second run hits the value of the other version by chance as often as that of its own. If it keeps its own
-    far more often, the field is random only for some inputs, or only in some items of a list.
+    A second run hits the value of the other version by chance as often as that of its own. If it
+    keeps its own far more often, the field is random only for some inputs, or only in some items of
+    a list.
     """
     hits = sum(not change.is_third for change in varied)
     values = [value for change in varied for value in (change.before, change.after)]

@@ -15,7 +15,8 @@ from flowctl.planning.placement import CallStrategy, PlacementPlan, plan, withou
 def stalled_agents(fleet: Fleet) -> set[str]:
     """Return the running agents that cannot work.
 
-    Some of their workers lack a server and none works, or their disk is full and a deployment has failed.
+    Some of their workers lack a server and none works, or their disk is full and a deployment has
+    failed.
     """
     having = {
         status: {worker.agent for worker in fleet.workers if worker.status is status}
@@ -43,7 +44,8 @@ def plan_around(
 ) -> PlacementPlan:
     """Return the usual plan; if it has no steps, one that moves deployments away from `cut_off`.
 
-    They move to no agent in `avoided` or with a full disk. Processors that would not fit elsewhere stay where they are.
+    They move to no agent in `avoided` or with a full disk. Processors that would not fit elsewhere
+    stay where they are.
     """
     usual = plan(fleet, extension)
     if usual.steps or not cut_off:

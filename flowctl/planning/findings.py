@@ -1,7 +1,8 @@
 """The findings about agents, processors, queues and calls: each condition and its words.
 
 Why a socket does not run is in `socket_state.py`.
-Services and the scheduler read the objects; `features/monitoring/services/checks.py` runs all checks.
+Services and the scheduler read the objects; `features/monitoring/services/checks.py` runs all
+checks.
 """
 
 from __future__ import annotations
@@ -43,7 +44,8 @@ NO_CONSUMER, ALL_BUSY = "no consumer", "all executors are busy"
 FOR_ROOM = "for room in queue"
 """Marks the alert about a wait for a full queue, which ends with its remedy."""
 BRIEF_JOIN = timedelta(seconds=5)
-"""Time for which a value may wait in a join without being shown, or reported if its run has failed."""
+"""Time for which a value may wait in a join without being shown, or reported if its run has failed.
+"""
 LONG_JOIN = timedelta(minutes=5)
 """Time after which every incomplete join is reported."""
 JOIN_CAUSES = {
@@ -53,7 +55,8 @@ JOIN_CAUSES = {
 }
 """Why joins are reported, by the state of their runs."""
 _SILENCE = timedelta(seconds=10)
-"""Time without a heartbeat after which an agent counts as absent, while no scheduler monitors it."""
+"""Time without a heartbeat after which an agent counts as absent, while no scheduler monitors it.
+"""
 _RENEWAL = timedelta(days=30)
 """Time before its expiry from which a certificate should be renewed."""
 

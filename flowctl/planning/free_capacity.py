@@ -1,7 +1,7 @@
 """The free slots, memory and GPUs of each agent during one planning run.
 
-Retired deployments keep theirs until their worker has ended, so what is assigned is really free and no
-agent is overcommitted.
+Retired deployments keep theirs until their worker has ended, so what is assigned is really free and
+no agent is overcommitted.
 """
 
 from __future__ import annotations
@@ -20,7 +20,8 @@ from flowctl.planning.amounts import Amounts
 from flowctl.planning.desired_concurrency import is_eligible
 
 Constraint = tuple[str, bool, tuple[tuple[str, str], ...]]
-"""Requirements of a processor for its agent: host, whether it needs a container engine, and labels."""
+"""Requirements of a processor for its agent: host, whether it needs a container engine, and labels.
+"""
 
 
 def is_gone(agent: Agent | None) -> bool:
@@ -57,8 +58,8 @@ class Largest(NamedTuple):
 class FreeCapacity:
     """What all agents have free, assigned one choice at a time.
 
-    `needs` are the reservations of processors, by network and name; others need only slots. `sharing` has
-    the `calls_per_executor` of processors where it is not 1.
+    `needs` are the reservations of processors, by network and name; others need only slots.
+    `sharing` has the `calls_per_executor` of processors where it is not 1.
     """
 
     def __init__(

@@ -19,8 +19,8 @@ _Place = tuple[str, str, str]
 class Lineage:
     """The connections between the recorded calls of whole runs.
 
-    `links` lead from values of joins by a field to the calls of other runs that took them. `canvases` are the
-    sockets, as `network/processor.socket`, at which processors start a canvas.
+    `links` lead from values of joins by a field to the calls of other runs that took them.
+    `canvases` are the sockets, as `network/processor.socket`, at which processors start a canvas.
     """
 
     def __init__(

@@ -10,7 +10,8 @@ SECOND = 1_000_000
 MOST_READY = 1000
 """Calls of one partition that have a place and wait for an executor."""
 CATCH_UP = SECOND // 10
-"""How late starts may be without lowering the rate; so a burst has the calls of this time at most."""
+"""How late starts may be without lowering the rate; so a burst has the calls of this time at most.
+"""
 TURN = 2
 """The distance between two turns of a partition; a new partition gets the number between."""
 
@@ -61,7 +62,8 @@ def latest_start(limit: PartitionLimit | None, now: int) -> int:
 def entry_turn(served: int, first: int) -> int:
     """Return the turn of a partition that has none, given the last turn that started and the first that waits.
 
-    It goes before partitions that have had their turn, but a stream of new partitions cannot keep those waiting.
+    It goes before partitions that have had their turn, but a stream of new partitions cannot keep
+    those waiting.
 
     >>> entry_turn(served=7, first=9), entry_turn(served=8, first=9), entry_turn(served=0, first=0)
     (8, 9, 1)

@@ -1,8 +1,8 @@
 """The planner: assigns processors to agents. A snapshot of the fleet in, steps out.
 
 Processors get their desired concurrency as far as there are free slots, memory and GPUs, the oldest
-first, with as few changes as possible. Nothing is assigned twice: what retired deployments use is free
-only in a later snapshot, when their workers have ended.
+first, with as few changes as possible. Nothing is assigned twice: what retired deployments use is
+free only in a later snapshot, when their workers have ended.
 """
 
 from __future__ import annotations
@@ -29,7 +29,9 @@ from flowctl.text.formatting import plural
 Key = tuple[str, str]
 """Network and name, of a processor or of a deployment."""
 CallStrategy = Callable[[str, PlacementRequest], Mapping[str, int] | None]
-"""Returns the checked result of the extension with this name; None if that has to wait for a later plan."""
+"""Returns the checked result of the extension with this name; None if that has to wait for a later
+plan.
+"""
 
 
 class Unplaced(Struct, frozen=True, kw_only=True):
@@ -370,8 +372,9 @@ def shrink(
 ) -> dict[str, int]:
     """Return the new concurrency of each changed deployment; 0 removes it.
 
-    Among equal choices, the one with the fewest restarts is taken. `busy` has the running calls by deployment. The surplus is taken from deployments without calls,
-    then from the idle executors of the others, and only then from busy executors.
+    Among equal choices, the one with the fewest restarts is taken. `busy` has the running calls by
+    deployment. The surplus is taken from deployments without calls, then from the idle executors of
+    the others, and only then from busy executors.
     """
     left = dict(claims)
     unused = {name: slots for name, slots in claims if not busy.get(name)}

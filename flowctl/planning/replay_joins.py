@@ -34,7 +34,8 @@ class JoinSocket(NamedTuple):
     ) -> Iterator[tuple[str, Lack | list[JoinValue]]]:
         """Yield each source whose replay leaves the join incomplete, with the values that complete it.
 
-        `by_source` are the calls of one run at this socket, by the selected call that they followed from, or "".
+        `by_source` are the calls of one run at this socket, by the selected call that they followed
+        from, or "".
         """
         spec = self.socket.spec
         is_gather = any(plug.spec.gather for plug in self.plugs)

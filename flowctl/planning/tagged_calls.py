@@ -1,7 +1,7 @@
 """Which calls of a run a tag stands for, and which other work the run contains. Pure.
 
-A tag belongs to its run, but one call has received it. A task that sends a call for each order makes one run
-with the tags of all these orders.
+A tag belongs to its run, but one call has received it. A task that sends a call for each order
+makes one run with the tags of all these orders.
 """
 
 from __future__ import annotations
@@ -82,8 +82,8 @@ def descent(
 ) -> list[Link]:
     """Return which calls result from which; `joined` has the call that received each value in a join.
 
-    The `gathering_calls` result from their generator, and not from the value that happened to arrive last.
-    A retry also results from the parent of its failure, whose record may be deleted.
+    The `gathering_calls` result from their generator, and not from the value that happened to
+    arrive last. A retry also results from the parent of its failure, whose record may be deleted.
     """
     links = [(gathering.get(call.id, call.parent), str(call.id)) for call in calls]
     links += [(call.replays, call.id) for call in calls]

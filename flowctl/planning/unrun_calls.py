@@ -1,6 +1,7 @@
 """What follows when a message ends without a worker: it expired, was purged, or lost its consumer. Pure.
 
-The call fails or is cancelled as if a worker had ended it, so gathers, canvases and error plugs continue.
+The call fails or is cancelled as if a worker had ended it, so gathers, canvases and error plugs
+continue.
 """
 
 from __future__ import annotations

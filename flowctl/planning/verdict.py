@@ -1,13 +1,15 @@
 """Decides from the calls of both versions whether a canary is promoted or withdrawn.
 
-Each value of one version is compared with the values of the other that ended just before it at the same socket,
-so an outage or a change of the load affects both alike. A comparison gives a score of -1 or more, and the odds
-of a claim are multiplied by `1 + stake * score`. If the claim is false, the mean score is not positive, and the
-odds ever reach `n` with a probability of at most `1/n` (Ville's inequality), however often they are looked at.
-In a burst, one side can end all its calls before the other, which leaves few comparisons; so the total failures
-are compared as well, whenever all calls have ended.
+Each value of one version is compared with the values of the other that ended just before it at the
+same socket, so an outage or a change of the load affects both alike. A comparison gives a score of
+-1 or more, and the odds of a claim are multiplied by `1 + stake * score`. If the claim is false,
+the mean score is not positive, and the odds ever reach `n` with a probability of at most `1/n`
+(Ville's inequality), however often they are looked at. In a burst, one side can end all its calls
+before the other, which leaves few comparisons; so the total failures are compared as well, whenever
+all calls have ended.
 
-The run decides the side, and calls of a run tend to fail together, so a run counts once for each socket.
+The run decides the side, and calls of a run tend to fail together, so a run counts once for each
+socket.
 """
 
 from __future__ import annotations
@@ -34,11 +36,14 @@ WARM_UP = 10.0
 QUIET = 5.0
 """Seconds after the last call of a socket from which the totals of both sides are complete."""
 OVERDUE, HUNG = (5.0, 3), (60.0, 10)
-"""A running call of the new version delays a promotion, or withdraws it, after these seconds and this multiple
-of the longest call of the old version."""
+"""A running call of the new version delays a promotion, or withdraws it, after these seconds and
+this multiple of the longest call of the old version.
+"""
 
 _STAKES = (0.05, 0.2, 0.5, 0.85)
-"""The odds are the mean of those with each stake: small ones suit noisy values, large ones clear differences."""
+"""The odds are the mean of those with each stake: small ones suit noisy values, large ones clear
+differences.
+"""
 _TIMES_AS_OFTEN = (2, 5, 20, 200)
 """The stakes on more failures are the best ones for a version that fails so many times as often."""
 _PAIRS, _RUNS = 50, 200
@@ -48,7 +53,9 @@ _USUAL_CALLS = 50
 
 
 _Gains = tuple[list[float], list[float]]
-"""Each stake times the score, for the claims that the new version is worse, and that it is good enough."""
+"""Each stake times the score, for the claims that the new version is worse, and that it is good
+enough.
+"""
 
 
 def _staked(score: float) -> list[float]:
@@ -209,7 +216,8 @@ def decide(
 ) -> Decision:
     """Return what follows for a rollout of these processors; `now` is in seconds since 1970.
 
-    One socket that is worse withdraws all processors, and each processor must be good enough for a promotion.
+    One socket that is worse withdraws all processors, and each processor must be good enough for a
+    promotion.
     """
     if fault := next(_faults(evidence, running, now), ""):
         return Decision(Action.WITHDRAW, fault)

@@ -1,9 +1,10 @@
 """The parts of flowctl that also run in executors: tasks, their values, and the integrations.
 
-Executors import this package where flowctl is not installed, also in containers. So it uses only the
-standard library, runs on Python 3.8, and raises built-in exceptions or their subclasses.
+Executors import this package where flowctl is not installed, also in containers. So it uses only
+the standard library, runs on Python 3.8, and raises built-in exceptions or their subclasses.
 
-Entries that were inserted into networks keep their code: what any version of an entry calls must remain.
+Entries that were inserted into networks keep their code: what any version of an entry calls must
+remain.
 """
 
 from flowctl.portable import former_paths

@@ -1,7 +1,8 @@
 """One factor for the intervals of periodic work, so that tests need not wait for it in real time.
 
-With `FLOWCTL_TIME_SCALE=0.1` the scheduler plans, scales, samples, evaluates alerts and deletes old records ten
-times as often. Timeouts keep their length: on a busy machine, shorter ones would declare living processes dead.
+With `FLOWCTL_TIME_SCALE=0.1` the scheduler plans, scales, samples, evaluates alerts and deletes old
+records ten times as often. Timeouts keep their length: on a busy machine, shorter ones would
+declare living processes dead.
 """
 
 from __future__ import annotations

@@ -69,8 +69,8 @@ class Turn:
     def borrow(self, act: Callable[[], object]) -> bool:
         """Run `act` in the calling thread if the owner waits; else return False.
 
-        Its exceptions are raised in the thread of the owner. Those that the calling program causes are
-        raised here.
+        Its exceptions are raised in the thread of the owner. Those that the calling program causes
+        are raised here.
         """
         if not self._until or not self._lock.acquire(blocking=False):
             return False

@@ -58,7 +58,8 @@ def agent_watch_sign(folder: Path) -> Path:
 def stop_marker(paths: Paths, pid: int, started: str) -> Path:
     """Return the file that exists once a daemon has been signalled to stop.
 
-    `flowctl down` sends no signal while it exists: at a second one, an agent interrupts running calls.
+    `flowctl down` sends no signal while it exists: at a second one, an agent interrupts running
+    calls.
     """
     return paths.run / f"up-{pid}-{quote(started, safe='')}.stopping"
 

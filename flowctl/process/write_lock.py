@@ -1,9 +1,9 @@
 """A fair write lock for SQLite files, and the oldest supported release of SQLite.
 
 Processes that wait for SQLite's own lock sleep and try again, so a busy process could starve the
-others for seconds. Here they wait in the kernel, first for the lock `turn`, then for `write`, so that a
-process that has just written cannot overtake the next one. The kernel releases both if a process dies.
-Only fairness depends on this: SQLite still uses its own locks.
+others for seconds. Here they wait in the kernel, first for the lock `turn`, then for `write`, so
+that a process that has just written cannot overtake the next one. The kernel releases both if a
+process dies. Only fairness depends on this: SQLite still uses its own locks.
 """
 
 from __future__ import annotations

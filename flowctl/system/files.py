@@ -16,8 +16,8 @@ def open_atomically(
 ) -> Iterator[BinaryIO]:
     """Yield a new private file that replaces `path` at the end of the block, unless that raises.
 
-    If `is_durable`, the file survives a power cut. With `dir_fd`, `path` is relative to that open folder.
-    For another owner or mode, apply `os.fchown` or `os.fchmod` to the yielded file.
+    If `is_durable`, the file survives a power cut. With `dir_fd`, `path` is relative to that open
+    folder. For another owner or mode, apply `os.fchown` or `os.fchmod` to the yielded file.
 
     Raises:
         OSError: it cannot be written; the old file is unchanged.

@@ -24,8 +24,8 @@ def poll(
 ) -> Iterator[float]:
     """Yield at once, and again after each pause; the value is the seconds since the start.
 
-    The loop ends without a further pause after `attempts`, or when `stop` is set. At the `timeout`, it
-    yields a last time. Each pause is shortened by a random share of up to `jitter` (0 to 1).
+    The loop ends without a further pause after `attempts`, or when `stop` is set. At the `timeout`,
+    it yields a last time. Each pause is shortened by a random share of up to `jitter` (0 to 1).
 
         for _ in poll(Backoff(0.02, 0.2), timeout=5.0):
             if answer := read():

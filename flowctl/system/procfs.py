@@ -60,7 +60,8 @@ def environment(pid: int) -> bytes:
 
 def exists(pid: int | str) -> bool:
     """Return whether a process exists, also as a zombie."""
-    # Workers need it, and nothing of psutil, whose import would add to the start and memory of each.
+    # Workers need it, and nothing of psutil, whose import would add to the start and memory of
+    # each.
     return Path(f"/proc/{pid}").exists()
 
 
@@ -77,7 +78,8 @@ def children(pid: int) -> list[int]:
 def memory(pid: int, *, is_proportional: bool = False) -> int:
     """Return the bytes of anonymous and shared memory of a process.
 
-    If `is_proportional`, which is slow, a page counts in equal parts for the processes that share it.
+    If `is_proportional`, which is slow, a page counts in equal parts for the processes that share
+    it.
     """
     # psutil does not separate shared memory from cached files.
     if is_proportional:
@@ -90,7 +92,8 @@ def memory(pid: int, *, is_proportional: bool = False) -> int:
     return sum(int(line.split()[1]) << 10 for line in lines if line.startswith(names))
 
 
-# psutil has no equivalent of the functions below: its mounts are only those of this process, without their roots.
+# psutil has no equivalent of the functions below: its mounts are only those of this process,
+# without their roots.
 
 
 def own_status(name: str) -> str:

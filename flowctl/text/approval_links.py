@@ -10,7 +10,8 @@ LINK_PREFIX = "fca_"
 _MARK = LINK_PREFIX.encode()
 _HIDDEN = LINK_PREFIX + "***"
 _LINK = lazy_compile("(?:(?<![0-9a-f])|(?<=%2f))" + LINK_PREFIX + "[0-9a-f]{48,64}")
-"""The ID of a call, and at least half of the random part: a text may have been shortened, and less is of no use.
+"""The ID of a call, and at least half of the random part: a text may have been shortened, and less
+is of no use.
 
 The end of a hexadecimal name before `_` and a checksum is no link.
 """

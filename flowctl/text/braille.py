@@ -25,7 +25,8 @@ def line_masks(
 ) -> dict[tuple[int, int], int]:
     """Return the dots of a connected line by row and column of their cells; row 0 is the lowest.
 
-    `levels` has the height of each column of dots, or None for a gap. A cell has `across` by `up` dots.
+    `levels` has the height of each column of dots, or None for a gap. A cell has `across` by `up`
+    dots.
 
     >>> [chr(0x2800 + mask) for mask in line_masks([0, 0, 3, 3]).values()]
     ['⣀', '⠏']

@@ -1,7 +1,7 @@
 """Output of a program as plain text, as a terminal would finally show it.
 
-Colours, titles and links (control sequences) are removed. Lines that progress bars overwrite, with carriage
-returns or by moving the cursor up, appear once.
+Colours, titles and links (control sequences) are removed. Lines that progress bars overwrite, with
+carriage returns or by moving the cursor up, appear once.
 """
 
 from __future__ import annotations
@@ -15,7 +15,9 @@ MOST_ROWS = 200
 
 _STRING = r"[^\x07\x1b\x9c\n]*(?:\x07|\x1b\\|\x9c)"
 _ESCAPE = lazy_compile(rf"\x1b(?:\[[0-?]*[ -/]*[@-~]|[\]PX^_]{_STRING}|[ -/]*[0-~]?)")
-"""Control sequences: colours and cursor movements, strings such as titles and links, and short ones."""
+"""Control sequences: colours and cursor movements, strings such as titles and links, and short
+ones.
+"""
 _C1 = "\x90\x98\x9b\x9d\x9e\x9f"
 _EIGHT_BITS = lazy_compile(rf"[{_C1}](?:(?<=\x9b)[0-?]*[ -/]*[@-~]|(?<!\x9b){_STRING})?")
 """The same, where the first two characters are one."""

@@ -50,5 +50,6 @@ def _constructor() -> Any:
 call_of: Callable[Concatenate[Message, ...], Call] = _constructor()
 """Return the record of the call that a message starts.
 
-The keywords are the fields of `Call` that do not come from the message; optional ones default to None.
+The keywords are the fields of `Call` that do not come from the message; optional ones default to
+None.
 """

@@ -82,7 +82,8 @@ class Attempt(Struct, frozen=True, array_like=True):
     is_reported: bool
     """Whether the start was reported before."""
     traceparent: str = ""
-    """The trace that the run belongs to, as in the W3C header of this name; empty if none was sent."""
+    """The trace that the run belongs to, as in the W3C header of this name; empty if none was sent.
+    """
     input_size: int = 0
     """In bytes; 0 if the worker is too old to report it."""
     version: int = 0

@@ -35,7 +35,9 @@ class CallFilter(Struct, frozen=True, kw_only=True):
     text: str = ""
     """Part of the ID or of the failure message."""
     all_records: bool = False
-    """Whether to include the relays of compositions, and among failed calls those that fail with a step."""
+    """Whether to include the relays of compositions, and among failed calls those that fail with a
+    step.
+    """
     ascending: bool = False
     """Whether the oldest calls come first, unless `sort` is given."""
     sort: str = ""
@@ -98,7 +100,8 @@ class Cancelled(Struct, frozen=True, kw_only=True):
     """Values that waited in joins."""
     canvases: int
     unconfirmed: tuple[str, ...] = ()
-    """Workers that did not confirm the cancellation in time: they may still start calls of the run."""
+    """Workers that did not confirm the cancellation in time: they may still start calls of the run.
+    """
     older_workers: tuple[str, ...] = ()
     """Always empty; a key of the JSON output."""
     only: tuple[CallId, ...] | None = None

@@ -10,8 +10,9 @@ from flowctl.model.calls.call_events import Attempt
 from flowctl.model.states import CallStatus
 
 Totals = dict[tuple[str, str], Counter[str]]
-"""By network, and processor or `processor.socket`: the number of calls by outcome, of retries (`retrying`), of ended calls by range
-of their duration, and `MICROSECONDS`."""
+"""By network, and processor or `processor.socket`: the number of calls by outcome, of retries
+(`retrying`), of ended calls by range of their duration, and `MICROSECONDS`.
+"""
 
 OUTCOMES = (CallStatus.FINISHED, CallStatus.FAILED, CallStatus.CANCELLED)
 """How a call ends."""

@@ -58,7 +58,9 @@ class Call(Struct, frozen=True):
     replays: Annotated[str, Trait.FROM_MESSAGE] = ""
     """The call that this one repeated."""
     version: int = 0
-    """The `network_version` of the processor that ran its last attempt; 0 if none did, or it is unknown."""
+    """The `network_version` of the processor that ran its last attempt; 0 if none did, or it is
+    unknown.
+    """
 
     @property
     def is_unrun(self) -> bool:

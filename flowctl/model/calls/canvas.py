@@ -1,8 +1,8 @@
 """A canvas: calls that make up one larger call, as a tree of patterns whose leaves are sockets.
 
-The tree is immutable once it is sent. Messages carry only a `Pointer` to their node. The next steps after
-a result are derived from the tree and the node (`planning/canvas.py`), in the transaction that records the
-result (`state/calls/canvas.py`).
+The tree is immutable once it is sent. Messages carry only a `Pointer` to their node. The next steps
+after a result are derived from the tree and the node (`planning/canvas.py`), in the transaction
+that records the result (`state/calls/canvas.py`).
 """
 
 from __future__ import annotations
@@ -37,7 +37,9 @@ BOUND = "application/x-flowctl-bound+json"
 FAILURE = "application/x-flowctl-failure+json"
 """Content type of a message that reports the failure of a canvas in a recipe."""
 START, COMPLETE = "start", "complete"
-"""The sockets of a processor that is a canvas: one receives the input, the other forwards the result."""
+"""The sockets of a processor that is a canvas: one receives the input, the other forwards the
+result.
+"""
 STEP_FAILED = Failure(type="step", message="one of its steps has no result", step="")
 """The failure of the patterns around a failed step of a composition."""
 DEEPEST = 200
@@ -132,7 +134,9 @@ class Composed(Struct, frozen=True):
 
     program: Node
     values: tuple[dict[str, str], ...] = ()
-    """References to the stored values in its arguments, which are quoted, so that no search finds them there."""
+    """References to the stored values in its arguments, which are quoted, so that no search finds
+    them there.
+    """
 
 
 class Pointer(Struct, frozen=True):
@@ -221,7 +225,9 @@ class Canvas(RunAttributes, frozen=True, kw_only=True):
     is_returned: bool = False
     """Whether the function of its call has returned it, as a composition."""
     is_composition: bool = False
-    """Whether it is made of tasks. Its calls then fail with a step, and are no failures of their own."""
+    """Whether it is made of tasks. Its calls then fail with a step, and are no failures of their
+    own.
+    """
     values: tuple[dict[str, str], ...] = ()
     """See `Composed.values`."""
 
@@ -252,7 +258,9 @@ class Breakage(Struct, frozen=True):
 
     pointer: Pointer
     cause: CallId
-    """The step that failed or was cancelled. If the canvas could not use a value, the call that produced it."""
+    """The step that failed or was cancelled. If the canvas could not use a value, the call that
+    produced it.
+    """
 
 
 def result_id(canvas: CallId) -> CallId:

@@ -18,7 +18,9 @@ class SampledCall(Struct, frozen=True, kw_only=True, gc=False):
     id: str
     run_id: str
     at: datetime
-    """When a worker first received it: retries and timeouts would shift the other times of failed calls."""
+    """When a worker first received it: retries and timeouts would shift the other times of failed
+    calls.
+    """
     agent: str = ""
     version: int = 0
     replays: str = ""
@@ -42,7 +44,8 @@ class CallCondition(Struct, frozen=True):
     field: str
     """The path in the input, such as `items[].sku`; empty for other subjects."""
     test: str
-    """`=`, `in`, `<`, `<=`, `>`, `>=`, `is` (a type), `missing` or `present`; `length <`, `domain =`, `date >=` and so on.
+    """`=`, `in`, `<`, `<=`, `>`, `>=`, `is` (a type), `missing` or `present`; `length <`,
+    `domain =`, `date >=` and so on.
 
     With `same`, the whole input is identical, and `value` is the beginning of its text.
     """
@@ -57,7 +60,9 @@ class Cause(Struct, frozen=True, kw_only=True):
     """How many of the compared failed calls meet all conditions."""
     successful: int
     alike: tuple[CallCondition, ...] = ()
-    """Other conditions that select nearly the same calls, so the records cannot decide between them."""
+    """Other conditions that select nearly the same calls, so the records cannot decide between
+    them.
+    """
     sentence: str = ""
 
 

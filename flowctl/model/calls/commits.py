@@ -26,11 +26,15 @@ class Finished(Struct, kw_only=True):
     result: Value | None = None
     outgoing: tuple[Outgoing, ...] = ()
     sent: tuple[Call, ...] = ()
-    """The records of those in `outgoing` that the function sent; the commit removes repeats from both."""
+    """The records of those in `outgoing` that the function sent; the commit removes repeats from
+    both.
+    """
     may_repeat: bool = False
     """Whether such repeats get new IDs instead, as Celery runs a task as often as it is sent."""
     may_have_sent: bool = False
-    """Whether sends of this or an earlier attempt may be on record; the commit adds them to its `outputs`."""
+    """Whether sends of this or an earlier attempt may be on record; the commit adds them to its
+    `outputs`.
+    """
     further_calls: tuple[tuple[str, str], ...] = ()
     """The `own_call_id` and the ID of those in `sent` that have got a new ID already."""
     events: tuple[Event, ...] = ()
@@ -49,7 +53,9 @@ class Finished(Struct, kw_only=True):
     launch: Launch | None = None
     """The canvas that starts with this call."""
     failed_canvas: CallId | None = None
-    """The canvas whose failure the call reports; the commit supersedes the call if that canvas has continued."""
+    """The canvas whose failure the call reports; the commit supersedes the call if that canvas has
+    continued.
+    """
     record: bool = True
     """False if `track` excludes this call: only its outbox is stored."""
     place: Place | None = None

@@ -16,7 +16,9 @@ SAMPLE, LARGEST_SAMPLE = 1000, 100_000
 MAX_VALUE = 64 << 20
 """Bytes of the largest input that is tried, and of the largest output that is compared."""
 MAX_BYTES = 1 << 30
-"""Bytes of all inputs of a socket, and of all its large results: both take room in a temporary folder."""
+"""Bytes of all inputs of a socket, and of all its large results: both take room in a temporary
+folder.
+"""
 FEWEST_TIMED = 5
 """Calls from which a change of the duration can be significant."""
 
@@ -138,7 +140,8 @@ class DurationChange(Struct, frozen=True, kw_only=True):
     """0.12 is 12 % slower."""
     calls: int
     side_by_side: bool
-    """Whether both were measured in turns on this machine; otherwise `before` is from the records."""
+    """Whether both were measured in turns on this machine; otherwise `before` is from the records.
+    """
     significant: bool
     """Whether the change is larger than the noise of the measurement."""
 

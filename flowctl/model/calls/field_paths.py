@@ -1,11 +1,12 @@
 """Paths into the input of a call, such as `account`, `order.id` or `items[0].sku`.
 
-Limits, joins, delays and webhooks name a field by such a path. A leading dot is optional; it distinguishes a
-field from a keyword (`.run`). A dot alone is the whole value, and `["a.b"]` a name with other characters.
-`walk` and `path_text` go the other way, from a value to the paths of its fields.
+Limits, joins, delays and webhooks name a field by such a path. A leading dot is optional; it
+distinguishes a field from a keyword (`.run`). A dot alone is the whole value, and `["a.b"]` a name
+with other characters. `walk` and `path_text` go the other way, from a value to the paths of its
+fields.
 
-A path may lead into a stored value. `unread` names such fields, and `with_fields` notes what was read of them
-in the references, where `find` sees it.
+A path may lead into a stored value. `unread` names such fields, and `with_fields` notes what was
+read of them in the references, where `find` sees it.
 """
 
 from __future__ import annotations
@@ -93,9 +94,10 @@ def find(
 ) -> Scalar | None:
     """Return the text, number or boolean at a path; None for anything else, or if the value is not JSON.
 
-    `parameters` are those of the task, and `argument` is the one that receives the value, by default the first.
-    The name of a required argument is optional in the path, so that it does not matter how a call was sent:
-    for `ship(order, force=False)`, `id` and `order.id` are the same field.
+    `parameters` are those of the task, and `argument` is the one that receives the value, by
+    default the first. The name of a required argument is optional in the path, so that it does not
+    matter how a call was sent: for `ship(order, force=False)`, `id` and `order.id` are the same
+    field.
 
     >>> find("id", Value(b'{"id": 7}')), find("order.id", Value(b'{"id": 7}'), "order")
     (7, 7)
@@ -155,7 +157,8 @@ def without_fields(body: bytes) -> bytes:
 def canonical(field: Scalar) -> str:
     """Return the text by which fields are compared: `7`, `7.0` and `"7"` are equal, `"07"` is not.
 
-    It is printable, has at most `MAX_TEXT` characters, and no link of an approval. Letter case and blanks count.
+    It is printable, has at most `MAX_TEXT` characters, and no link of an approval. Letter case and
+    blanks count.
 
     >>> canonical(7), canonical(7.0), canonical("7"), canonical(True)
     ('7', '7', '7', 'true')

@@ -34,7 +34,9 @@ class HeldCall(Struct, frozen=True, kw_only=True):
     partition: str = ""
     """The value of the field by which it waits; empty if there is none."""
     due_at: datetime | None = None
-    """When it is checked again: at its timeout or expiry, or at the end of a debounce or of a retry's delay."""
+    """When it is checked again: at its timeout or expiry, or at the end of a debounce or of a
+    retry's delay.
+    """
     limit_name: str = ""
     """`network.name` for a limit with a name, else the socket; empty without a limit."""
     limit_partition: str = ""

@@ -19,7 +19,9 @@ from flowctl.model.networks.collectors import Collector, Collectors
 from flowctl.model.networks.flow import Argument, OnFailure, Plug, Socket
 
 JOINED_BY, JOINED_WITH = "joined by", "joined with"
-"""Events on a value that names the call of another run which used it, and on that call naming the value."""
+"""Events on a value that names the call of another run which used it, and on that call naming the
+value.
+"""
 JOIN_TIMEOUT = "join_timeout"
 """The type of the failure of a value that has waited too long."""
 FIELD_KEY = "="
@@ -69,8 +71,8 @@ def answered_argument(
 ) -> str:
     """Return the argument that a value without one fills in a join by a field: the only one without a plug.
 
-    `plugged` are filled by plugs of the socket's network, and `linked` by those of others. If all have a plug,
-    it is the only one that the socket's network does not fill.
+    `plugged` are filled by plugs of the socket's network, and `linked` by those of others. If all
+    have a plug, it is the only one that the socket's network does not fill.
 
     Raises:
         Malformed: there is no such argument, or more than one.
@@ -98,7 +100,9 @@ class Slot(Struct, frozen=True, kw_only=True):
 
     socket: QueueName
     key: str
-    """Key that combined values have in common: empty, a run, a `field_key`, or the call that scattered or forked."""
+    """Key that combined values have in common: empty, a run, a `field_key`, or the call that
+    scattered or forked.
+    """
     argument: str
     """A parameter's name, or the index in a gather."""
     message: Message
@@ -114,7 +118,9 @@ class Arrival(Struct, frozen=True, kw_only=True):
     needs: tuple[str, ...] = ()
     """zip, latest: the required arguments, in the order of the signature."""
     takes: tuple[str, ...] = ()
-    """zip, latest: the arguments that the function accepts; empty for any. Values of others are not used."""
+    """zip, latest: the arguments that the function accepts; empty for any. Values of others are not
+    used.
+    """
     total: int = 0
     """gather: the number of values."""
     field: str = ""

@@ -23,7 +23,8 @@ Fingerprints = dict[CallId, Fingerprint]
 def fingerprints_of(messages: Iterable[Message]) -> Fingerprints:
     """Return those of the first attempts with keys, by call.
 
-    A value that is large and not stored has none, since it could not be compared with its stored form.
+    A value that is large and not stored has none, since it could not be compared with its stored
+    form.
     """
     return {
         message.id: _of_message(message)

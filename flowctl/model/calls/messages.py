@@ -19,13 +19,19 @@ from flowctl.portable.tasks.sending import to_priority
 from flowctl.portable.tasks.tags import add_tags
 
 BROKER_REASONS = ("expired", "delivery_limit", "maxlen")
-"""The reasons of dead letters that a broker makes: a `ttl`, and limits that a policy of RabbitMQ sets."""
+"""The reasons of dead letters that a broker makes: a `ttl`, and limits that a policy of RabbitMQ
+sets.
+"""
 PURGED, REMOVED = "purged", "removed"
 """Why a call is cancelled whose message a user removed, or whose socket or plug."""
 OMITTED = "omitted"
-"""The type of the failure of a cancelled call that makes its run partial: a gather or join lacks a value."""
+"""The type of the failure of a cancelled call that makes its run partial: a gather or join lacks a
+value.
+"""
 DIVERGED = "diverged"
-"""The type of the failure of a stream that yields other values than an earlier attempt has passed on."""
+"""The type of the failure of a stream that yields other values than an earlier attempt has passed
+on.
+"""
 INCOMPLETE = "incomplete"
 """The type of the failure of a gather or join that cannot run, because a value is missing."""
 HIGH, NORMAL, LOW = PRIORITIES
@@ -64,7 +70,9 @@ class Failure(Struct, frozen=True, kw_only=True):
     attempt: int = 1
     worker: str = ""
     step: str | UnsetType = UNSET
-    """Only if a call has failed with a step of its composition: the ID of that step, or empty for a pattern."""
+    """Only if a call has failed with a step of its composition: the ID of that step, or empty for a
+    pattern.
+    """
     input: object = None
     """The input of the function; a record or a reply omits one above 64 KiB."""
     details: object = None
@@ -79,14 +87,18 @@ class Failure(Struct, frozen=True, kw_only=True):
 REJECTED = "rejected"
 """The type of the failure of a call that a person or a gate has rejected."""
 RESULT_PLUG = "(result)"
-"""The `plug` of a message that brings the outcome of a composition to the task that returned it, for its plugs."""
+"""The `plug` of a message that brings the outcome of a composition to the task that returned it,
+for its plugs.
+"""
 
 UNKNOWN_TOTAL = 2**62
 """The `total` of the values of a stream: an absence after the last one has the real number."""
 
 
 Branch = tuple[int, int, str]
-"""Which part of how many a message has of a ticket, and a mark: of a generator, of a failure, or none for a fork."""
+"""Which part of how many a message has of a ticket, and a mark: of a generator, of a failure, or
+none for a fork.
+"""
 
 
 class Gather(Struct, frozen=True, array_like=True):
@@ -98,9 +110,13 @@ class Gather(Struct, frozen=True, array_like=True):
     index: int
     total: int
     generator: str = ""
-    """The ID of the socket, which a renaming keeps, or that of the join; empty in messages of early releases."""
+    """The ID of the socket, which a renaming keeps, or that of the join; empty in messages of early
+    releases.
+    """
     collector: str = ""
-    """The gather or join that waits for it; empty if there is none, or a worker of 0.5.0 has passed it on."""
+    """The gather or join that waits for it; empty if there is none, or a worker of 0.5.0 has passed
+    it on.
+    """
     branches: tuple[Branch, ...] = ()
     """How the ticket was divided further."""
 
@@ -163,8 +179,8 @@ class Message(Value, frozen=True, kw_only=True):
     """A value in a queue, with its attributes. Create one with `first`, `child` or `reply`.
 
     The body is the JSON value itself (or bytes, by content type); everything else is in AMQP
-    properties and headers, so that any AMQP client can read and write it. The headers and the stored
-    JSON are derived from these fields, so their names cannot change.
+    properties and headers, so that any AMQP client can read and write it. The headers and the
+    stored JSON are derived from these fields, so their names cannot change.
     """
 
     id: CallId
@@ -300,7 +316,8 @@ def _attribute_reader(names: Sequence[str]) -> Callable[[Message | RunAttributes
 
 
 run_attributes = _attribute_reader(RunAttributes.__struct_fields__)
-"""Return the `RunAttributes` of a message, a canvas or the options of a send as keyword arguments."""
+"""Return the `RunAttributes` of a message, a canvas or the options of a send as keyword arguments.
+"""
 _sender_attributes = _attribute_reader(
     sorted({*SendOptions.__struct_fields__} & {*Message.__struct_fields__} - {"run_id"})
 )

@@ -43,7 +43,8 @@ def pair(placed: Sequence[tuple[Position, Slot]], needs: Sequence[str]) -> list[
             found.append(Pairing(own, False, f"no value for {' and '.join(missing)}{place}"))
         else:
             found += _calls(own)
-    # Values of outer positions that fill all arguments are paired at each inner position, but are one call.
+    # Values of outer positions that fill all arguments are paired at each inner position, but are
+    # one call.
     return list({(*map(id, own.values), own.runs, own.problem): own for own in found}.values())
 
 

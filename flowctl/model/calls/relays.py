@@ -1,8 +1,8 @@
 """The calls of a run as users see them: one line for each call, and one failure for each failed step.
 
-A composition leaves two kinds of records that are no work of their own. A *relay* brings its outcome back to the
-task that returned it (`Call.is_relay`). And the calls around a failed step fail with it (`Call.fails_with_step`).
-`state/calls/call_conditions.py` has the same rules in SQL.
+A composition leaves two kinds of records that are no work of their own. A *relay* brings its
+outcome back to the task that returned it (`Call.is_relay`). And the calls around a failed step fail
+with it (`Call.fails_with_step`). `state/calls/call_conditions.py` has the same rules in SQL.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Tags of runs, such as `order=4711`: what is recorded for a message, and the selectors that find runs.
 
-Tags belong to the run, so later messages do not carry them. A message has the tags of its sender only until they
-are on record.
+Tags belong to the run, so later messages do not carry them. A message has the tags of its sender
+only until they are on record.
 """
 
 from __future__ import annotations
@@ -28,9 +28,13 @@ from flowctl.text.approval_links import hide_links
 MAX_TERM = 1000
 """Characters of a part of a selector."""
 Selector = tuple[str, ...]
-"""Texts that a run must all match: `order=4711`, or `4711` for the value of any tag or an idempotency key."""
+"""Texts that a run must all match: `order=4711`, or `4711` for the value of any tag or an
+idempotency key.
+"""
 TagRow = tuple[str, str, str, str, str, str, str]
-"""Run, name, the value from the sender or else that from the input, and the network, socket and ID of the message."""
+"""Run, name, the value from the sender or else that from the input, and the network, socket and ID
+of the message.
+"""
 
 
 class Tag(Struct, frozen=True, order=True):

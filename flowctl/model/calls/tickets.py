@@ -1,8 +1,9 @@
 """Tickets: how gathers and joins learn that nothing more can reach them. Pure.
 
-A generator issues a ticket for each position and gather, and a fork one for its join. Each message holds the
-tickets of the collectors that it can reach. A call divides each ticket among its messages that lead to the collector;
-if none does, it returns the ticket in an *absence*. A collector is complete when it has all parts of its tickets.
+A generator issues a ticket for each position and gather, and a fork one for its join. Each message
+holds the tickets of the collectors that it can reach. A call divides each ticket among its messages
+that lead to the collector; if none does, it returns the ticket in an *absence*. A collector is
+complete when it has all parts of its tickets.
 """
 
 from __future__ import annotations
@@ -22,7 +23,9 @@ from flowctl.model.networks.flow import OnFailure
 ABSENT = "application/x-flowctl-absent"
 """Content type of an absence: a message that carries tickets instead of a value."""
 FAILED_HERE = "!"
-"""The mark of the branch at which a call failed. Values of its retry take other branches, and are late."""
+"""The mark of the branch at which a call failed. Values of its retry take other branches, and are
+late.
+"""
 _LATE = -1
 """The `total` of a ticket whose collector expects nothing more."""
 _LAST = -1
@@ -130,7 +133,8 @@ class Tickets:
         self.carried = carried
         """By the name of their collector."""
         self.scatters = scatters
-        """The positions in generators that nothing gathers, for a gather that is added while they run.
+        """The positions in generators that nothing gathers, for a gather that is added while they
+        run.
 
         They cannot be divided, so only a call with one message passes them on.
         """
@@ -293,7 +297,8 @@ def _with_tickets(outgoing: Outgoing, tickets: Sequence[Gather]) -> Outgoing:
 def _find_scatter(entries: Sequence[Gather], gather: Collector) -> Gather | None:
     """Return the innermost position in the generator of a gather.
 
-    Messages of early releases lack its ID. After a renaming, their position is recognised only if there is no other.
+    Messages of early releases lack its ID. After a renaming, their position is recognised only if
+    there is no other.
     """
     if not gather.generator:
         return None
@@ -307,7 +312,8 @@ def _find_scatter(entries: Sequence[Gather], gather: Collector) -> Gather | None
 def unite(every: Sequence[Tickets], ended_generator: str = "") -> Tickets:
     """Return the tickets of a call that has these as its values; a gather names the ID of its generator.
 
-    The parts of a ticket become whole again. Of the others, the call continues the one with the deepest position.
+    The parts of a ticket become whole again. Of the others, the call continues the one with the
+    deepest position.
     """
     by_name: defaultdict[str, list[Gather]] = defaultdict(list)
     mark = generator_mark(ended_generator)

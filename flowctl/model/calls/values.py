@@ -20,7 +20,9 @@ MAX_REPLIED = 64 << 10
 MAX_SENT = 16 << 20
 """A value in a message; RabbitMQ 4 refuses larger ones by default."""
 MAX_RECORDED_INPUT = MAX_SENT
-"""An input in the record of its call; only a join or gather can combine a larger one, which no message could repeat."""
+"""An input in the record of its call; only a join or gather can combine a larger one, which no
+message could repeat.
+"""
 MAX_RESULT = 64 << 20
 """A value that a function returns or yields."""
 MAX_YIELDED = 512 << 20
@@ -30,8 +32,9 @@ MAX_YIELDED = 512 << 20
 class Value(Struct, frozen=True, gc=False):
     """A body with its content type.
 
-    Structs that label one value, such as `Message`, extend this class. They can be passed as a value without
-    a copy, and their JSON has `body` and `content_type` beside their other keys, as stored messages do.
+    Structs that label one value, such as `Message`, extend this class. They can be passed as a
+    value without a copy, and their JSON has `body` and `content_type` beside their other keys, as
+    stored messages do.
     """
 
     body: bytes

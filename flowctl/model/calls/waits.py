@@ -57,7 +57,8 @@ class Wait(Struct, frozen=True, kw_only=True):
     missing: tuple[str, ...] = ()
     """join: the arguments that the oldest joins lack."""
     groups: tuple[WaitGroup, ...] = ()
-    """The partitions with most calls, or the oldest joins by a field; none if payloads are hidden."""
+    """The partitions with most calls, or the oldest joins by a field; none if payloads are hidden.
+    """
     is_estimate: bool = False
     """Whether the groups were counted in a sample."""
 

@@ -69,7 +69,9 @@ class Alert(Struct, frozen=True, kw_only=True):
     severity: str
     at: datetime
     value: float
-    """At the time when it was raised; for dead letters, when channels were last told or it last fell."""
+    """At the time when it was raised; for dead letters, when channels were last told or it last
+    fell.
+    """
     sentence: str
 
     @property
@@ -79,7 +81,9 @@ class Alert(Struct, frozen=True, kw_only=True):
 
 
 CHANGE = "alert_change"
-"""The kind of the events that contain a whole alert, for channels; listings and the stream omit them."""
+"""The kind of the events that contain a whole alert, for channels; listings and the stream omit
+them.
+"""
 
 
 class AlertChange(Struct, frozen=True, kw_only=True):

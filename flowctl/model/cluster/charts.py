@@ -23,7 +23,8 @@ CHARTS: dict[str, tuple[str, ...]] = {
 }
 """The names of the charts of each kind of object, the most important first."""
 BY_VERSION = "version"
-"""The metric of the traffic of one version of a processor; the value of its samples is the number."""
+"""The metric of the traffic of one version of a processor; the value of its samples is the number.
+"""
 
 _GROWTH = 1.04
 """The ratio of the bounds of a bucket of durations, so a percentile is exact to 2 %."""

@@ -1,7 +1,7 @@
 """The documents of the event stream. Pure.
 
-The schema is described in docs/reference/records.md#events; `VERSION` changes when a key is removed or changes its
-meaning. A call produces `received`, `prerun` and `postrun` for each attempt, once.
+The schema is described in docs/reference/records.md#events; `VERSION` changes when a key is removed
+or changes its meaning. A call produces `received`, `prerun` and `postrun` for each attempt, once.
 """
 
 from __future__ import annotations

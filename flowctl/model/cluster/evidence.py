@@ -65,7 +65,9 @@ class SocketEvidence(Struct):
     last_end: int = 0
     """Of a first attempt on either side, in the same unit."""
     slow_above: float = 0.0
-    """Seconds from which a call counts as unusually slow; 0 until the old version has shown what is usual."""
+    """Seconds from which a call counts as unusually slow; 0 until the old version has shown what is
+    usual.
+    """
     runs: dict[int, int] = {}
     """Checksums of the latest runs as keys, oldest first."""
 

@@ -28,7 +28,9 @@ class Finding(Struct, frozen=True):
     """One line that names the object."""
     remedy: str = ""
     details: str = ""
-    """The continuation of the text, with its separator. It may quote payloads, so it is never stored."""
+    """The continuation of the text, with its separator. It may quote payloads, so it is never
+    stored.
+    """
     kind: str = ""
     """The kind of the object; empty if the finding is about the whole cluster or installation."""
     name: str = ""

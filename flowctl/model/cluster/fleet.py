@@ -60,7 +60,8 @@ class Resources(Struct, frozen=True, kw_only=True):
     extensions: tuple[HostExtension, ...] = ()
     written_copies: tuple[WrittenCopy, ...] = ()
     networks_with_unchanged_copies: tuple[str, ...] = ()
-    """The networks whose checkouts on this host were searched, and have only their original files."""
+    """The networks whose checkouts on this host were searched, and have only their original files.
+    """
     networks_with_files: tuple[str, ...] = ()
     """The networks whose lasting folder on this host is not empty."""
     is_service: bool = False
@@ -95,7 +96,9 @@ class Agent(Record, frozen=True, kw_only=True):
 
     node: str
     slots: int = msgspec.field(name="cpus")
-    """Slots offered; at most one per core of the node, unless the agent was started with another number."""
+    """Slots offered; at most one per core of the node, unless the agent was started with another
+    number.
+    """
     labels: dict[str, str]
     resources: Resources
     heartbeat_at: datetime
@@ -196,7 +199,9 @@ class Worker(Record, frozen=True, kw_only=True):
     call_report: CallReport | None = None
     """None without a process."""
     release: str = ""
-    """The release of its process; empty until that has reported, which it does before its first call."""
+    """The release of its process; empty until that has reported, which it does before its first
+    call.
+    """
 
     @property
     def short_commit(self) -> str:

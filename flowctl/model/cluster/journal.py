@@ -40,9 +40,10 @@ class Difference(Struct, frozen=True, kw_only=True):
     """An object before and after a change; None if it did not exist."""
 
     kind: str
-    """`network`, `processor` (without sockets), `socket`, `plug`, `agent` (in a recipe), `deployment`,
-    `code` (of a task), `requested` (status of a processor), `gate` (of a processor), `pause` (status of a
-    socket), `lock`, `serving` (status of an agent)."""
+    """`network`, `processor` (without sockets), `socket`, `plug`, `agent` (in a recipe),
+    `deployment`, `code` (of a task), `requested` (status of a processor), `gate` (of a processor),
+    `pause` (status of a socket), `lock`, `serving` (status of an agent).
+    """
     name: str
     """For a lock the locked object, such as `processor/price`."""
     before: Any = None

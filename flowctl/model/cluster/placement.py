@@ -28,7 +28,9 @@ class Assignment(Struct, frozen=True, kw_only=True):
     collectors: Collectors = NO_COLLECTORS
     """The gathers and joins of the network."""
     unpaced: frozenset[str] = frozenset()
-    """Names of the plugs whose source must not wait for their queue or held calls: the target may wait for the source."""
+    """Names of the plugs whose source must not wait for their queue or held calls: the target may
+    wait for the source.
+    """
     linked: dict[str, frozenset[str]] = {}
     """The arguments that plugs of other networks fill, by socket that joins by a field."""
     queues: dict[str, str] = {}

@@ -1,7 +1,8 @@
 """Requests for what an account may not do with queues at the broker.
 
-RabbitMQ does not distinguish reading messages from removing them, and knows no locks. So accounts of people may
-only publish, and the leading scheduler does the rest for them. The database checks each request.
+RabbitMQ does not distinguish reading messages from removing them, and knows no locks. So accounts
+of people may only publish, and the leading scheduler does the rest for them. The database checks
+each request.
 """
 
 from __future__ import annotations
@@ -57,7 +58,8 @@ class QueueRequest(Struct, frozen=True, kw_only=True):
     network: str
     """The network of the first queue."""
     queues: tuple[str, ...]
-    """The queue; for a move also its target; for a search, a declaration and a deletion all queues."""
+    """The queue; for a move also its target; for a search, a declaration and a deletion all queues.
+    """
     ids: tuple[str, ...] | None = None
     """IDs of messages; None means all."""
     limit: int = 0

@@ -36,7 +36,8 @@ class Request(Struct, frozen=True, kw_only=True):
     body: str
     """JSON."""
     requester: str = ""
-    """For logs, the log directory that the sender reads itself. For queues and channels, the user."""
+    """For logs, the log directory that the sender reads itself. For queues and channels, the user.
+    """
     expires_at: datetime
 
 

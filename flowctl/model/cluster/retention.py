@@ -25,7 +25,8 @@ class Age(Struct, frozen=True, kw_only=True):
     kind: str
     seconds: float
     who: str = ""
-    """The user who set it; empty if it comes from the settings of the scheduler or is the default."""
+    """The user who set it; empty if it comes from the settings of the scheduler or is the default.
+    """
 
 
 class Collected(Struct, frozen=True, kw_only=True):

@@ -1,7 +1,7 @@
 """Rollouts: a new version of processors runs beside the previous one, for a share of the runs.
 
-The stored network has the new version, the canary. The previous code of its processors, the stable side, is stored
-beside it until the rollout ends.
+The stored network has the new version, the canary. The previous code of its processors, the stable
+side, is stored beside it until the rollout ends.
 """
 
 from __future__ import annotations

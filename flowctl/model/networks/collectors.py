@@ -23,13 +23,17 @@ class Collector(Struct, frozen=True, kw_only=True):
     """The name of the plug of a gather; the ID of the socket of a join."""
     socket: str
     queue: QueueName
-    """The queue that receives its absences: that of the plug of a gather, or of the socket of a join."""
+    """The queue that receives its absences: that of the plug of a gather, or of the socket of a
+    join.
+    """
     generator: str = ""
     """The socket whose values it gathers; empty for a join."""
     generator_id: str = ""
     on_failure: OnFailure | None = None
     forked: tuple[str, ...] = ()
-    """The joins behind a gather that fork between its generator and it; the generator takes the place of that fork."""
+    """The joins behind a gather that fork between its generator and it; the generator takes the
+    place of that fork.
+    """
     arguments: frozenset[str] = frozenset()
     """The arguments of a join that have plugs."""
     has_timeout: bool = False

@@ -1,8 +1,8 @@
 """Networks that are used as processors of other networks.
 
-The database contains copies of the processors and plugs of such a network, in the network that uses it. So daemons
-and brokers treat them like all others. Recipes contain only the processor that stands for the network.
-`recipe.embedding` adds the copies, this module removes them.
+The database contains copies of the processors and plugs of such a network, in the network that uses
+it. So daemons and brokers treat them like all others. Recipes contain only the processor that
+stands for the network. `recipe.embedding` adds the copies, this module removes them.
 """
 
 from __future__ import annotations

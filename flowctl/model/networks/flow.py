@@ -1,7 +1,7 @@
 """Networks of processors, sockets and plugs: as users declare them, and as they are recorded.
 
-A `...Spec` contains what recipes declare. The record, named without `Spec`, adds identity, requested and
-observed status, and a receipt. Durations are in seconds, sizes in bytes.
+A `...Spec` contains what recipes declare. The record, named without `Spec`, adds identity,
+requested and observed status, and a receipt. Durations are in seconds, sizes in bytes.
 """
 
 from __future__ import annotations
@@ -294,7 +294,8 @@ class ProcessorSpec(Struct, frozen=True, kw_only=True):
         dict[str, str], RecipeKey("network: own names for its open sockets.", "named address")
     ] = {}
     wiring: tuple[PlugSpec, ...] = ()
-    """network: the plugs of the recipe at this processor; those that carry messages end at copies."""
+    """network: the plugs of the recipe at this processor; those that carry messages end at copies.
+    """
     original: Original | None = None
     canvas: str = ""
     """pipeline, parallel, funnel, segment: the calls, in the syntax of `recipe.expression`."""
@@ -498,7 +499,9 @@ class Processor(Record, frozen=True, kw_only=True):
     restarts: int
     """Increases with every requested restart."""
     network_version: int = 0
-    """The version of the network that last changed more than its concurrency; for a copy, that of its original."""
+    """The version of the network that last changed more than its concurrency; for a copy, that of
+    its original.
+    """
     requested_status: Desired
     status: ProcessorStatus
     error: str = ""

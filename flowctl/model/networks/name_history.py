@@ -1,10 +1,10 @@
 """What the names of networks, processors, sockets and plugs have meant over time. Pure.
 
-Queues, records of calls and the code of senders contain the names of their time. The history of names leads
-from each of these to the object that has another name now, and back.
+Queues, records of calls and the code of senders contain the names of their time. The history of
+names leads from each of these to the object that has another name now, and back.
 
-Names are those of queues. One that ends with a dot stands for all that begin with it: `shop.` for a network,
-`shop.price.` for a processor.
+Names are those of queues. One that ends with a dot stands for all that begin with it: `shop.` for a
+network, `shop.price.` for a processor.
 """
 
 from __future__ import annotations
@@ -28,7 +28,9 @@ class NameChange(Struct, frozen=True, kw_only=True):
     new: QueueName
     """Empty if another object took the name `old`."""
     keeps_keys: bool
-    """Whether the object that has the name now was there before, with keys. False for renamings by 0.5.0."""
+    """Whether the object that has the name now was there before, with keys. False for renamings by
+    0.5.0.
+    """
 
 
 class Span(NamedTuple):
@@ -45,7 +47,8 @@ class SocketNames(Struct, frozen=True):
     present: dict[str, str] = {}
     """The present name of a socket, by each former one."""
     key_scopes: dict[str, str] = {}
-    """The scope of the keys for each former or present name, if it is not the queue of that name."""
+    """The scope of the keys for each former or present name, if it is not the queue of that name.
+    """
 
 
 NO_NAMES = SocketNames()

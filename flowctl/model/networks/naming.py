@@ -98,9 +98,9 @@ def named_target(plug: PlugSpec) -> str:
 def kept_name(plug: PlugSpec, renamed: PlugSpec, *, is_argument: bool = False) -> str:
     """Return the explicit name of a plug after its ends were renamed; empty if it is the derived one.
 
-    Functions send by the name of the target, so the former target stays in it. The source follows, except if the
-    plug gathers, or the target waits for all its plugs: values that wait are matched by the name, and the names of
-    the latter are the arguments, in alphabetical order.
+    Functions send by the name of the target, so the former target stays in it. The source follows,
+    except if the plug gathers, or the target waits for all its plugs: values that wait are matched
+    by the name, and the names of the latter are the arguments, in alphabetical order.
 
     >>> kept_name(PlugSpec(source="a.x", target="b.x"), PlugSpec(source="a.x", target="c.x"))
     'a.x-b.x'

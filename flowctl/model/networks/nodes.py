@@ -1,7 +1,7 @@
 """Types of processors: functions, routers, gates, approvals, data, schemas and canvases.
 
-All have queues, recorded calls, retries and error plugs. The type determines what the result of the function
-means, or what replaces the function.
+All have queues, recorded calls, retries and error plugs. The type determines what the result of the
+function means, or what replaces the function.
 """
 
 from __future__ import annotations

@@ -1,7 +1,8 @@
 """Snapshots: the files of an uploaded project, addressed by content.
 
-Each file and each folder is a blob whose name is its SHA-256. The blob of a folder lists its entries, and the
-name of the top one identifies the snapshot. So an edit adds only its file and the folders above it.
+Each file and each folder is a blob whose name is its SHA-256. The blob of a folder lists its
+entries, and the name of the top one identifies the snapshot. So an edit adds only its file and the
+folders above it.
 """
 
 from __future__ import annotations

@@ -30,13 +30,17 @@ class Source(Struct, frozen=True, kw_only=True):
     ref: str = ""
     """git: branch, tag or commit; if empty, the default branch."""
     commit: str = ""
-    """git: the commit to run, which `ref` named when it was applied; if empty, agents resolve `ref`."""
+    """git: the commit to run, which `ref` named when it was applied; if empty, agents resolve
+    `ref`.
+    """
     path: str = ""
     """path: absolute folder to add to the import path. git, project: folder inside the checkout."""
     code: str = ""
     """code: source code of the module."""
     command: tuple[str, ...] = ()
-    """command: program and arguments; reads and writes one JSON line per call, in the folder `path`."""
+    """command: program and arguments; reads and writes one JSON line per call, in the folder
+    `path`.
+    """
     project: str = ""
     """project: the absolute directory that is uploaded, on the machine that applied it."""
     snapshot: str = ""
@@ -44,9 +48,13 @@ class Source(Struct, frozen=True, kw_only=True):
     exclude: tuple[str, ...] = ()
     """project: patterns as in .gitignore, for further files that are not uploaded."""
     watch: tuple[str, ...] = ()
-    """path: further files and folders whose changes need new executors; relative ones start at `path`."""
+    """path: further files and folders whose changes need new executors; relative ones start at
+    `path`.
+    """
     dependencies: str = ""
-    """git, project: the file that lists the packages of the code, or `auto`; if empty, none is read."""
+    """git, project: the file that lists the packages of the code, or `auto`; if empty, none is
+    read.
+    """
     extras: tuple[str, ...] = ()
     groups: tuple[str, ...] = ()
     celery: str = ""

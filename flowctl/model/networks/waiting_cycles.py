@@ -16,8 +16,9 @@ def waiting_cycle(
 ) -> bool:
     """Return whether the target of a plug can wait for the processor of its source, which would be a deadlock.
 
-    A processor waits for the targets of its plugs with a `max_length`, and of those of the sockets `streams`.
-    It also waits for the processors with which it shares places; `limits` has the name of each socket's limit.
+    A processor waits for the targets of its plugs with a `max_length`, and of those of the sockets
+    `streams`. It also waits for the processors with which it shares places; `limits` has the name
+    of each socket's limit.
 
     >>> plugs = [PlugSpec(source="a.read", target="b.split"), PlugSpec(source="b.split", target="a.save")]
     >>> waiting_cycle(plugs, plugs[0], {"a.read"}), waiting_cycle(plugs, plugs[0], {"a.read", "b.split"})

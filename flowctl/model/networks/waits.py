@@ -55,7 +55,8 @@ class Join(Struct, frozen=True, kw_only=True):
         ),
     ] = 0.0
     by_arrival: bool = False
-    """The user wrote `zip`: also values that descend from one call are paired in the order of arrival.
+    """The user wrote `zip`: also values that descend from one call are paired in the order of
+    arrival.
 
     Always false with `latest` or `by`, which state the rule themselves.
     """

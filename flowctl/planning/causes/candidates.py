@@ -1,7 +1,8 @@
 """The conditions that may distinguish calls: by fields of the input, version, host and time.
 
-Calls are numbered, and a set of them is an integer with a bit for each. The conditions about one thing, such as
-the values of a field, are a family. Its `size` counts all that could have been chosen, whichever calls failed.
+Calls are numbered, and a set of them is an integer with a bit for each. The conditions about one
+thing, such as the values of a field, are a family. Its `size` counts all that could have been
+chosen, whichever calls failed.
 """
 
 from __future__ import annotations

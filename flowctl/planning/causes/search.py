@@ -1,9 +1,10 @@
 """Finds the conditions that failed calls meet more often than chance explains.
 
-The test is Fisher's exact one. `FALSE_ALARMS` is divided among the families, and the part of each among its
-conditions (Bonferroni), so of two conditions that select the same calls the one from fewer choices wins: a version
-before a time. A combination pays for all its conditions, and each must be significant among the calls that the
-others select. The calls of a cause are removed before the next is searched, so correlated conditions make one cause.
+The test is Fisher's exact one. `FALSE_ALARMS` is divided among the families, and the part of each
+among its conditions (Bonferroni), so of two conditions that select the same calls the one from
+fewer choices wins: a version before a time. A combination pays for all its conditions, and each
+must be significant among the calls that the others select. The calls of a cause are removed before
+the next is searched, so correlated conditions make one cause.
 """
 
 from __future__ import annotations
@@ -28,7 +29,9 @@ MOST_CAUSES = 4
 _LEAST_SHARE = 0.05
 """Of all failed calls, that a cause explains."""
 _LEAST_ODDS = 3
-"""Factor by which a condition raises the odds of a failure; among thousands of calls, less is significant, too."""
+"""Factor by which a condition raises the odds of a failure; among thousands of calls, less is
+significant, too.
+"""
 _BEAM = 6
 """Combinations that are extended by a further condition."""
 _FINE_CUTS = 1_000
@@ -150,7 +153,8 @@ class CauseSearch:
     def _independent(self, meeting: int, among: int) -> int:
         """Keep one failed and one successful call of each run if a condition never differs within a run.
 
-        The calls of a run inherit such a field, and often share their fate: they are one observation.
+        The calls of a run inherit such a field, and often share their fate: they are one
+        observation.
         """
         if any(run & meeting not in (0, run) for run in self._runs):
             return among

@@ -1,8 +1,9 @@
 """Chooses the moves that even out the load of agents.
 
-An executor moves if the strategy `balanced` would place it on a strictly emptier agent after it was removed.
-Between equally full agents, the movable executors decide in the same way. Each move reduces the sum of
-`executors * (executors - 1) / slots` over all agents, or else that of the movable ones, so moves come to an end.
+An executor moves if the strategy `balanced` would place it on a strictly emptier agent after it was
+removed. Between equally full agents, the movable executors decide in the same way. Each move
+reduces the sum of `executors * (executors - 1) / slots` over all agents, or else that of the
+movable ones, so moves come to an end.
 """
 
 from __future__ import annotations

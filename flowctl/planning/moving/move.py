@@ -1,10 +1,10 @@
 """One move: executors start on the target, and those on the source end when the new ones are ready.
 
-In between, the processor has a surplus. Only the leader knows why, so if it dies, the next one removes
-the surplus as after any scale-in.
+In between, the processor has a surplus. Only the leader knows why, so if it dies, the next one
+removes the surplus as after any scale-in.
 
-A processor that runs one call at a time must not run two during a move. Its new deployment is a *standby*:
-it is paused until the old one has ended.
+A processor that runs one call at a time must not run two during a move. Its new deployment is a
+*standby*: it is paused until the old one has ended.
 """
 
 from __future__ import annotations

@@ -17,7 +17,9 @@ from flowctl.system.backoff import Backoff
 STABLE_AFTER = 600.0
 """Seconds of service after which the earlier departures of an agent are forgotten."""
 SCALING_PAUSE = 60.0
-"""Seconds for which an agent receives nothing after autoscaling changed it: the next scale-out may fill it."""
+"""Seconds for which an agent receives nothing after autoscaling changed it: the next scale-out may
+fill it.
+"""
 NEW_FOR = 180.0
 """Seconds after its return for which an agent receives executors in spite of autoscaling."""
 _RETRIES = Backoff(60.0, 3600.0, factor=4.0)

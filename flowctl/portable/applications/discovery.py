@@ -25,7 +25,9 @@ _DESCRIBERS = {
     "celery": "flowctl.portable.celery.description",
     "django": "flowctl.portable.django.description",
 }
-"""Modules whose `describe(target)` returns the fields of `probes.Description`, or raises `LookupError`."""
+"""Modules whose `describe(target)` returns the fields of `probes.Description`, or raises
+`LookupError`.
+"""
 NETWORK_VARIABLE = "FLOWCTL_NETWORK"
 TIME_LIMIT = 300
 """Seconds that an import may take."""

@@ -1,7 +1,8 @@
 """The task that replaces `celery beat` where the application's code decides what is due.
 
-A schedule calls it every few seconds, never twice at once. It either checks some entries of `beat_schedule`,
-or gives a turn to the application's own scheduler, such as that of django-celery-beat.
+A schedule calls it every few seconds, never twice at once. It either checks some entries of
+`beat_schedule`, or gives a turn to the application's own scheduler, such as that of
+django-celery-beat.
 """
 
 from __future__ import annotations
@@ -25,7 +26,9 @@ from flowctl.portable.tasks.derived_ids import derived_id
 
 TASK, PROCESSOR, SOCKET = "flowctl.beat", BEAT_PROCESSOR, "check"
 CHECK_EVERY, SCHEDULER_EVERY = 10, 5
-"""Seconds between the calls that check entries, and between those for a scheduler of the application."""
+"""Seconds between the calls that check entries, and between those for a scheduler of the
+application.
+"""
 _CLEANUP = "celery.backend_cleanup"
 _LONGEST_REST = timedelta(minutes=5)
 """After this, an entry is checked again at the latest, as in `celery beat`."""
@@ -33,7 +36,8 @@ _SHORTEST_REST = 0.05
 _MOST_TICKS = 1000
 _REST_AFTER_ERROR = 60.0
 SCHEDULER_TIMEOUT = 300
-"""Seconds after which the call of a scheduler fails, so that one that waits for a lock is reported."""
+"""Seconds after which the call of a scheduler fails, so that one that waits for a lock is reported.
+"""
 _schedulers: dict[Any, Any] = {}
 """The running scheduler of each application."""
 _PROCESS = uuid.uuid4().hex
@@ -123,7 +127,9 @@ def register(app: Any, records: Records, raise_refusal: Callable[[], None]) -> N
 
 
 _checked_entries: set[str] = set()
-"""The entries that this process has checked; the stored time of another may be that of an earlier schedule."""
+"""The entries that this process has checked; the stored time of another may be that of an earlier
+schedule.
+"""
 
 
 class _Times(NamedTuple):
@@ -232,7 +238,8 @@ def _run_scheduler(app: Any, records: Records) -> None:
             return
         except Exception as error:  # its lock may have expired during a pause
             log.warning("restarting beat_scheduler after %r", error)
-    # RedBeat derives the life of its lock from this interval, so that of a killed executor ends soon.
+    # RedBeat derives the life of its lock from this interval, so that of a killed executor ends
+    # soon.
     longest = interval(app, SCHEDULER_EVERY)
     service = ExecutorService(app, max_interval=longest, scheduler_cls=app.conf.beat_scheduler)
     _schedulers[app] = service.scheduler  # first: its module may handle the signal

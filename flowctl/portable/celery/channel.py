@@ -24,7 +24,8 @@ from flowctl.portable.celery.publishing import (
 
 _CONTROL, _REPLIES = ".pidbox", "reply."
 _replies: dict[str, list[Any]] = {}
-"""By the queue of the thread that has sent the command; it receives them over another connection."""
+"""By the queue of the thread that has sent the command; it receives them over another connection.
+"""
 
 
 class _Declared:

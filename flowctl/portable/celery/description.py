@@ -14,7 +14,8 @@ from flowctl.portable.celery.support import Harmless
 
 _SECONDS = {"": 1, "s": 1, "m": 60, "h": 3600}
 _BROADCAST = "bcast."
-"""The start of the names that kombu invents for broadcast queues, different ones in each process."""
+"""The start of the names that kombu invents for broadcast queues, different ones in each process.
+"""
 
 
 def describe(target: str) -> dict[str, Any]:

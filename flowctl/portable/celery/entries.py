@@ -1,8 +1,9 @@
 """What the result backend stores beside the records of calls, and what it reads about a task. Pure.
 
-The entry of a task has the ID of its call. A chord has an entry for its size, its body and each finished part,
-whose IDs begin with that of the chord. Their numbers add up to `SIZED` when it is complete.
-A task ID that may be sent more than once has an empty entry for each of its calls, so that `revoke` finds them.
+The entry of a task has the ID of its call. A chord has an entry for its size, its body and each
+finished part, whose IDs begin with that of the chord. Their numbers add up to `SIZED` when it is
+complete. A task ID that may be sent more than once has an empty entry for each of its calls, so
+that `revoke` finds them.
 """
 
 from __future__ import annotations
@@ -14,15 +15,22 @@ from flowctl.portable.celery.names import call_id_of
 
 JSON = "application/json"
 NO_RESULT = b'{"$celery":"ignored"}'
-"""The result of a call for which Celery stores none: with `ignore_result`, after `Ignore` or `replace`."""
+"""The result of a call for which Celery stores none: with `ignore_result`, after `Ignore` or
+`replace`.
+"""
 DETAILS, FORGOTTEN, DELETED = "$details", "$forgotten", "$deleted"
-"""States: the entry adds to the result of the call; it hides the record; it removes an entry or a chord."""
+"""States: the entry adds to the result of the call; it hides the record; it removes an entry or a
+chord.
+"""
 BEAT = "$beat"
 """The state of the records of `flowctl.beat`, which last as long as their network."""
 CHORD_TASK, FAILURE_TASK = "flowctl.chord", "flowctl.failure"
-"""The tasks that workers send: for a complete chord, and for a call that ended without Celery's code."""
+"""The tasks that workers send: for a complete chord, and for a call that ended without Celery's
+code.
+"""
 SIZED = 1 << 40
-"""Is added to the size of a chord, so that its parts cannot complete it before the size is known."""
+"""Is added to the size of a chord, so that its parts cannot complete it before the size is known.
+"""
 CHORD_ID_LENGTH = len("chord-") + 32
 
 

@@ -1,14 +1,15 @@
 """The input of the call of a Celery task: its arguments by name, and the rest of Celery's message. Pure.
 
-`add.delay(1, y=2)` becomes `{"x": 1, "y": 2, "$celery": {"task": "shop.add", "id": "…", "args": ["x"]}}`.
-Positional arguments without a known name are the list `*args`. The entry `$celery` has:
+`add.delay(1, y=2)` becomes `{"x": 1, "y": 2, "$celery": {"task": "shop.add", "id": "…", "args":
+["x"]}}`. Positional arguments without a known name are the list `*args`. The entry `$celery` has:
 
 - `args`: the names of the arguments that were given by position;
 - Celery's headers (protocol 2) that differ from `HEADERS`, and those of the user in `headers`;
 - the parts of the canvas that are set: `callbacks`, `errbacks`, `chain`, `chord`;
 - `delivery`: `exchange`, `routing_key` and `priority`, as far as they are set;
 - `beat_entry`: the name of the entry of `beat_schedule` whose schedule has sent it;
-- `body`, instead of arguments and canvas, if these are not strict JSON: content type, encoding and base64.
+- `body`, instead of arguments and canvas, if these are not strict JSON: content type, encoding and
+  base64.
 
 Values keep the tags of kombu's JSON, such as `{"__type__": "decimal", "__value__": "1.5"}`.
 """
@@ -90,7 +91,8 @@ def unpack_arguments(
 def as_arguments(value: Any, call: dict[str, Any], names: list[str]) -> Any:
     """Return any input as an object of arguments; `names` are the parameters of the task.
 
-    An object is read as arguments if it has only their names; any other value is the first argument.
+    An object is read as arguments if it has only their names; any other value is the first
+    argument.
     """
     if call.get("named") or (type(value) is dict and (CELERY in value or REST in value)):
         return value

@@ -10,7 +10,9 @@ from functools import lru_cache
 from flowctl.portable.tasks.derived_ids import derived_id, is_id
 
 OTHER_TASKS = "other-tasks"
-"""In each processor, the socket for tasks that have no socket there; also the `task` of this socket."""
+"""In each processor, the socket for tasks that have no socket there; also the `task` of this
+socket.
+"""
 APPLICATION_PREFIX = "celery:"
 """Precedes the name of the application in the recorded `module` of the task `OTHER_TASKS`."""
 BEAT_PROCESSOR = "celery-beat"

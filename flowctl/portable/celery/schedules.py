@@ -1,7 +1,7 @@
 """The entries of `beat_schedule` as schedules of sockets.
 
-An interval or a crontab with constant JSON arguments becomes a schedule of flowctl. All other entries need
-the application's code at each due time; the task in `beat` runs them.
+An interval or a crontab with constant JSON arguments becomes a schedule of flowctl. All other
+entries need the application's code at each due time; the task in `beat` runs them.
 """
 
 from __future__ import annotations
@@ -131,7 +131,8 @@ def times_of(times: Any) -> dict[str, Any] | None:
 
 
 def _cron(times: Any) -> str:
-    # A leading * makes cron run by the elapsed time when the clock changes, which suits only "every hour".
+    # A leading * makes cron run by the elapsed time when the clock changes, which suits only "every
+    # hour".
     is_hourly = len(times.hour) == 24
     minute = _field(times.minute, 0, 59, is_hourly)
     hour = _field(times.hour, 0, 23, is_hourly)

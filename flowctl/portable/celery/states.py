@@ -39,7 +39,9 @@ _PORTION = 500
 """Tasks in one query."""
 _SHORTEST_PAUSE, _LONGEST_PAUSE = 0.0005, 0.2
 STORED_AT, RESULT_OF = "$at", "$result_of"
-"""Keys of a stored state: the time from which it replaces the outcome of the task's own call; the call with its value."""
+"""Keys of a stored state: the time from which it replaces the outcome of the task's own call; the
+call with its value.
+"""
 _REVOKED = ("cancelled", "expired", "purged", "removed", "superseded")
 
 
@@ -224,7 +226,8 @@ class RecordBackend(BaseBackend):  # type: ignore[misc]
     def _news(self, waiting: dict[str, object], *, reads_all: bool) -> Iterator[tuple[str, Meta]]:
         """Yield changed states, and remove ready tasks from `waiting`, which has their last states.
 
-        Tasks end roughly in their order, so this stops at a portion without news, unless it `reads_all`.
+        Tasks end roughly in their order, so this stops at a portion without news, unless it
+        `reads_all`.
         """
         ids = iter(list(waiting))
         while portion := list(islice(ids, _PORTION)):

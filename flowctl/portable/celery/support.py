@@ -1,7 +1,8 @@
 """What each setting and feature of Celery does in flowctl: the tables of `plan` and of the reference. Pure.
 
-Each key is a list of names, in which `*` stands for any text; the first match counts. Each value is the
-effect here with what to do, or `SAME`. An effect counts as dangerous unless it is marked as `Harmless`.
+Each key is a list of names, in which `*` stands for any text; the first match counts. Each value is
+the effect here with what to do, or `SAME`. An effect counts as dangerous unless it is marked as
+`Harmless`.
 """
 
 from __future__ import annotations

@@ -1,7 +1,8 @@
 """Compiles an annotation into a converter between Python values and plain JSON values.
 
-JSON carries no type names: the annotation alone decides what a value becomes, so no sender can make a receiver
-construct another class. pydantic, msgspec and numpy are used only if the annotation comes from them.
+JSON carries no type names: the annotation alone decides what a value becomes, so no sender can make
+a receiver construct another class. pydantic, msgspec and numpy are used only if the annotation
+comes from them.
 
     >>> from datetime import date
     >>> days = converter(dict[str, set[date]])
@@ -346,7 +347,8 @@ def _union(members: list[Converter]) -> Converter:
     }
     others = [member for member in members if member.name != "None"] or members
     classes = [member.name.partition("[")[0] for member in others]
-    # A value is written by the member for its own class, although a base class or a set would take it.
+    # A value is written by the member for its own class, although a base class or a set would take
+    # it.
     writers = {
         word: [member for _, member in sorted(zip(classes, others), key=lambda c: c[0] != word)]
         for word in classes

@@ -1,7 +1,8 @@
 """Lets pydantic 2 read and check the JSON that it writes, where its own validator would not.
 
-A field may be written under a name that it does not read, and a table of SQLModel skips all validation.
-Both can be anywhere inside a type, so the validator is built from a changed copy of the type's core schema.
+A field may be written under a name that it does not read, and a table of SQLModel skips all
+validation. Both can be anywhere inside a type, so the validator is built from a changed copy of the
+type's core schema.
 """
 
 from __future__ import annotations
@@ -26,7 +27,8 @@ def reader(adapter: Any) -> Callable[[str], Any]:
     if not any(map(_needs_change, nodes)):
         return adapter.validate_json  # type: ignore[no-any-return]
     changed = _changed(schema)
-    # pydantic takes the existing validator of a complete class instead of the schema that it is given.
+    # pydantic takes the existing validator of a complete class instead of the schema that it is
+    # given.
     classes = {node["cls"] for node in nodes if isinstance(node.get("cls"), type)}
     complete = [cls for cls in classes if vars(cls).get("__pydantic_complete__")]
     try:

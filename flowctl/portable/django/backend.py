@@ -18,7 +18,8 @@ from flowctl.portable.tasks.derived_ids import is_id
 class TaskBackend(BaseTaskBackend):  # type: ignore[misc]
     """Runs tasks in flowctl: `TASKS = {"default": {"BACKEND": "flowctl.django.TaskBackend"}}`.
 
-    The cluster is that of flowctl's settings. The option `network` chooses among several Django projects in it.
+    The cluster is that of flowctl's settings. The option `network` chooses among several Django
+    projects in it.
     """
 
     supports_defer = supports_async_task = supports_get_result = supports_priority = True

@@ -12,7 +12,8 @@ from django import db
 
 def renewing(start: Callable[..., Any]) -> Callable[..., Any]:
     """Wrap the function that starts a call, and returns its outcome or a coroutine for the rest."""
-    # Without the check, the first call on a persistent connection fails after a restart of the database.
+    # Without the check, the first call on a persistent connection fails after a restart of the
+    # database.
     for options in db.connections.databases.values():
         options["CONN_HEALTH_CHECKS"] = True
     db.connections.close_all()

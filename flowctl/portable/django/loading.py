@@ -50,7 +50,8 @@ def _exists(package: str) -> bool:
 def with_models(load: Callable[[], T]) -> T:
     """Run an import; if it needs models, set Django up and repeat it.
 
-    Django is not set up first, since the module may choose the settings, or call `django.setup` itself.
+    Django is not set up first, since the module may choose the settings, or call `django.setup`
+    itself.
     """
     try:
         return load()

@@ -1,7 +1,7 @@
 """The input of the call of a Django task, and what is known about its outcome. Pure.
 
-`add.enqueue(1, y=2)` becomes `{"x": 1, "y": 2, "$django": {"task": "shop.tasks.add", "args": ["x"], ...}}`.
-The entry also has `enqueued_at`, `run_after` and the `OPTIONS`.
+`add.enqueue(1, y=2)` becomes `{"x": 1, "y": 2, "$django": {"task": "shop.tasks.add", "args": ["x"],
+...}}`. The entry also has `enqueued_at`, `run_after` and the `OPTIONS`.
 """
 
 from __future__ import annotations

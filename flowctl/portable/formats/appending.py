@@ -1,7 +1,7 @@
 """Append to a text file once per call, also if the call runs again after its worker was killed.
 
-A journal beside the file (`.NAME.flowctl`) has a table of the last 100,000 or so writes, and after it the
-write in progress. The next writer completes that one if its process ended in the middle.
+A journal beside the file (`.NAME.flowctl`) has a table of the last 100,000 or so writes, and after
+it the write in progress. The next writer completes that one if its process ended in the middle.
 """
 
 from __future__ import annotations
@@ -30,7 +30,8 @@ if TYPE_CHECKING:  # Python 3.8 cannot evaluate it
 def append(path: str, key: str, make: Callable[[Lines], str], encoding: str = "") -> None:
     """Append lines in the encoding of a file, unless it still has those that were appended with `key`.
 
-    `make` returns the lines. It runs while the file is locked, and gets a function that reads the file.
+    `make` returns the lines. It runs while the file is locked, and gets a function that reads the
+    file.
 
     Raises:
         ValueError: the encoding lacks a character.

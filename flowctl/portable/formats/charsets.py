@@ -1,7 +1,8 @@
 """Decode text: by its byte-order mark, else in the declared encoding, else as UTF-8.
 
-Windows writes UTF-16 (`>` in PowerShell, "Unicode" in editors) and puts a byte-order mark before UTF-8.
-Code pages cannot be distinguished, so undeclared ones are refused with the position and the remedy.
+Windows writes UTF-16 (`>` in PowerShell, "Unicode" in editors) and puts a byte-order mark before
+UTF-8. Code pages cannot be distinguished, so undeclared ones are refused with the position and the
+remedy.
 """
 
 from __future__ import annotations
@@ -82,7 +83,8 @@ def decode(content: bytes, name: str, declared: str = "") -> str:
 def encode(text: str, like: bytes, declared: str = "", *, appended: bool = False) -> bytes:
     """Return a text in the encoding of a file that begins with `like`, with its byte-order mark.
 
-    Text that is `appended` gets no mark, unless the file is empty and the declared encoding has one.
+    Text that is `appended` gets no mark, unless the file is empty and the declared encoding has
+    one.
     """
     encoding = encoding_of(like[:4], declared)
     if not like:

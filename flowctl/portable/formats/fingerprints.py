@@ -1,8 +1,8 @@
 """Fingerprints of inputs, which show that a key is used again with other arguments.
 
-Equal arguments in another spelling match: the order of members, `1` and `1.0`, one argument with or without its
-name, and a large value that was stored twice. Of a large value only its type and size count, but a fingerprint
-has its ID, so that a sender can compare the content.
+Equal arguments in another spelling match: the order of members, `1` and `1.0`, one argument with or
+without its name, and a large value that was stored twice. Of a large value only its type and size
+count, but a fingerprint has its ID, so that a sender can compare the content.
 
     >>> first = fingerprint(b'{"order": {"id": 1, "tip": 2}}', is_named=True)
     >>> first.differs(fingerprint(b'{"tip":2.0,"id":1}')), first.differs(fingerprint(b'{"id":1}'))

@@ -1,7 +1,8 @@
 """Cells, names and `attrs` of pandas as JSON that keeps their types.
 
-Another type than those of JSON is an object with its name as the only key, such as `{"$date": "2030-01-31"}`.
-Stored tables contain these names: what a name has meant must remain readable.
+Another type than those of JSON is an object with its name as the only key, such as
+`{"$date": "2030-01-31"}`. Stored tables contain these names: what a name has meant must remain
+readable.
 """
 
 from __future__ import annotations
@@ -193,4 +194,6 @@ _FORMS: dict[str, tuple[Callable[[Any], Any], Callable[[Any], Any]]] = {
     "extension": (_write_extension, _read_extension),
     "categorical": (_write_categorical, _read_categorical),
 }
-"""By name: how a value is written, and how it is read. Those that `_name_of` never returns are only read."""
+"""By name: how a value is written, and how it is read. Those that `_name_of` never returns are only
+read.
+"""

@@ -1,7 +1,7 @@
 """Frames of pandas as Arrow tables that return as they were.
 
-The conversion of pyarrow rounds or shifts mixed cells, and cannot read all labels and dtypes that it
-writes. So each column is converted alone, and a note in the metadata of the table describes it.
+The conversion of pyarrow rounds or shifts mixed cells, and cannot read all labels and dtypes that
+it writes. So each column is converted alone, and a note in the metadata of the table describes it.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
 """References: JSON objects that stand for a value that is large, or that JSON cannot carry.
 
-`{"$flowctl": ID, "type": "numpy", "size": 8000128, "shape": [1000, 1000], "dtype": "float64"}` names a stored
-value. A small one has an empty ID, and its bytes as base64 in `data`. As references are JSON, joins, canvases,
-arguments and failures contain them like any other value.
+`{"$flowctl": ID, "type": "numpy", "size": 8000128, "shape": [1000, 1000], "dtype": "float64"}`
+names a stored value. A small one has an empty ID, and its bytes as base64 in `data`. As references
+are JSON, joins, canvases, arguments and failures contain them like any other value.
 """
 
 from __future__ import annotations

@@ -1,6 +1,7 @@
 """Keeps arguments as they are now, where they are sent only later: in steps, and in sends of many calls.
 
-A loop may reuse one array or one file for each of its values, or give the same large array to every call.
+A loop may reuse one array or one file for each of its values, or give the same large array to every
+call.
 """
 
 from __future__ import annotations

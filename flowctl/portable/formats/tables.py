@@ -1,10 +1,12 @@
 """Read and write CSV: RFC 4180, and what spreadsheets and users make of it.
 
-Reading finds the separator (`,`, `;`, tab, `|`, or that of a first line `sep=;`) and skips a title above
-the header, rows without any value and empty columns at the end. What would lose a cell is refused.
+Reading finds the separator (`,`, `;`, tab, `|`, or that of a first line `sep=;`) and skips a title
+above the header, rows without any value and empty columns at the end. What would lose a cell is
+refused.
 
-In writing, a text that a spreadsheet could take for a formula begins with an apostrophe: one whose first
-character is `=`, `+`, `-`, `@`, a tab or a line break. Numbers are written as they are, also negative ones.
+In writing, a text that a spreadsheet could take for a formula begins with an apostrophe: one whose
+first character is `=`, `+`, `-`, `@`, a tab or a line break. Numbers are written as they are, also
+negative ones.
 """
 
 from __future__ import annotations
@@ -265,7 +267,8 @@ def _title(records: Sequence[_TableRecord], name: str) -> int:
     is_evident = is_table and (is_caption or _has_numeric_column(header, body))
     if len(above) > max(len(body), 1) and not is_evident:
         return 0
-    # Spreadsheets fill up the row of a title with separators, but also a header with unnamed columns.
+    # Spreadsheets fill up the row of a title with separators, but also a header with unnamed
+    # columns.
     is_filled = len(above[0].cells) > 1
     if header.line > above[-1].last_line + 1 or (is_filled and is_caption):
         return len(above)

@@ -1,7 +1,7 @@
 """The member by which the JSON of a pydantic model names the fields that were never set.
 
-The JSON has all fields, for paths, schemas and readers without the model. Only a receiver that constructs a model
-needs the mark; `without_marks` removes it for all others.
+The JSON has all fields, for paths, schemas and readers without the model. Only a receiver that
+constructs a model needs the mark; `without_marks` removes it for all others.
 
     >>> without_marks(b'{"name":"Ann","email":null,"$flowctl_unset":["email"]}')
     b'{"name":"Ann","email":null}'

@@ -293,4 +293,5 @@ FORMATS = {
         _write_arrow, lambda source, *_: _open_arrow(source).get_batch(0), _ARROW
     ),
 }
-"""By the `type` of a reference. Other types are stored as JSON: `list`, `dict`, `str` and `json`."""
+"""By the `type` of a reference. Other types are stored as JSON: `list`, `dict`, `str` and `json`.
+"""

@@ -1,7 +1,7 @@
 """HTTP requests of calls: redirects, failures that decide about retries, and the values in bodies.
 
-Only ConnectionError and TimeoutError mean that the request may be repeated. Their attribute `retry_after`
-makes the worker wait as long as the server requested.
+Only ConnectionError and TimeoutError mean that the request may be repeated. Their attribute
+`retry_after` makes the worker wait as long as the server requested.
 """
 
 from __future__ import annotations
@@ -30,7 +30,9 @@ _NOT_PROCESSED = frozenset({408, 425, 429, 503})
 """Statuses with which a server declines a request for now."""
 _REDIRECTS = 10
 _PUBLIC = ("accept", "cache-control", "content-", "idempotency-key", "if-", "range", "user-agent")
-"""Beginnings of the headers that follow a redirect to another origin; any other may be a credential."""
+"""Beginnings of the headers that follow a redirect to another origin; any other may be a
+credential.
+"""
 _EXCERPT = 500
 _MAY_HAVE_RUN = "the server may have processed the request, so it is not repeated"
 
@@ -48,8 +50,9 @@ def request(
 ) -> Response:
     """Send a request and return a response with a status from 200 to 299, or with `follow` 304.
 
-    `timeout` includes redirects, which fail without `follow`. A request is `repeatable` if the server
-    recognizes repetitions. Errors contain `name`: by default the URL without credentials and query.
+    `timeout` includes redirects, which fail without `follow`. A request is `repeatable` if the
+    server recognizes repetitions. Errors contain `name`: by default the URL without credentials and
+    query.
 
     Raises:
         ConnectionError, TimeoutError: it failed, and may be repeated.

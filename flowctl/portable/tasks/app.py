@@ -1,7 +1,8 @@
 """Tasks in code: `App` declares a network, and each `Task` is a function that can be sent to it.
 
-The module of an app is imported by the programs that send, and by the executors that run its tasks. This code only
-records declarations and checks arguments: `flowctl.authoring` makes the recipe, and `sending` delivers calls.
+The module of an app is imported by the programs that send, and by the executors that run its tasks.
+This code only records declarations and checks arguments: `flowctl.authoring` makes the recipe, and
+`sending` delivers calls.
 """
 
 from __future__ import annotations
@@ -107,11 +108,11 @@ class Sender(Composable[P, R]):
     ) -> Sender[P, R]:
         """Return a sender with options; the task itself is unchanged.
 
-        `delay` holds the call back, for a duration or until a time. All sends with one `key` run the task once.
-        `timeout` limits how long `call` waits, and `stream` for each value; the call itself continues.
-        Later calls of the run inherit the `priority`. A call that has not started when it `expires` fails.
-        A batch function names with `parent` which of its calls sends. `tags` such as `{"order": 4711}` are added to
-        the run, for `flowctl find`.
+        `delay` holds the call back, for a duration or until a time. All sends with one `key` run
+        the task once. `timeout` limits how long `call` waits, and `stream` for each value; the call
+        itself continues. Later calls of the run inherit the `priority`. A call that has not started
+        when it `expires` fails. A batch function names with `parent` which of its calls sends.
+        `tags` such as `{"order": 4711}` are added to the run, for `flowctl find`.
         """
         if not isinstance(key, (str, type(None))):
             raise TypeError(f"the key must be text, got {key!r}")
@@ -322,9 +323,10 @@ if TYPE_CHECKING:
 class App:
     """A network that is declared in code; `flowctl apply shop.tasks:app` applies it.
 
-    Options are the keys of a recipe (see `flowctl explain`): those of the network, and those of processors, which
-    apply to each processor with tasks. `include` names further modules with tasks, which `apply` imports.
-    The first send connects, to `state` and `broker` or else to those of the settings.
+    Options are the keys of a recipe (see `flowctl explain`): those of the network, and those of
+    processors, which apply to each processor with tasks. `include` names further modules with
+    tasks, which `apply` imports. The first send connects, to `state` and `broker` or else to those
+    of the settings.
 
     >>> app = App("shop", concurrency=4)
     >>> @app.task(retry=3)
@@ -416,9 +418,9 @@ class App:
     ) -> Any:
         """Declare a function as a task: `@app.task`, or `@app.task(retry=3, cron="0 3 * * *")`.
 
-        Options are the keys of a socket in a recipe. Tasks share the processor `tasks` unless they name another.
-        With `context=True`, the first parameter receives the `Context` of the call. With
-        `batch={"size": 32}`, callers send single values, and each parameter receives a list.
+        Options are the keys of a socket in a recipe. Tasks share the processor `tasks` unless they
+        name another. With `context=True`, the first parameter receives the `Context` of the call.
+        With `batch={"size": 32}`, callers send single values, and each parameter receives a list.
         """
 
         def declare(function: Any) -> Task[..., Any]:
@@ -472,8 +474,9 @@ class App:
     ) -> Approval[Any, Any]:
         """Declare a step at which a person approves or rejects a value of this type.
 
-        Its result is the value, or `with_approver` an `Approved` with the name of the person. Without a decision
-        within `timeout`, its call fails. `link` is the address of the HTTP API, for links that decide.
+        Its result is the value, or `with_approver` an `Approved` with the name of the person.
+        Without a decision within `timeout`, its call fails. `link` is the address of the HTTP API,
+        for links that decide.
         """
         keys = {"timeout": timeout, "link": link, "with_approver": with_approver}
         processor = self.processors.setdefault(PROCESSOR, {})

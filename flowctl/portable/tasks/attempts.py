@@ -14,8 +14,9 @@ _INSTANT = 0.001
 class Retry(Exception):
     """End this attempt, and run the call again: `raise Retry(after="5m")`.
 
-    `after` takes the forms of a `delay`, and replaces the backoff. The attempt counts towards `retry`, or towards
-    20 retries if that is not set; then the call fails. `retry.on` need not name this exception.
+    `after` takes the forms of a `delay`, and replaces the backoff. The attempt counts towards
+    `retry`, or towards 20 retries if that is not set; then the call fails. `retry.on` need not name
+    this exception.
 
     >>> Retry(after="2m").retry_after, str(Retry("not paid yet"))
     (120.0, 'not paid yet')

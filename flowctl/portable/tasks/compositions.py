@@ -5,7 +5,8 @@
     parallel(stock.s(1), price.s(2))    different calls in parallel
     price.map(items).then(total, 3)     then total(prices, 3); without further arguments also `| total`
 
-A program sends a composition, and a task returns it. It runs as a canvas, so no process waits for its steps.
+A program sends a composition, and a task returns it. It runs as a canvas, so no process waits for
+its steps.
 """
 
 from __future__ import annotations
@@ -58,7 +59,8 @@ if TYPE_CHECKING:
 class Composition(Generic[R_co]):
     """Calls with their arguments, which have not been sent. It is immutable.
 
-    If a step fails after its retries, the composition fails with it, and continues when that step is retried.
+    If a step fails after its retries, the composition fails with it, and continues when that step
+    is retried.
     """
 
     def __init__(self, tree: Part, result: Converter, app: Any) -> None:

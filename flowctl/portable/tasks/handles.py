@@ -79,7 +79,8 @@ class Handle(ABC, Generic[T_co]):
     def stream(self, timeout: Timeout = None, *, start: int = 0) -> Iterator[Any]:
         """Yield the values of a socket with `stream: true` as they come, each once, from number `start` on.
 
-        Any process can read them, also after the call has ended. The call continues if the reader stops.
+        Any process can read them, also after the call has ended. The call continues if the reader
+        stops.
 
         Raises:
             CallFailed: the call failed, after the values that it had yielded.
@@ -147,9 +148,9 @@ class Handle(ABC, Generic[T_co]):
     def cancel(self, *, run: bool = False) -> bool:
         """Cancel the call; waiting for its result then raises `CallFailed` of the kind `cancelled`.
 
-        With `run`, cancel all calls of its run: running, waiting in joins, and queued. Return whether all
-        workers have confirmed that they will not start them, which takes a fraction of a second; False if
-        one does not respond.
+        With `run`, cancel all calls of its run: running, waiting in joins, and queued. Return
+        whether all workers have confirmed that they will not start them, which takes a fraction of
+        a second; False if one does not respond.
 
         Raises:
             Refused: the call has ended, or waits in a join and `run` is not given.

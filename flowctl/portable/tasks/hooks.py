@@ -53,8 +53,8 @@ def run_task(
 ) -> Any:
     """Call the function of a `Task` inside the `around_call` hooks of its app; `args` exclude the context.
 
-    Returns what the function does: a result, or a coroutine or generator that the caller must run to its end.
-    For a batch, `context` is a list, and the hooks get its first item.
+    Returns what the function does: a result, or a coroutine or generator that the caller must run
+    to its end. For a batch, `context` is a list, and the hooks get its first item.
     """
     function = task.function
     arguments = [context] * task.takes_context + list(args)

@@ -42,7 +42,8 @@ class ProcessorSettings(TypedDict, total=False):
     """The options that an `App` can set for all its processors."""
 
     source: Mapping[str, Json]
-    """Source of the code for other hosts, such as `{"git": URL, "ref": TAG}`; by default this file."""
+    """Source of the code for other hosts, such as `{"git": URL, "ref": TAG}`; by default this file.
+    """
     requirements: Sequence[str]
     concurrency: int | Literal["auto"]
     cpus: int | Literal["auto"]

@@ -31,7 +31,9 @@ class Request(NamedTuple):
     """JSON values by parameter name; `task.signature.load` converts them back."""
     key: str = ""
     delay: Any = 0.0
-    """As the caller gave it: seconds, a text such as `10m`, a timedelta, or the datetime of the start."""
+    """As the caller gave it: seconds, a text such as `10m`, a timedelta, or the datetime of the
+    start.
+    """
     timeout: Any = None
     """How long `call` waits, in the same forms; None for no limit."""
     priority: str = ""

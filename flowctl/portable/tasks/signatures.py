@@ -1,6 +1,7 @@
 """The signature of a typed function: checks its arguments and its result, and converts them to and from JSON.
 
-Arguments are one JSON object by parameter name. `*args` is a list under its name; `**kwargs` are further keys.
+Arguments are one JSON object by parameter name. `*args` is a list under its name; `**kwargs` are
+further keys.
 """
 
 from __future__ import annotations
@@ -40,8 +41,8 @@ if sys.version_info >= (3, 14):
 class Signature:
     """The converters of a function, compiled once. Its methods raise `Mismatch`.
 
-    The first `skipped` parameters, and those named in `offered`, are not part of the input. A function that
-    `is_batch` takes and returns lists, and the converters are those of their items.
+    The first `skipped` parameters, and those named in `offered`, are not part of the input. A
+    function that `is_batch` takes and returns lists, and the converters are those of their items.
     """
 
     def __init__(
@@ -247,7 +248,8 @@ def _has_positional_wrapper(function: Any, skipped: int, every: list[inspect.Par
 def arguments_of(value: Any, parameters: Parameters) -> dict[str, Any]:
     """Return the arguments for the one value of a plug, a schedule or a command: it is the first.
 
-    If that cannot be enough, an object contains the arguments by name. `null` is no argument if none is needed.
+    If that cannot be enough, an object contains the arguments by name. `null` is no argument if
+    none is needed.
 
     >>> both = [("a", "KEYWORD_ONLY", False), ("b", "KEYWORD_ONLY", False)]
     >>> arguments_of({"a": 1, "b": 2}, both), arguments_of({"a": 1}, both[:1])

@@ -10,7 +10,9 @@ from flowctl.portable.formats.references import KEY, ids_in
 ARGUMENTS = "application/x-flowctl-arguments"
 """As in `flowctl.model.calls.inputs`, which executors cannot import."""
 COMPOSITION = "application/x-flowctl-composition+json"
-"""The content type of the outcome of a function that returns a composition; the body is from `describe`."""
+"""The content type of the outcome of a function that returns a composition; the body is from
+`describe`.
+"""
 MOST_STEPS = 100_000
 DEEPEST = 200
 """The limits of a canvas, which a composition checks while it is built."""
@@ -30,7 +32,9 @@ class Step(NamedTuple):
     target: Any
     """It has `app`, `name` and `socket`."""
     value: Any = None
-    """JSON values: the whole input; without a `content_type`, the arguments beside the previous result."""
+    """JSON values: the whole input; without a `content_type`, the arguments beside the previous
+    result.
+    """
     content_type: str = ""
 
     @property

@@ -1,7 +1,7 @@
 """Differences between networks: for plans, for the change log, and to undo and redo changes.
 
-A plan consists of `Changes`, in an order in which they can be carried out. Sockets are part of their
-processor, so a change of a socket appears twice: as a change of the socket, and in the field
+A plan consists of `Changes`, in an order in which they can be carried out. Sockets are part of
+their processor, so a change of a socket appears twice: as a change of the socket, and in the field
 `sockets` of its processor. The change log stores each object once, as a `Difference`.
 """
 
@@ -123,7 +123,8 @@ def diff(old: NetworkSpec | None, new: NetworkSpec | None) -> Changes:
 def diff_renamed(old: NetworkSpec, new: NetworkSpec, names: Mapping[str, str]) -> Changes:
     """Return the changes between two versions of a network for the change log.
 
-    `names` are the new names of processors. Each of them has a change, even if an equal processor had its name.
+    `names` are the new names of processors. Each of them has a change, even if an equal processor
+    had its name.
     """
     changes = diff(old, new)
     known = {change.name for change in changes.of("processor")}
@@ -163,9 +164,9 @@ def differences(
 ) -> tuple[Difference, ...]:
     """Return what the change log stores about changes.
 
-    `before` and `after` add the differences in what is no part of a recipe: requested status, gates,
-    replaced code and locks. Their networks are ignored. A processor whose code files were edited has a
-    difference with equal sides, which makes a version.
+    `before` and `after` add the differences in what is no part of a recipe: requested status,
+    gates, replaced code and locks. Their networks are ignored. A processor whose code files were
+    edited has a difference with equal sides, which makes a version.
     """
     parts = changes.changes if changes else ()
     edited = {

@@ -18,10 +18,10 @@ from flowctl.recipe.changes.diff import Action, Changes
 def renames(changes: Changes, target: NetworkSpec) -> dict[str, str]:
     """Return the new name of each moved socket, and of each plug that only changes its name or its argument.
 
-    Plugs that gather, or whose target waits for all plugs, are left out: values are matched by the name
-    of the plug, so those from before and after the change would never meet. A move is refused while
-    a gather holds values, so its plug can follow. Plugs into other networks have no
-    queue. The task of an application also counts as moved if its new socket exists already.
+    Plugs that gather, or whose target waits for all plugs, are left out: values are matched by the
+    name of the plug, so those from before and after the change would never meet. A move is refused
+    while a gather holds values, so its plug can follow. Plugs into other networks have no queue.
+    The task of an application also counts as moved if its new socket exists already.
     """
     meeting = _waiting_for_all(target)
     moved = moves(changes)
@@ -38,7 +38,8 @@ def renames(changes: Changes, target: NetworkSpec) -> dict[str, str]:
 def moves(changes: Changes) -> dict[str, str]:
     """Return the new name of each socket that moves to another processor, by old name.
 
-    A socket moves if exactly one is removed and one added with its name, for the same function of the same code.
+    A socket moves if exactly one is removed and one added with its name, for the same function of
+    the same code.
     """
     removed = _sockets(changes, "remove")
     added = _sockets(changes, "add")

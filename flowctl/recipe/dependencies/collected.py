@@ -103,11 +103,14 @@ class Dependencies:
     uv_folder: str = ""
     """The folder whose settings of uv choose indexes or packages; `uv pip` then runs there."""
     tool_versions: dict[str, str] = field(default_factory=dict)
-    """The versions of uv or Poetry that both the project and flowctl can use, if the project limits them."""
+    """The versions of uv or Poetry that both the project and flowctl can use, if the project limits
+    them.
+    """
     locked: dict[str, list[str]] = field(default_factory=dict)
     """The versions in the lock file of the packages that may be needed."""
     skipped: set[str] = field(default_factory=lambda: set(OWN_NAMES))
-    """Names that are not installed: flowctl, what only it needs, and paths outside of the project."""
+    """Names that are not installed: flowctl, what only it needs, and paths outside of the project.
+    """
     folders: list[str] = field(default_factory=list)
     """The import path of the packages in the project."""
     imported: dict[str, LocalProject] = field(default_factory=dict)
@@ -120,7 +123,9 @@ class Dependencies:
     """The folders of packages whose dependencies a tool gets from their build backend."""
     warnings: list[str] = field(default_factory=list)
     outdated: str = ""
-    """How the lock file fails pyproject.toml. Plans refuse that; code that is applied keeps running."""
+    """How the lock file fails pyproject.toml. Plans refuse that; code that is applied keeps
+    running.
+    """
 
     def table(self, file: str) -> Table:
         """Return the content of a TOML file; it is empty if there is none."""

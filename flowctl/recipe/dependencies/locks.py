@@ -1,7 +1,7 @@
 """Find the local packages in a lock file, and the names that a project may need.
 
-Versions and origins are left to the tool that installs from it. Markers matter only for local packages:
-a folder that is imported would hide the package that the tool selects in its place.
+Versions and origins are left to the tool that installs from it. Markers matter only for local
+packages: a folder that is imported would hide the package that the tool selects in its place.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Find the settings of uv and Poetry that choose packages, for lists that these tools do not read themselves.
 
-These lists are requirements files, and the `requirements` of a processor. Without the indexes of their
-project, they would get a public package in place of a private one with the same name.
+These lists are requirements files, and the `requirements` of a processor. Without the indexes of
+their project, they would get a public package in place of a private one with the same name.
 """
 
 from __future__ import annotations

@@ -114,8 +114,8 @@ def add_path(found: Dependencies, place: str) -> bool:
 def add_folder(found: Dependencies, folder: str) -> bool:
     """Make the package in a folder of the project importable where its build backend would look for it.
 
-    Return False for one with extension modules, which must be installed. If that contains the code of
-    the processor, its Python modules are imported from the folder all the same.
+    Return False for one with extension modules, which must be installed. If that contains the code
+    of the processor, its Python modules are imported from the folder all the same.
     """
     table = found.table(file_in(folder))
     setup = _setup_text(found, folder)

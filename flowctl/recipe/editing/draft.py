@@ -1,7 +1,7 @@
 """A draft of a network: edits that are not applied yet, each with a way back. Pure.
 
-A draft remembers the network that it is based on. If other users change that network in the meantime,
-`rebase` merges both, setting by setting.
+A draft remembers the network that it is based on. If other users change that network in the
+meantime, `rebase` merges both, setting by setting.
 """
 
 from __future__ import annotations
@@ -168,8 +168,8 @@ def rebase(draft: Draft, present: NetworkSpec, revision: int) -> Draft:
 def _open_steps(draft: Draft, present: NetworkSpec) -> tuple[DraftEdit, ...]:
     """Return the steps of a draft for the present network.
 
-    Steps from before a renaming contain the former name. If the network has the new one already, they can
-    only be undone together.
+    Steps from before a renaming contain the former name. If the network has the new one already,
+    they can only be undone together.
     """
     names = draft.names
     here = {processor.name for processor in present.processors}
@@ -216,7 +216,8 @@ def _merge(
         elif change.kind == "socket" and became is not None and owner not in owners:
             clashes.append(Difference(kind="processor", name=owner, before=owner))
         elif change.kind == "plug" and became is not None:
-            # The sockets of a processor that stands for a network are checked when the draft is applied.
+            # The sockets of a processor that stands for a network are checked when the draft is
+            # applied.
             gone = [
                 end
                 for end in _own_ends(became)

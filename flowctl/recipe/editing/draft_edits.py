@@ -28,8 +28,8 @@ from flowctl.recipe.syntax.functions import Function, functions, imported_names
 def callable_functions(code: str, cls: str = "") -> list[Function]:
     """Return the functions of a module, or the methods of one of its classes, that sockets can call.
 
-    Names that begin with an underscore are left out. Imported functions are only returned if the module
-    defines none.
+    Names that begin with an underscore are left out. Imported functions are only returned if the
+    module defines none.
 
     Raises:
         SyntaxProblem: the code is not valid Python.
@@ -45,7 +45,8 @@ def callable_functions(code: str, cls: str = "") -> list[Function]:
 def with_functions(spec: ProcessorSpec, names: Collection[str]) -> ProcessorSpec:
     """Return a processor with sockets for these functions only; present sockets keep their settings.
 
-    The functions of a router become routes of its first socket, unless a function selects the routes.
+    The functions of a router become routes of its first socket, unless a function selects the
+    routes.
     """
     kept = [socket for socket in spec.sockets if not socket.task or socket.task in names]
     present = {name for socket in kept for name in socket.functions()}

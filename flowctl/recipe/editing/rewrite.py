@@ -1,6 +1,7 @@
 """Change the text of a recipe so that it describes another network. Pure.
 
-Only the lines of keys and plugs that differ are changed, so comments, order and layout of the others stay.
+Only the lines of keys and plugs that differ are changed, so comments, order and layout of the
+others stay.
 """
 
 from __future__ import annotations

@@ -1,6 +1,7 @@
 """Completes a recipe with the processors and sockets of its Celery or Django application.
 
-The recipe overrides what was found, key by key. A source with a `snapshot`, as exports have, is complete.
+The recipe overrides what was found, key by key. A source with a `snapshot`, as exports have, is
+complete.
 """
 
 from __future__ import annotations

@@ -1,7 +1,8 @@
 """Gives each entry of Celery's `beat_schedule` a socket.
 
-The pause and the last run of a schedule belong to its socket, and in Celery to the name of the entry.
-So an entry keeps the socket that it has in the recipe or in the applied network; its payload has its name.
+The pause and the last run of a schedule belong to its socket, and in Celery to the name of the
+entry. So an entry keeps the socket that it has in the recipe or in the applied network; its payload
+has its name.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Pipelines, parallels, funnels and segments in recipes: reading, writing and validation.
 
-Such a processor has two sockets: `start` receives the input, `complete` forwards the result. A plug from
-`start` is changed to one from `complete`.
+Such a processor has two sockets: `start` receives the input, `complete` forwards the result. A plug
+from `start` is changed to one from `complete`.
 """
 
 from __future__ import annotations

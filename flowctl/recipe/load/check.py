@@ -1,7 +1,7 @@
 """Checks of a network that involve several keys. All problems are reported at once.
 
-The checks use specs, so that they also apply to networks that do not come from a recipe. Places are given
-by path: `processors.parse.concurrency`, `plugs[3].to`.
+The checks use specs, so that they also apply to networks that do not come from a recipe. Places are
+given by path: `processors.parse.concurrency`, `plugs[3].to`.
 """
 
 from __future__ import annotations

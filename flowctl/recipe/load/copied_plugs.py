@@ -1,8 +1,9 @@
 """Names of the plugs of copies that stay as they are when processors are renamed. Pure.
 
-The name of such a plug is derived from those of processors. But values in a gather, and at a socket with
-`wait: all`, are matched by the name of their plug, also by workers that have not seen a renaming yet. So these
-plugs keep the name that they have in the database, as long as only its processors differ from the derived one.
+The name of such a plug is derived from those of processors. But values in a gather, and at a socket
+with `wait: all`, are matched by the name of their plug, also by workers that have not seen a
+renaming yet. So these plugs keep the name that they have in the database, as long as only its
+processors differ from the derived one.
 """
 
 from __future__ import annotations
@@ -51,7 +52,8 @@ class KeptNames:
     def copies(self, plugs: Mapping[str, Sequence[PlugSpec]]) -> dict[str, list[PlugSpec]]:
         """Return the copied plugs of each processor that stands for a network; their names begin with its name.
 
-        If a renamed processor has kept such a name, the one that took its place gets a number, as in `vat-2-`.
+        If a renamed processor has kept such a name, the one that took its place gets a number, as
+        in `vat-2-`.
         """
         groups = [
             (user, group, self._kept_names(user, group))

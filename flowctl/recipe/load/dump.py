@@ -1,7 +1,7 @@
 """Write networks as recipes, in a fixed order and without default values.
 
-`parse(dump(spec)) == spec` for every spec that `parse` can return. The keys are in the order of `schema`.
-Short mappings and lists are written in one line.
+`parse(dump(spec)) == spec` for every spec that `parse` can return. The keys are in the order of
+`schema`. Short mappings and lists are written in one line.
 """
 
 from __future__ import annotations

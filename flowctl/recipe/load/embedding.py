@@ -1,7 +1,7 @@
 """Networks that are used as processors: their open sockets, and the copies that do the work. Pure.
 
-A socket is open if no plug of its network leads into it (values can enter) or if no plug takes its results (they
-leave the network). See `model.embedding`.
+A socket is open if no plug of its network leads into it (values can enter) or if no plug takes its
+results (they leave the network). See `model.embedding`.
 """
 
 from __future__ import annotations
@@ -91,8 +91,9 @@ class OpenSockets:
     def exit_sockets(self, socket: str, kind: PlugKind = PlugKind.RESULT) -> list[str]:
         """Return the sockets whose outcomes of a kind leave the network, for values that came to `socket`.
 
-        From an entry this is everything that follows, from an exit only the socket itself. What follows from the
-        request of an approval is no result or rejection, since the value still waits.
+        From an entry this is everything that follows, from an exit only the socket itself. What
+        follows from the request of an approval is no result or rejection, since the value still
+        waits.
         """
         passed = {socket}
         if socket in self.entries:
@@ -112,8 +113,9 @@ class OpenSockets:
     ) -> Iterator[tuple[str, str]]:
         """Yield each exit of an entry with an origin of values that leave there without having passed the entry.
 
-        The origins are the entries `others`, and the sockets that receive requests. Values of the entries
-        `shared` are expected, too. A value that a join combines with one of the entry has passed it.
+        The origins are the entries `others`, and the sockets that receive requests. Values of the
+        entries `shared` are expected, too. A value that a join combines with one of the entry has
+        passed it.
         """
         exits = self.exit_sockets(entry, kind)
         unexpected = set[str](self.entries) - {entry, *shared}
@@ -200,7 +202,8 @@ class Part:
     def name_sockets(self) -> dict[str, str]:
         """Give each open socket one name that plugs can use, and return the copied sockets by these names.
 
-        It is the name in the recipe, or that of the socket. If others have the same one, it begins with the processor.
+        It is the name in the recipe, or that of the socket. If others have the same one, it begins
+        with the processor.
         """
         names = {socket: word for word, socket in self.user.open_sockets.items()}
         for socket in (*self._open.entries, *self._open.exits):
@@ -307,7 +310,8 @@ def expand_networks(
 ) -> NetworkSpec:
     """Return a declared network with the copies of the networks that it uses; report what prevents it.
 
-    `plug_paths` are the paths of its plugs, and `present` is the network in the database, with its copies.
+    `plug_paths` are the paths of its plugs, and `present` is the network in the database, with its
+    copies.
     """
     parts = parts_of(spec, networks, notes)
     if notes.problems:

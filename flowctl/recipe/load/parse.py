@@ -1,8 +1,8 @@
 """Parse recipes. All problems are reported at once, with line and column.
 
-The text is read as YAML events and not with YAML's constructors, so that it cannot create objects. Limits of
-length, nesting and aliases are checked while reading. Files are read only with the `read` function of the
-caller.
+The text is read as YAML events and not with YAML's constructors, so that it cannot create objects.
+Limits of length, nesting and aliases are checked while reading. Files are read only with the `read`
+function of the caller.
 """
 
 from __future__ import annotations
@@ -78,9 +78,10 @@ def parse(
 ) -> NetworkSpec:
     """Return the network of a recipe.
 
-    Relative folders are resolved from `folder`. `read` returns the text of a file, or None if it does not
-    exist; with it, the functions of `path` sources are checked too. `concurrency: auto` means `auto_concurrency`.
-    With `networks`, the use of other networks as processors is checked. `discover` finds the tasks of applications.
+    Relative folders are resolved from `folder`. `read` returns the text of a file, or None if it
+    does not exist; with it, the functions of `path` sources are checked too. `concurrency: auto`
+    means `auto_concurrency`. With `networks`, the use of other networks as processors is checked.
+    `discover` finds the tasks of applications.
 
     Raises:
         RecipeError: the recipe is invalid; contains all problems.

@@ -1,7 +1,7 @@
 """Read documents by the tables of `schema`.
 
-Invalid values are reported and left out. The rest is still read, so that all problems of a recipe are found at
-once.
+Invalid values are reported and left out. The rest is still read, so that all problems of a recipe
+are found at once.
 """
 
 from __future__ import annotations
@@ -39,7 +39,8 @@ from flowctl.recipe.syntax.kinds import (
 def read(kind: Kind, node: Node, path: str, notes: Notes) -> Any:
     """Return the value of a node, or None if it is invalid.
 
-    A record becomes a dict of the keys that are present; a list becomes a tuple with None for invalid items.
+    A record becomes a dict of the keys that are present; a list becomes a tuple with None for
+    invalid items.
     """
     match kind:
         case Plain():
@@ -129,7 +130,8 @@ def _map(kind: MapOf, node: Node, path: str, notes: Notes) -> dict[str, Any] | N
         notes.mark(inner, entry.place)
         key = _plain(kind.key, Scalar(entry.place, entry.key, entry.key), inner, notes)
         value = read(kind.value, entry.value, inner, notes)
-        # An invalid name still counts as defined, so that references to it are not reported as well.
+        # An invalid name still counts as defined, so that references to it are not reported as
+        # well.
         values[key or entry.key] = value
     if isinstance(kind.value, Plain):
         return {key: value for key, value in values.items() if value is not None}

@@ -88,7 +88,8 @@ class Section:
     def close(self, reasons: Mapping[str, str], defaults: Collection[str] = ()) -> None:
         """Report the keys that were not read, with the known reasons.
 
-        `defaults` are those whose usual values, such as `clean: false`, are what flowctl does anyway.
+        `defaults` are those whose usual values, such as `clean: false`, are what flowctl does
+        anyway.
         """
         for key, entry in self._unread.items():
             is_usual = isinstance(entry.value, Scalar) and (

@@ -1,7 +1,7 @@
 """The functions of a module, found in its source code without importing it.
 
-Names that are defined by imports or assignments may be functions as well; `Module` lists them, and checks
-accept them.
+Names that are defined by imports or assignments may be functions as well; `Module` lists them, and
+checks accept them.
 """
 
 from __future__ import annotations
@@ -25,7 +25,9 @@ _NEW_LINE = re.compile(r"(?<=\n)|(?<=\r)(?!\n)")
 """Line ends of Python; `splitlines` also splits at form feeds."""
 _BLOCKS = ("body", "orelse", "finalbody", "handlers", "cases")
 _REMEMBERED = 5000
-"""Number of modules whose contents are cached: each edit of a draft checks the code of the whole network."""
+"""Number of modules whose contents are cached: each edit of a draft checks the code of the whole
+network.
+"""
 
 
 class SyntaxProblem(ValueError):
@@ -48,7 +50,8 @@ class Function:
     """Its source code, including decorators."""
     line: int
     signature: str = ""
-    """Its parameters and the type of its result, as written in the source code; empty if unknown."""
+    """Its parameters and the type of its result, as written in the source code; empty if unknown.
+    """
     doc: str = ""
     """The first line of its docstring."""
     is_async: bool = False

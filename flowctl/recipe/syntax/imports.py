@@ -16,7 +16,8 @@ def foreign_packages(
 ) -> list[str]:
     """Return the imported packages that are neither part of the code nor of the standard library.
 
-    `read` returns the text of a module of the code, and `is_own` whether the code has a top-level name.
+    `read` returns the text of a module of the code, and `is_own` whether the code has a top-level
+    name.
 
     >>> code = {"shop": "import json, price", "price": "from httpx import get"}
     >>> foreign_packages("shop", code.get, code.__contains__)

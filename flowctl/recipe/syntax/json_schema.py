@@ -1,7 +1,7 @@
 """Validation with JSON Schemas.
 
-Schemas may only refer to parts of themselves, because the library would otherwise fetch references from the
-network during a call.
+Schemas may only refer to parts of themselves, because the library would otherwise fetch references
+from the network during a call.
 """
 
 from __future__ import annotations

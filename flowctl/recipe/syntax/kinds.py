@@ -1,7 +1,7 @@
 """The types of values in recipes, from which `schema` is built.
 
-`read` parses documents by them, and `describe` converts them to a JSON Schema, so that parser and editors
-always agree.
+`read` parses documents by them, and `describe` converts them to a JSON Schema, so that parser and
+editors always agree.
 """
 
 from __future__ import annotations
@@ -23,7 +23,9 @@ class Plain:
     expects: str
     """The expected value for messages, such as `a duration such as 30s`."""
     convert: Callable[[Scalar], Any]
-    """Raises ValueError with the message for the user; if it is empty, the message is derived from `expects`."""
+    """Raises ValueError with the message for the user; if it is empty, the message is derived from
+    `expects`.
+    """
     json: Json = field(default_factory=lambda: {"type": "string"})
     write: Callable[[Any], Any] = lambda value: value
     """The inverse of `convert`: return the value as recipes have it."""

@@ -1,7 +1,7 @@
 """Checks of arguments for git, pip and container engines, which must not be read as options or programs.
 
-Each function returns the reason why a text is refused, or an empty one. They are applied when a recipe is
-read, and again before the program is run.
+Each function returns the reason why a text is refused, or an empty one. They are applied when a
+recipe is read, and again before the program is run.
 """
 
 from __future__ import annotations

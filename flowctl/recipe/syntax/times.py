@@ -62,8 +62,9 @@ def moment(
 ) -> datetime | None:
     """Convert `10m`, `2 h ago`, `yesterday 03:10` or a time in any format that flowctl prints to a datetime.
 
-    A number alone means seconds ago. A time without an offset is in `zone`, by default local. With `is_end`
-    the result is the last moment of the given second, minute or day. An empty text returns None.
+    A number alone means seconds ago. A time without an offset is in `zone`, by default local. With
+    `is_end` the result is the last moment of the given second, minute or day. An empty text returns
+    None.
 
     Raises:
         InvalidInput: the time is malformed.
