@@ -25,7 +25,7 @@ _PAST = {"add": "added", "remove": "removed", "update": "changed"}
 
 
 def new_code(changes: Changes) -> list[Change]:
-    """Return the changes that give existing processors with functions other code, or another environment."""
+    """Return the changes that give existing processors with functions new code or environments."""
     return [
         change
         for change in changes.of("processor", "update")
@@ -76,7 +76,10 @@ def _processor_obstacles(change: Change) -> Iterator[str]:
     assert isinstance(old, ProcessorSpec)
     assert isinstance(new, ProcessorSpec)
     if new.track is not Track.ALL:
-        yield f"{name} does not record all its calls (`track: {new.track}`), so they cannot be compared"
+        yield (
+            f"{name} does not record all its calls (`track: {new.track}`), "
+            "so they cannot be compared"
+        )
     if new.resources:
         yield f"{name} reserves memory or GPUs, and none are reserved for the executors of a canary"
     if bool(old.container.image) != bool(new.container.image):
@@ -85,7 +88,9 @@ def _processor_obstacles(change: Change) -> Iterator[str]:
 
 def immediate(changes: Changes, names: Collection[str]) -> Iterator[str]:
     """Yield the changes that affect all calls at once, if only these processors have two sides."""
-    whole = {change.name for change in changes.of("processor") if change.action != "update"}
+    added_or_removed = {
+        change.name for change in changes.of("processor") if change.action != "update"
+    }
     for change in changes.changes:
         if change.kind == "processor" and change.action == "update":
             ignored = _HARMLESS.union(CODE_FIELDS if change.name in names else ())
@@ -93,12 +98,13 @@ def immediate(changes: Changes, names: Collection[str]) -> Iterator[str]:
             if fields or (change.edited and change.name not in names):
                 yield _describe(change, fields)
         elif change.kind in ("processor", "plug") or (
-            change.kind == "socket" and processor_of(SocketName(change.name)) not in whole
+            change.kind == "socket"
+            and processor_of(SocketName(change.name)) not in added_or_removed
         ):
             yield _describe(change, change.fields)
 
 
 def _describe(change: Change, among: Collection[str]) -> str:
-    """Return a text such as `socket price.total is changed (batch)`, with the fields that are among these."""
+    """Return a text such as `socket price.total is changed (batch)`, with the fields in `among`."""
     fields = ", ".join(current_of(change.kind, name) for name in change.fields if name in among)
     return f"{change.kind} {change.name} is {_PAST[change.action]}" + (fields and f" ({fields})")

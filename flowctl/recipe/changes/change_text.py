@@ -25,7 +25,8 @@ _OBJECTS = {"requested": "processor", "pause": "socket", "serving": "agent"}
 def describe_change(changed: Sequence[Difference]) -> str:
     """Return a short description of a change.
 
-    >>> describe_change([Difference(kind="requested", name="parse", before="running", after="paused")])
+    >>> paused = Difference(kind="requested", name="parse", before="running", after="paused")
+    >>> describe_change([paused])
     'processor parse running > paused'
     >>> describe_change([Difference(kind="plug", name="a.b-c.d", after={})])
     'plug a.b-c.d added'
@@ -36,7 +37,10 @@ def describe_change(changed: Sequence[Difference]) -> str:
 
 
 def difference_text(difference: Difference) -> str:
-    """Return one difference in a few words; empty if the object was added or removed with its processor."""
+    """Return one difference in a few words.
+
+    The text is empty if the object was added or removed with its processor.
+    """
     kind = _OBJECTS.get(difference.kind, difference.kind)
     if difference.formerly:
         return f"processor {difference.formerly} renamed to {difference.name}"
@@ -44,23 +48,23 @@ def difference_text(difference: Difference) -> str:
     if sides[0] == sides[1] or (difference.kind in {"requested", "gate"} and None in sides):
         return ""
     if difference.kind == "lock":
-        return _lock(difference)
+        return _lock_text(difference)
     if difference.before is None:
         return f"{kind} {difference.name} added"
     if difference.after is None:
         return f"{kind} {difference.name} removed"
     values = (msgspec.to_builtins(value, enc_hook=str) for value in sides)
-    return f"{kind} {difference.name} {_fields(kind, *values)}"
+    return f"{kind} {difference.name} {_fields_text(kind, *values)}"
 
 
-def _lock(difference: Difference) -> str:
+def _lock_text(difference: Difference) -> str:
     locked = difference.name.replace("/", " ")
     value = difference.after or difference.before
     lock = value if isinstance(value, Lock) else decoding.convert(value, Lock)
     return f"{locked} {'' if difference.after else 'unlocked, was '}{lock.sentence}"
 
 
-def _fields(kind: str, before: Any, after: Any) -> str:
+def _fields_text(kind: str, before: Any, after: Any) -> str:
     if not isinstance(before, dict) or not isinstance(after, dict):
         return f"{before} > {after}"
     return ", ".join(
@@ -95,8 +99,8 @@ def _field(name: str, before: Any, after: Any) -> str:
         )
     if isinstance(before, dict) or isinstance(after, dict):
         return f"{name} {'removed' if isinstance(before, dict) else 'added'}"
-    old = _value(before)
-    new = _value(after)
+    old = _value_text(before)
+    new = _value_text(after)
     if old == new or any(isinstance(text, str) and "\n" in text for text in (before, after)):
         return f"{name} changed"
     if not (old and new):
@@ -104,7 +108,7 @@ def _field(name: str, before: Any, after: Any) -> str:
     return f"{name} {old} > {new}"
 
 
-def _value(value: Any) -> str:
+def _value_text(value: Any) -> str:
     if isinstance(value, list):
         value = msgspec.json.encode(value).decode()
     return one_line(plain(value), 24) if value not in (None, "") else ""
@@ -113,17 +117,17 @@ def _value(value: Any) -> str:
 def summary(changes: Changes, *, applied: bool = False) -> str:
     """Return the counts of a planned or applied change in one line."""
     counted = [
-        item for item in changes.changes if item.kind != "network" or item.action == "update"
+        change
+        for change in changes.changes
+        if change.kind != "network" or change.action == "update"
     ]
-    counts = {action: sum(item.action == action for item in counted) for action in SIGNS}
-    restarts = sorted({_owner(item) for item in changes.changes if replaces_executors(item)})
-    words = ("added", "changed", "removed") if applied else ("to add", "to change", "to remove")
-    parts = [f"{counts[action]} {word}" for action, word in zip(SIGNS, words, strict=True)]
+    counts = {action: sum(change.action == action for change in counted) for action in SIGNS}
+    restarts = sorted({_owner(change) for change in changes.changes if replaces_executors(change)})
+    labels = ("added", "changed", "removed") if applied else ("to add", "to change", "to remove")
+    parts = [f"{counts[action]} {label}" for action, label in zip(SIGNS, labels, strict=True)]
     renamed = renamed_text(changes.names) if applied else f"{len(changes.names)} to rename"
-    parts = [
-        *(parts if counted or not changes.names else ()),
-        *([renamed] if changes.names else ()),
-    ]
+    if changes.names:
+        parts = [*parts, renamed] if counted else [renamed]
     return ", ".join(parts) + (f"; new executors for {', '.join(restarts)}" if restarts else "")
 
 

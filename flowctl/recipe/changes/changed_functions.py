@@ -44,7 +44,9 @@ def runs_in_place(processor: ProcessorSpec) -> bool:
 
 def socket_of(processor: ProcessorSpec | None, name: str) -> SocketSpec | None:
     """Return the socket of a processor with this name, if both exist."""
-    return next((own for own in processor.sockets if own.name == name), None) if processor else None
+    if not processor:
+        return None
+    return next((socket for socket in processor.sockets if socket.name == name), None)
 
 
 def changed_parts(

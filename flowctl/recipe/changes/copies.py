@@ -35,7 +35,9 @@ def free_names(names: Iterable[str], taken: Iterable[str]) -> dict[str, str]:
 
 
 def with_copies(network: NetworkSpec, source: NetworkSpec, names: Mapping[str, str]) -> NetworkSpec:
-    """Return a network with copies of processors of `source`; `names` are their names by the original ones.
+    """Return a network with copies of processors of `source`.
+
+    `names` maps the name of each original to that of its copy.
 
     Steps of copied canvases follow to copied processors; others call those of the network.
     """
@@ -51,12 +53,12 @@ def with_copies(network: NetworkSpec, source: NetworkSpec, names: Mapping[str, s
 def inner_plugs(
     network: NetworkSpec, source: NetworkSpec, names: Mapping[str, str]
 ) -> dict[str, PlugSpec]:
-    """Return copies of the plugs between these processors for a network, by the name of the original.
+    """Return copies of the plugs between these processors, by the name of the original.
 
-    Given names that are in use in the network are extended.
+    If `network` already uses the name of a copy, the new name of its source is appended.
     """
     taken = {plug_name(plug) for plug in network.plugs}
-    found = {}
+    copies = {}
     for plug in source.plugs:
         owners = [processor_of(end) for end in (plug.source, plug.target, plug.gather) if end]
         if not names.keys() >= {*owners}:
@@ -66,5 +68,5 @@ def inner_plugs(
             copy = renamed_plug(copy, old, new)
         if plug_name(copy) in taken:
             copy = structs.replace(copy, name=f"{plug.name}-{names[owners[0]]}")
-        found[plug_name(plug)] = copy
-    return found
+        copies[plug_name(plug)] = copy
+    return copies

@@ -128,12 +128,12 @@ def diff_renamed(old: NetworkSpec, new: NetworkSpec, names: Mapping[str, str]) -
     """
     changes = diff(old, new)
     known = {change.name for change in changes.of("processor")}
-    same = tuple(
+    unchanged = tuple(
         Change(action="update", kind="processor", name=spec.name, before=spec, after=spec)
         for spec in new.processors
         if spec.name in names.values() and spec.name not in known
     )
-    return structs.replace(changes, changes=(*changes.changes, *same), names=dict(names))
+    return structs.replace(changes, changes=(*changes.changes, *unchanged), names=dict(names))
 
 
 def with_edited(
@@ -150,13 +150,13 @@ def with_edited(
         Change(action="update", kind="processor", name=other.name, before=other, after=other)
         for other in others
     ]
-    found = tuple(
+    marked = tuple(
         structs.replace(change, restarts=True, edited=edited[change.name])
         if (change.kind, change.action) == ("processor", "update") and change.name in edited
         else change
         for change in (*changes.changes, *added)
     )
-    return structs.replace(changes, changes=found)
+    return structs.replace(changes, changes=marked)
 
 
 def differences(
@@ -174,25 +174,28 @@ def differences(
         for change in parts
         if change.edited and isinstance(change.after, ProcessorSpec) and not change.after.original
     }
-    found: dict[_Key, tuple[Any, Any]] = {
-        (change.kind, change.name): (_alone(change.before), _alone(change.after))
+    sides: dict[_Key, tuple[Any, Any]] = {
+        (change.kind, change.name): (
+            _without_sockets(change.before),
+            _without_sockets(change.after),
+        )
         for change in parts
     }
     old = _settings(before)
     new = _settings(after)
-    found |= {key: (old.get(key), new.get(key)) for key in {**old, **new}}
+    sides |= {key: (old.get(key), new.get(key)) for key in {**old, **new}}
     names = changes.names.items() if changes else ()
     formerly = {("processor", name): former for former, name in names}
     return tuple(
         Difference(
             kind=key[0],
             name=key[1],
-            before=found[key][0],
-            after=found[key][1],
+            before=sides[key][0],
+            after=sides[key][1],
             formerly=formerly.get(key, ""),
         )
-        for key in _in_order(found)
-        if found[key][0] != found[key][1] or key in formerly or key in edited
+        for key in _in_order(sides)
+        if sides[key][0] != sides[key][1] or key in formerly or key in edited
     )
 
 
@@ -219,17 +222,17 @@ def revert(
             for value in (change.before, change.after)
         )
         expected, target = (was, became) if again else (became, was)
-        if without_load(_alone(objects.pop(key, None))) != without_load(expected):
+        if without_load(_without_sockets(objects.pop(key, None))) != without_load(expected):
             stale.append(" ".join(key))
         if target is not None:
-            same = before.get((change.kind, formerly.get(change.name, change.name)))
-            objects[key] = _with_load_of(target, same, expected)
+            present_object = before.get((change.kind, formerly.get(change.name, change.name)))
+            objects[key] = _with_load_of(target, present_object, expected)
     refuse_stale(stale)
-    found = _desired_state(objects)
-    if found is None or present is None:
-        return found
-    spec = structs.replace(found.spec, comments=present.spec.comments)
-    return structs.replace(found, spec=spec)
+    reverted = _desired_state(objects)
+    if reverted is None or present is None:
+        return reverted
+    spec = structs.replace(reverted.spec, comments=present.spec.comments)
+    return structs.replace(reverted, spec=spec)
 
 
 def refuse_stale(names: list[str]) -> None:
@@ -247,38 +250,38 @@ def _objects(spec: NetworkSpec | None) -> dict[_Key, Any]:
     if spec is None:
         return {}
     # Comments change nothing: they are stored with the next change.
-    found: dict[_Key, Any] = {("network", spec.name): structs.replace(spec.alone(), comments=())}
+    objects: dict[_Key, Any] = {("network", spec.name): structs.replace(spec.alone(), comments=())}
     for processor in spec.processors:
-        found["processor", processor.name] = processor
+        objects["processor", processor.name] = processor
         for socket in processor.sockets:
-            found["socket", socket_name(processor.name, socket.name)] = socket
-    found |= {("plug", plug_name(plug)): plug for plug in spec.plugs}
-    found |= {("agent", agent.name): agent for agent in spec.agents}
-    found |= {("deployment", deployment.name): deployment for deployment in spec.deployments}
-    return found
+            objects["socket", socket_name(processor.name, socket.name)] = socket
+    objects |= {("plug", plug_name(plug)): plug for plug in spec.plugs}
+    objects |= {("agent", agent.name): agent for agent in spec.agents}
+    objects |= {("deployment", deployment.name): deployment for deployment in spec.deployments}
+    return objects
 
 
 def _settings(state: DesiredState | None) -> dict[_Key, Any]:
     """Return what people can change of a network beside its recipe."""
     if state is None:
         return {}
-    found: dict[_Key, Any] = {
+    settings: dict[_Key, Any] = {
         ("requested", name): status for name, status in state.requested.items()
     }
-    found |= {("gate", name): word for name, word in state.gates.items()}
-    found |= {("code", f"{task.processor}.{task.name}"): task for task in state.code}
-    found |= {("lock", lock.key): lock for lock in state.locks}
-    return found
+    settings |= {("gate", name): position for name, position in state.gates.items()}
+    settings |= {("code", f"{task.processor}.{task.name}"): task for task in state.code}
+    settings |= {("lock", lock.key): lock for lock in state.locks}
+    return settings
 
 
 def without_load(spec: Any) -> Any:
-    """Return a processor without the concurrency that follows the load, which no user decided on."""
+    """Return a processor without its concurrency if autoscaling, not a user, sets that."""
     is_scaled = isinstance(spec, ProcessorSpec) and spec.scale is not None
     return structs.replace(spec, concurrency=0) if is_scaled else spec
 
 
 def _with_load_of(spec: Any, present: Any, former: Any) -> Any:
-    """Return a processor with its present concurrency, if that follows the load within the same limits.
+    """Return a processor with its present concurrency if it autoscales within the same limits.
 
     A change of the concurrency itself, from that of `former`, is kept.
     """
@@ -293,8 +296,8 @@ def _with_load_of(spec: Any, present: Any, former: Any) -> Any:
     )
 
 
-def _alone(value: Any) -> Any:
-    """Return an object without those that have differences of their own."""
+def _without_sockets(value: Any) -> Any:
+    """Return an object without its sockets, which have separate differences."""
     return structs.replace(value, sockets=()) if isinstance(value, ProcessorSpec) else value
 
 
@@ -307,8 +310,15 @@ def _change(key: _Key, before: _Objects, after: _Objects) -> Change:
     new = after.get(key)
     is_update = old is not None and new is not None
     kind: Any = key[0]
+    action: Action
+    if old is None:
+        action = "add"
+    elif new is None:
+        action = "remove"
+    else:
+        action = "update"
     return Change(
-        action="update" if is_update else "add" if old is None else "remove",
+        action=action,
         kind=kind,
         name=key[1],
         before=old,
@@ -368,7 +378,9 @@ def _desired_state(objects: _Objects) -> DesiredState | None:
         agents=tuple(by_kind["agent"].values()),
         deployments=tuple(by_kind["deployment"].values()),
     )
-    gates = {name: word for name, word in by_kind["gate"].items() if name in by_kind["processor"]}
+    gates = {
+        name: position for name, position in by_kind["gate"].items() if name in by_kind["processor"]
+    }
     return DesiredState(
         spec=spec,
         requested=by_kind["requested"],

@@ -16,7 +16,7 @@ from flowctl.recipe.changes.diff import Action, Changes
 
 
 def renames(changes: Changes, target: NetworkSpec) -> dict[str, str]:
-    """Return the new name of each moved socket, and of each plug that only changes its name or its argument.
+    """Return the new names of moved sockets, and of plugs that change only name or argument.
 
     Plugs that gather, or whose target waits for all plugs, are left out: values are matched by the
     name of the plug, so those from before and after the change would never meet. A move is refused
@@ -44,14 +44,14 @@ def moves(changes: Changes) -> dict[str, str]:
     removed = _sockets(changes, "remove")
     added = _sockets(changes, "add")
     return {
-        old[0]: added[nature][0]
-        for nature, old in removed.items()
-        if len(old) == 1 and len(added[nature]) == 1
+        old[0]: added[code][0]
+        for code, old in removed.items()
+        if len(old) == 1 and len(added[code]) == 1
     }
 
 
 def meeting_plugs(changes: Changes, present: NetworkSpec) -> list[PlugSpec]:
-    """Return the plugs whose values are matched by their name, and which get another because a socket moves."""
+    """Return the plugs that a moved socket renames, and whose values are matched by plug name."""
     meeting = _waiting_for_all(present)
     moved = moves(changes)
     return [
@@ -81,15 +81,15 @@ def _sockets(changes: Changes, action: Action) -> defaultdict[tuple[object, ...]
         change.name: change.before if action == "remove" else change.after
         for change in changes.of("processor")
     }
-    found = defaultdict[tuple[object, ...], list[str]](list)
+    names_by_code = defaultdict[tuple[object, ...], list[str]](list)
     for change in changes.of("socket", action):
         socket = change.before or change.after
         owner = owners.get(processor_of(SocketName(change.name)))
         if not (isinstance(socket, SocketSpec) and isinstance(owner, ProcessorSpec)):
             continue
         if owner.type not in SOURCELESS and socket.name != OTHER_TASKS:
-            found[socket.name, socket.task, *_code_of(owner)].append(change.name)
-    return found
+            names_by_code[socket.name, socket.task, *_code_of(owner)].append(change.name)
+    return names_by_code
 
 
 def _code_of(processor: ProcessorSpec) -> tuple[object, ...]:
@@ -102,6 +102,7 @@ def _code_of(processor: ProcessorSpec) -> tuple[object, ...]:
 
 
 def _rerouted(changes: Changes, target: NetworkSpec) -> dict[str, str]:
+    """Return the socket that now has the application task of each removed socket, by old name."""
     homes = {
         (socket.name, socket.task): socket_name(processor.name, socket.name)
         for processor in target.processors
@@ -117,7 +118,7 @@ def _rerouted(changes: Changes, target: NetworkSpec) -> dict[str, str]:
 
 
 def with_new_argument(changes: Changes) -> list[tuple[PlugSpec, PlugSpec]]:
-    """Return the plugs that fill another argument of the same socket, before and after the changes."""
+    """Return the plugs that now fill another argument of the same socket, as (before, after)."""
     updated = [
         (change.before, change.after)
         for change in changes.of("plug", "update")
@@ -134,23 +135,25 @@ def with_new_argument(changes: Changes) -> list[tuple[PlugSpec, PlugSpec]]:
 
 
 def _replaced_plugs(changes: Changes, moved: Mapping[str, str]) -> list[tuple[PlugSpec, PlugSpec]]:
-    """Return each removed plug with an added one that differs only in its name, or else also in its argument.
+    """Pair each removed plug with an added one that differs only in its name.
+
+    Plugs that remain unpaired may also differ in their argument.
 
     Its ends may be sockets that have `moved`.
     """
-    removed = _specs(changes, "remove")
-    added = _specs(changes, "add")
+    removed = _changed_plugs(changes, "remove")
+    added = _changed_plugs(changes, "add")
     pairs = []
-    for nature in (_without_name, _without_argument):
+    for identity in (_without_name, _without_argument):
         free = defaultdict[PlugSpec, list[PlugSpec]](list)
         for new in added:
-            free[nature(new)].append(new)
-        candidates = [(old, free[nature(_with_ends(old, moved))]) for old in removed]
-        found = [(old, same.pop(0)) for old, same in candidates if same]
-        matched = {old for old, _ in found}
+            free[identity(new)].append(new)
+        candidates = [(old, free[identity(_with_ends(old, moved))]) for old in removed]
+        new_pairs = [(old, equals.pop(0)) for old, equals in candidates if equals]
+        matched = {old for old, _ in new_pairs}
         removed = [old for old in removed if old not in matched]
         added = [new for rest in free.values() for new in rest]
-        pairs += found
+        pairs += new_pairs
     return pairs
 
 
@@ -170,6 +173,6 @@ def _without_argument(plug: PlugSpec) -> PlugSpec:
     return structs.replace(plug, name="", argument="*" if plug.argument else "")
 
 
-def _specs(changes: Changes, action: Action) -> list[PlugSpec]:
+def _changed_plugs(changes: Changes, action: Action) -> list[PlugSpec]:
     specs = (change.before or change.after for change in changes.of("plug", action))
     return [spec for spec in specs if isinstance(spec, PlugSpec)]

@@ -1,1 +1,1 @@
-"""Which tool installs the packages of a project, and what plans and import paths need to know of them. Pure."""
+"""The tool that installs a project's packages, and what plans and import paths need. Pure."""

@@ -25,7 +25,8 @@ _FLOWCTL = re.compile(
     re.IGNORECASE,
 )
 _SELECTION = re.compile(
-    r"""\bextra\s*([=!])=\s*['"]([^'"]*)['"]|['"]([^'"]*)['"]\s+(not\s+)?in\s+(extras|dependency_groups)"""
+    r"""\bextra\s*([=!])=\s*['"]([^'"]*)['"]"""
+    r"""|['"]([^'"]*)['"]\s+(not\s+)?in\s+(extras|dependency_groups)"""
 )
 _parse = lru_cache(16)(tomllib.loads)
 
@@ -72,7 +73,10 @@ class LocalProject:
 
 @dataclass
 class Dependencies:
-    """What a tool is to install, and what is imported. Paths are relative to the top of the project or repository."""
+    """What a tool is to install, and what is imported.
+
+    Paths are relative to the top of the project or repository.
+    """
 
     read: Callable[[str], str | None]
     """Returns the text of a file, or None if there is none."""
@@ -144,22 +148,24 @@ class Dependencies:
     def applies(
         self, marker: str, extras: Collection[str] = (), groups: Collection[str] = ()
     ) -> bool:
-        """Return whether an environment marker is true for the interpreter and these extras and groups."""
+        """Return whether a marker is true for the interpreter and these extras and groups."""
 
-        def decide(found: re.Match[str]) -> str:
-            chosen = groups if found[5] == "dependency_groups" else extras
-            is_chosen = canonicalize_name(found[2] or found[3] or "") in chosen
-            return f"os_name {'!=' if is_chosen != bool(found[1] == '!' or found[4]) else '=='} ''"
+        def decide(match: re.Match[str]) -> str:
+            chosen = groups if match[5] == "dependency_groups" else extras
+            is_chosen = canonicalize_name(match[2] or match[3] or "") in chosen
+            is_negated = bool(match[1] == "!" or match[4])
+            # A comparison that is always true, or always false, replaces the selection.
+            return "os_name != ''" if is_chosen != is_negated else "os_name == ''"
 
         versions = dict.fromkeys(("python_full_version", "implementation_version"), self.python)
         versions["python_version"] = ".".join(self.python.split(".")[:2])
         return not marker.strip() or Marker(_SELECTION.sub(decide, marker)).evaluate(versions)
 
     def inside(self, folder: str, path: str, name: str = "") -> str | None:
-        """Return a path that starts in `folder`; None, with a warning, if it is outside of the project."""
-        found = posixpath.normpath(posixpath.join(folder, path))
-        if not is_outside(found):
-            return found
+        """Resolve a path from `folder`; return None, with a warning, if it leaves the project."""
+        resolved = posixpath.normpath(posixpath.join(folder, path))
+        if not is_outside(resolved):
+            return resolved
         if name:
             self.skipped.add(canonicalize_name(name))
         self.warnings.append(

@@ -1,9 +1,12 @@
-"""Find what pyproject.toml requires and its lock file does not give. A wider range is no difference."""
+"""Detect an outdated lock file: one that does not meet a requirement of pyproject.toml.
+
+A range of versions that has only become wider is still met. Only the first difference is reported.
+"""
 
 from __future__ import annotations
 
 import posixpath
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from urllib.parse import parse_qsl, unquote, urlsplit
 
@@ -23,126 +26,179 @@ from flowctl.recipe.dependencies.collected import (
 
 
 def of_uv(
-    found: Dependencies,
+    dependencies: Dependencies,
     used: Sequence[tuple[Table, str]],
     chosen: Mapping[str, Sequence[Table]],
     groups: Sequence[str],
 ) -> str:
-    """Return the first difference of a uv.lock; `used` has packages with each extra, the project first."""
+    """Return a message if uv.lock is outdated, else an empty text.
+
+    `used` has the lock entry of each needed package, once without an extra and once with each
+    needed extra; the project itself is first. `chosen` has all entries of the lock file by name.
+    `groups` are the selected groups of the project.
+    """
     for package, extra in used:
         kind, path = next(iter(package["source"].items()))
-        if kind not in ("editable", "virtual", "directory") or "metadata" not in package:
+        is_local = kind in ("editable", "virtual", "directory")
+        if not is_local or "metadata" not in package:
             continue
-        place = posixpath.normpath(posixpath.join(posixpath.dirname(found.file), path))
-        table = {} if place.startswith(("/", "..")) else found.table(pyproject.file_in(place))
-        own = groups if package is used[0][0] else ()
-        for selected in (((), ()), ([extra] if extra else (), own)):
-            for difference in _unmet(found, table, package, chosen, *selected):
-                return _message(found, difference, "uv")
+        folder = posixpath.normpath(posixpath.join(posixpath.dirname(dependencies.file), path))
+        is_outside = folder.startswith(("/", ".."))
+        table = {} if is_outside else dependencies.table(pyproject.file_in(folder))
+        is_project = package is used[0][0]
+        # First without extras and groups: an unknown one would hide the main requirements.
+        difference = _first_unmet(dependencies, table, package, chosen, extras=(), groups=())
+        if not difference:
+            difference = _first_unmet(
+                dependencies,
+                table,
+                package,
+                chosen,
+                extras=[extra] if extra else (),
+                groups=groups if is_project else (),
+            )
+        if difference:
+            return _message(dependencies, difference, "uv")
     return ""
 
 
-def _unmet(
-    found: Dependencies,
+def _first_unmet(
+    dependencies: Dependencies,
     table: Table,
     package: Table,
-    chosen: Mapping[str, Sequence[Table]],
+    entries_by_name: Mapping[str, Sequence[Table]],
+    *,
     extras: Sequence[str],
     groups: Sequence[str],
-) -> Iterator[str]:
-    """Yield the unmet requirements of a local package, whose pyproject.toml is `table`.
+) -> str:
+    """Return the first requirement of a local package that uv.lock does not meet; empty if none.
 
-    Those that uv has recorded as they are count as met, because an override may have replaced them.
+    `table` is the pyproject.toml of the package, and `package` its lock entry. A range of versions
+    that is unchanged since locking counts as met, because an override may have replaced it.
     """
     table = {**table, "tool": {"uv": dig(table, "tool", "uv")}}  # uv ignores the tables of Poetry
-    recorded = list(dig(package, "metadata", "requires-dist"))
-    if not extras and not groups:
-        recorded = [item for item in recorded if "extra ==" not in item.get("marker", "")]
-    for name in groups:
-        recorded += dig(package, "metadata", "requires-dev", name)
+    recorded = _recorded_requirements(package, extras, groups)
     needed: list[Requirement] = []
     with suppress(ValueError):  # extras that only a build backend knows
-        needed = pyproject.requirements(found, table, extras, groups)
+        needed = pyproject.requirements(dependencies, table, extras, groups)
     sources = list(pyproject.sources_of(table))
-    for item in (item for item in needed if not is_flowctl(item.name)):
-        name = canonicalize_name(item.name)
+    for requirement in needed:
+        if is_flowctl(requirement.name):
+            continue
+        name = canonicalize_name(requirement.name)
         records = [record for record in recorded if record["name"] == name]
-        known = {extra for record in records for extra in record.get("extras", ())}
-        locked = chosen.get(name, [])
-        own = [keys for other, keys in sources if other == name]
-        is_new = all(SpecifierSet(old.get("specifier", "")) != item.specifier for old in records)
-        if not records or not known.issuperset(normal(item.extras)):
-            yield _lacking(item)
-        elif is_new and _is_excluded(item, [one for one in locked if "registry" in one["source"]]):
-            yield _other_version(item, locked[-1])
-        elif missing := _git_refs(item, own, found) - _locked_refs(records):
-            yield f"lacks {min(missing)} of {item.name}"
+        recorded_extras = {extra for record in records for extra in record.get("extras", ())}
+        entries = entries_by_name.get(name, [])
+        package_sources = [keys for source_name, keys in sources if source_name == name]
+        has_new_range = all(
+            SpecifierSet(record.get("specifier", "")) != requirement.specifier for record in records
+        )
+        if not records or not recorded_extras.issuperset(normal(requirement.extras)):
+            return _lacking_text(requirement)
+        if has_new_range and _is_excluded(requirement, _from_registries(entries)):
+            return _other_version_text(requirement, entries[-1])
+        if missing_refs := _git_refs(requirement, package_sources, dependencies) - _locked_refs(
+            records
+        ):
+            return f"lacks {min(missing_refs)} of {requirement.name}"
+    return ""
+
+
+def _recorded_requirements(
+    package: Table, extras: Sequence[str], groups: Sequence[str]
+) -> list[Table]:
+    """Return the requirements that a local package had when uv locked it."""
+    records = list(dig(package, "metadata", "requires-dist"))
+    if not extras and not groups:
+        records = [record for record in records if "extra ==" not in record.get("marker", "")]
+    for group in groups:
+        records += dig(package, "metadata", "requires-dev", group)
+    return records
+
+
+def _from_registries(entries: Sequence[Table]) -> list[Table]:
+    """Return the entries of uv.lock that come from an index, not from git, a URL or a path."""
+    return [entry for entry in entries if "registry" in entry["source"]]
 
 
 def of_poetry(
-    found: Dependencies,
+    dependencies: Dependencies,
     table: Table,
     needed: Iterable[Requirement],
     locked: Mapping[str, Sequence[Table]],
 ) -> str:
-    """Return the first requirement that a poetry.lock does not meet."""
-    if not pyproject.allows(pyproject.required_python(table), found.python):
+    """Return a message if poetry.lock is outdated, else an empty text.
+
+    `table` is the pyproject.toml, `needed` its requirements, and `locked` the entries of the lock
+    file by name.
+    """
+    if not pyproject.allows(pyproject.required_python(table), dependencies.python):
         return ""  # nothing was locked for this interpreter
-    # A requirement has only the last of several alternatives.
-    alternatives = {
+    # Of `^1 || ^2`, a requirement keeps only the last range, so its version cannot be checked.
+    with_alternatives = {
         name for name, keys in pyproject.sources_of(table) if "|" in keys.get("version", "")
     }
-    for item in (item for item in needed if not is_flowctl(item.name)):
-        name = canonicalize_name(item.name)
+    for requirement in needed:
+        if is_flowctl(requirement.name):
+            continue
+        name = canonicalize_name(requirement.name)
         entries = locked.get(name, [])
         if not entries:
-            return _message(found, _lacking(item), "poetry")
-        if name not in alternatives and _is_excluded(item, entries):
-            return _message(found, _other_version(item, entries[-1]), "poetry")
-        if not any(_has_extras(item, entry, locked) for entry in entries):
-            return _message(found, _lacking(item), "poetry")
+            return _message(dependencies, _lacking_text(requirement), "poetry")
+        if name not in with_alternatives and _is_excluded(requirement, entries):
+            return _message(dependencies, _other_version_text(requirement, entries[-1]), "poetry")
+        if not any(_has_extras(requirement, entry, locked) for entry in entries):
+            return _message(dependencies, _lacking_text(requirement), "poetry")
     return ""
 
 
-def _has_extras(item: Requirement, package: Table, locked: Mapping[str, Sequence[Table]]) -> bool:
+def _has_extras(
+    requirement: Requirement, package: Table, locked: Mapping[str, Sequence[Table]]
+) -> bool:
     """Return whether Poetry has locked what the extras of a requirement need on every platform."""
     if "groups" not in package:
         return True  # before version 2.1 of the format, extras are listed without their markers
-    lists = (
-        lines
-        for extra, lines in dig(package, "extras").items()
-        if canonicalize_name(extra) in normal(item.extras)
-    )
-    return all(locked.get(name_in(line)) for lines in lists for line in lines if ";" not in line)
+    for extra, lines in dig(package, "extras").items():
+        if canonicalize_name(extra) not in normal(requirement.extras):
+            continue
+        without_marker = (line for line in lines if ";" not in line)
+        if not all(locked.get(name_in(line)) for line in without_marker):
+            return False
+    return True
 
 
-def _message(found: Dependencies, difference: str, tool: str) -> str:
-    return f"{found.file}: it is outdated and {difference}; run `{tool} lock`"
+def _message(dependencies: Dependencies, difference: str, tool: str) -> str:
+    return f"{dependencies.file}: it is outdated and {difference}; run `{tool} lock`"
 
 
-def _is_excluded(item: Requirement, entries: Sequence[Table]) -> bool:
+def _is_excluded(requirement: Requirement, entries: Sequence[Table]) -> bool:
     """Return whether a package is locked, but in no version that a requirement allows."""
     versions = [entry["version"] for entry in entries]
-    return bool(versions) and not any(item.specifier.filter(versions, prereleases=True))
+    return bool(versions) and not any(requirement.specifier.filter(versions, prereleases=True))
 
 
-def _lacking(item: Requirement) -> str:
-    extras = f"[{','.join(sorted(item.extras))}]" if item.extras else ""
-    return f"lacks {item.name}{extras}"
+def _lacking_text(requirement: Requirement) -> str:
+    extras = f"[{','.join(sorted(requirement.extras))}]" if requirement.extras else ""
+    return f"lacks {requirement.name}{extras}"
 
 
-def _other_version(item: Requirement, package: Table) -> str:
-    return f"has {item.name} {package['version']} instead of {item.specifier}"
+def _other_version_text(requirement: Requirement, package: Table) -> str:
+    return f"has {requirement.name} {package['version']} instead of {requirement.specifier}"
 
 
-def _git_refs(item: Requirement, sources: Iterable[Table], found: Dependencies) -> set[str]:
+def _git_refs(
+    requirement: Requirement, sources: Iterable[Table], dependencies: Dependencies
+) -> set[str]:
     """Return the tags, branches and commits that a requirement names."""
-    own = [keys for keys in sources if found.applies(keys.get("marker", ""))]
-    if not own and item.url and item.url.startswith("git+"):
-        return {unquote(urlsplit(item.url).path.partition("@")[2])} - {""}
-    general = (keys for keys in own if not keys.keys() & {"extra", "group"})
-    return {keys[key] for keys in general for key in ("rev", "tag", "branch") if key in keys}
+    applicable = [keys for keys in sources if dependencies.applies(keys.get("marker", ""))]
+    if not applicable and requirement.url and requirement.url.startswith("git+"):
+        return {unquote(urlsplit(requirement.url).path.partition("@")[2])} - {""}
+    unconditional = (keys for keys in applicable if not keys.keys() & {"extra", "group"})
+    return {keys[key] for keys in unconditional for key in ("rev", "tag", "branch") if key in keys}
 
 
 def _locked_refs(records: Iterable[Table]) -> set[str]:
-    return {ref for item in records for _, ref in parse_qsl(urlsplit(item.get("git", "")).query)}
+    """Return the tags, branches and commits in the git URLs that uv has recorded."""
+    return {
+        ref for record in records for _, ref in parse_qsl(urlsplit(record.get("git", "")).query)
+    }

@@ -1,4 +1,4 @@
-"""Find the settings of uv and Poetry that choose packages, for lists that these tools do not read themselves.
+"""Find the settings of uv and Poetry that choose packages, for lists that they do not read.
 
 These lists are requirements files, and the `requirements` of a processor. Without the indexes of
 their project, they would get a public package in place of a private one with the same name.
@@ -21,47 +21,58 @@ _CHOICES = re.compile(
 """The settings of uv that decide which versions are installed, or how they are built."""
 
 
-def add(found: Dependencies) -> None:
-    """Add the folder whose settings of uv choose packages, or else the primary sources of Poetry."""
-    if found.tool is Tool.POETRY:
-        sources = dig(found.table(pyproject.file_in(found.top)), "tool", "poetry", "source")
-        primary = (item for item in sources if item.get("priority", "primary") == "primary")
-        found.extra_indexes += [item["url"] for item in primary if "url" in item]
+def add(dependencies: Dependencies) -> None:
+    """Add the folder whose uv settings choose packages, or else the primary sources of Poetry."""
+    if dependencies.tool is Tool.POETRY:
+        sources = dig(
+            dependencies.table(pyproject.file_in(dependencies.top)), "tool", "poetry", "source"
+        )
+        primary = (source for source in sources if source.get("priority", "primary") == "primary")
+        dependencies.extra_indexes += [source["url"] for source in primary if "url" in source]
         return
-    folders = (found.top, ".")
-    with_places = [folder for folder in folders if uv_places(found, folder)]
-    with_choices = [folder for folder in folders if _uv_choices(found, folder)]
+    folders = (dependencies.top, ".")
+    with_places = [folder for folder in folders if uv_places(dependencies, folder)]
+    with_choices = [folder for folder in folders if _uv_choices(dependencies, folder)]
     if not (with_places or with_choices):
         return
-    folder = found.uv_folder = (with_places or with_choices)[0]
-    if with_places or found.tool is not Tool.UV:  # those of a project of uv are recorded anyway
-        found.settings["uv pip"] = uv_settings(found, folder)
-        named = [uv_places(found, folder), _uv_choices(found, folder)]
-        found.addresses += sorted(set(unlocked.addresses(named)) - set(found.addresses))
-    if found.file and found.tool in (Tool.PIP, Tool.ANY):
-        found.tool = Tool.UV_PIP
+    folder = dependencies.uv_folder = (with_places or with_choices)[0]
+    if (
+        with_places or dependencies.tool is not Tool.UV
+    ):  # those of a project of uv are recorded anyway
+        dependencies.settings["uv pip"] = uv_settings(dependencies, folder)
+        named = [uv_places(dependencies, folder), _uv_choices(dependencies, folder)]
+        dependencies.addresses += sorted(
+            set(unlocked.addresses(named)) - set(dependencies.addresses)
+        )
+    if dependencies.file and dependencies.tool in (Tool.PIP, Tool.ANY):
+        dependencies.tool = Tool.UV_PIP
 
 
-def _uv_choices(found: Dependencies, folder: str) -> Table:
+def _uv_choices(dependencies: Dependencies, folder: str) -> Table:
     # Unlike the others, settings such as `override-dependencies` stay in effect beside a uv.toml.
     settings = {
-        **dig(found.table(pyproject.file_in(folder)), "tool", "uv"),
-        **uv_settings(found, folder),
+        **dig(dependencies.table(pyproject.file_in(folder)), "tool", "uv"),
+        **uv_settings(dependencies, folder),
     }
     merged = {**settings, **dig(settings, "pip")}
     return {key: value for key, value in merged.items() if value and _CHOICES.fullmatch(key)}
 
 
-def uv_places(found: Dependencies, folder: str) -> Table:
-    """Return the settings by which `uv pip` finds packages in a folder; an explicit index can only turn PyPI off."""
-    settings = uv_settings(found, folder)
+def uv_places(dependencies: Dependencies, folder: str) -> Table:
+    """Return the settings by which `uv pip` finds packages in a folder.
+
+    An explicit index counts only if it is the default one, which turns PyPI off.
+    """
+    settings = uv_settings(dependencies, folder)
     merged = {**settings, **dig(settings, "pip")}
     indexes = merged.get("index", ())
-    merged["index"] = [item for item in indexes if item.get("default") or not item.get("explicit")]
+    merged["index"] = [
+        index for index in indexes if index.get("default") or not index.get("explicit")
+    ]
     return {key: merged[key] for key in _PLACES if merged.get(key)}
 
 
-def uv_settings(found: Dependencies, folder: str) -> Table:
+def uv_settings(dependencies: Dependencies, folder: str) -> Table:
     """Return the uv.toml of a folder, or else the table of uv in its pyproject.toml."""
-    own = found.table(posixpath.normpath(f"{folder}/uv.toml"))
-    return own or dig(found.table(pyproject.file_in(folder)), "tool", "uv")
+    uv_toml = dependencies.table(posixpath.normpath(f"{folder}/uv.toml"))
+    return uv_toml or dig(dependencies.table(pyproject.file_in(folder)), "tool", "uv")

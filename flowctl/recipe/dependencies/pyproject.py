@@ -53,16 +53,16 @@ def is_static(table: Table) -> bool:
     )
 
 
-def is_package(found: Dependencies, folder: str) -> bool:
-    """Return whether a folder can be built; a pyproject.toml may have only groups and settings of tools."""
-    table = found.table(file_in(folder))
+def is_package(dependencies: Dependencies, folder: str) -> bool:
+    """Return whether a folder can be built; pyproject.toml may have only groups and settings."""
+    table = dependencies.table(file_in(folder))
     backend = dig(table, "build-system", "build-backend") or "setuptools"
     return bool(
         "project" in table
         or own_name(table)
         or not backend.startswith("setuptools")
-        or found.exists(f"{folder}/setup.py")
-        or _SETUP_METADATA.search(_setup_text(found, folder))
+        or dependencies.exists(f"{folder}/setup.py")
+        or _SETUP_METADATA.search(_setup_text(dependencies, folder))
     )
 
 
@@ -81,7 +81,7 @@ def allows(constraint: str, version: str) -> bool:
     (True, False)
     """
     alternatives = (SpecifierSet(specifiers(part)) for part in re.split(r"\|+", constraint))
-    return any(found.contains(version, prereleases=True) for found in alternatives)
+    return any(alternative.contains(version, prereleases=True) for alternative in alternatives)
 
 
 def specifiers(constraint: str) -> str:
@@ -90,60 +90,68 @@ def specifiers(constraint: str) -> str:
     >>> specifiers("^0.2.3"), specifiers("~1.2"), specifiers("1.*"), specifiers("*")
     ('>=0.2.3,<0.3', '>=1.2,<1.3', '==1.*', '')
     """
-    found = []
+    clauses = []
     for operator, version in _CLAUSE.findall(constraint.rpartition("|")[2]):
         if operator not in ("^", "~"):
-            found.append(("==" if operator in ("", "=") else operator) + version)
+            clauses.append(("==" if operator in ("", "=") else operator) + version)
             continue
         numbers = [int(part) for part in re.findall(r"(?:^|\.)(\d+)", version)]
         first = next((place for place, number in enumerate(numbers) if number), len(numbers) - 1)
         place = first if operator == "^" else min(1, len(numbers) - 1)
         limit = ".".join(map(str, [*numbers[:place], numbers[place] + 1]))
-        found.append(f">={version.removesuffix('.*')},<{limit}")
-    return ",".join(found)
+        clauses.append(f">={version.removesuffix('.*')},<{limit}")
+    return ",".join(clauses)
 
 
-def add_path(found: Dependencies, place: str) -> bool:
-    """Add a folder or an archive of the project; return whether it is imported instead of installed."""
-    if not place.lower().endswith(ARCHIVES) and add_folder(found, place):
+def add_path(dependencies: Dependencies, place: str) -> bool:
+    """Add a folder or an archive of the project; return whether it is imported, not installed."""
+    if not place.lower().endswith(ARCHIVES) and add_folder(dependencies, place):
         return True
-    found.installed.add(place)
+    dependencies.installed.add(place)
     return False
 
 
-def add_folder(found: Dependencies, folder: str) -> bool:
-    """Make the package in a folder of the project importable where its build backend would look for it.
+def add_folder(dependencies: Dependencies, folder: str) -> bool:
+    """Make the package in a folder importable from where its build backend would look for it.
 
     Return False for one with extension modules, which must be installed. If that contains the code
     of the processor, its Python modules are imported from the folder all the same.
     """
-    table = found.table(file_in(folder))
-    setup = _setup_text(found, folder)
-    found.settings[file_in(folder)] = _settings(table)
+    table = dependencies.table(file_in(folder))
+    setup = _setup_text(dependencies, folder)
+    dependencies.settings[file_in(folder)] = _settings(table)
     is_compiled = _is_compiled(table, setup)
-    if is_compiled and folder not in found.compiled:
-        found.compiled.append(folder)
-    if not is_compiled or PurePosixPath(found.home).is_relative_to(folder):
-        _add_import_path(found, folder, table, setup)
+    if is_compiled and folder not in dependencies.compiled:
+        dependencies.compiled.append(folder)
+    if not is_compiled or PurePosixPath(dependencies.home).is_relative_to(folder):
+        _add_import_path(dependencies, folder, table, setup)
     if not is_compiled and re.fullmatch(r"[a-z0-9-]+", name := own_name(table)):
         version = dig(table, "project", "version") or dig(table, "tool", "poetry", "version") or "0"
         groups = _entry_points(table)
         scripts = groups["gui_scripts"] | groups["console_scripts"]
         package = LocalProject(_normal_version(version), _entry_points_text(groups), scripts)
-        if name not in found.imported:
-            found.warnings += _dynamic_warnings(file_in(folder), name, table, package.version)
-        found.imported.setdefault(name, package)
+        if name not in dependencies.imported:
+            dependencies.warnings += _dynamic_warnings(
+                file_in(folder), name, table, package.version
+            )
+        dependencies.imported.setdefault(name, package)
     return not is_compiled
 
 
 def _dynamic_warnings(file: str, name: str, table: Table, version: str) -> Iterator[str]:
-    """Yield a warning for the metadata that only a build backend knows: an imported package is not built."""
+    """Yield warnings for metadata that only a build backend knows; the package is not built."""
     dynamic = dig(table, "project", "dynamic") or ()
     remedy = f"if they need that, write it into {file}"
     if "version" in dynamic and version == "0":
-        yield f"{name} has a dynamic version, so importlib.metadata gives tasks the version 0; {remedy}"
+        yield (
+            f"{name} has a dynamic version, so importlib.metadata gives tasks the version 0; "
+            f"{remedy}"
+        )
     if any(key in dynamic for key in ("entry-points", "scripts", "gui-scripts")):
-        yield f"{name} has dynamic entry points, so tasks find only those in its pyproject.toml; {remedy}"
+        yield (
+            f"{name} has dynamic entry points, so tasks find only those in its pyproject.toml; "
+            f"{remedy}"
+        )
     if _has_script_files(table):
         yield f"hosts do not install the script files of {name}; tasks can run them by their paths"
 
@@ -170,7 +178,7 @@ def _settings(table: Table) -> list[object]:
     return [dig(table, *key.split(".")) for key in keys]
 
 
-def _add_import_path(found: Dependencies, folder: str, table: Table, setup: str) -> None:
+def _add_import_path(dependencies: Dependencies, folder: str, table: Table, setup: str) -> None:
     tool = dig(table, "tool")
     packages = dig(tool, "setuptools", "packages")
     places = [
@@ -182,17 +190,20 @@ def _add_import_path(found: Dependencies, folder: str, table: Table, setup: str)
         dig(tool, "maturin", "python-source"),
         *_PACKAGE_DIR.findall(setup),
     ]
-    if not any(places) and found.read(posixpath.normpath(f"{folder}/src/__init__.py")) is None:
+    if (
+        not any(places)
+        and dependencies.read(posixpath.normpath(f"{folder}/src/__init__.py")) is None
+    ):
         places = ["src"]
-    found.folders += filter(
-        None, (found.inside(folder, place) for place in (".", *filter(None, places)))
+    dependencies.folders += filter(
+        None, (dependencies.inside(folder, place) for place in (".", *filter(None, places)))
     )
 
 
-def _setup_text(found: Dependencies, folder: str) -> str:
+def _setup_text(dependencies: Dependencies, folder: str) -> str:
     try:
         files = (posixpath.normpath(f"{folder}/{name}") for name in ("setup.py", "setup.cfg"))
-        return "\n".join(found.read(file) or "" for file in files)
+        return "\n".join(dependencies.read(file) or "" for file in files)
     except NotText:  # Python files may declare another encoding
         return ""
 
@@ -217,13 +228,13 @@ def _entry_points(table: Table) -> dict[str, dict[str, str]]:
         **(dig(project, "entry-points") or dig(poetry, "plugins")),
     }
     return {
-        group: {name: target for name, value in items.items() if (target := _function_of(value))}
-        for group, items in groups.items()
+        group: {name: target for name, value in points.items() if (target := _function_of(value))}
+        for group, points in groups.items()
     }
 
 
 def _function_of(entry_point: str | Table) -> str:
-    """Return the reference of an entry point, which Poetry may give as a table; empty for a file."""
+    """Return the reference of an entry point, which may be a table of Poetry; empty for a file."""
     if isinstance(entry_point, str):
         return entry_point
     is_function = entry_point.get("type") == "console"
@@ -239,7 +250,7 @@ def _entry_points_text(groups: dict[str, dict[str, str]]) -> str:
 
 
 def requirements(
-    found: Dependencies, table: Table, extras: Sequence[str], groups: Sequence[str]
+    dependencies: Dependencies, table: Table, extras: Sequence[str], groups: Sequence[str]
 ) -> list[Requirement]:
     """Return what a project requires directly on this interpreter.
 
@@ -247,73 +258,84 @@ def requirements(
         ValueError: it lacks one of the extras or groups.
     """
     poetry = dig(table, "tool", "poetry")
-    main = list(_of_poetry(found, dig(poetry, "dependencies"), is_optional=False))
-    optional = list(_of_poetry(found, dig(poetry, "dependencies"), is_optional=True))
+    main = list(_of_poetry(dependencies, dig(poetry, "dependencies"), is_optional=False))
+    optional = list(_of_poetry(dependencies, dig(poetry, "dependencies"), is_optional=True))
     known_extras = {
         extra: [
             line for line in optional if canonicalize_name(Requirement(line).name) in normal(names)
         ]
         for extra, names in dig(poetry, "extras").items()
     } | dig(table, "project", "optional-dependencies")
-    lines = [*(dig(table, "project", "dependencies") or main), *_groups(found, table, groups)]
+    lines = [
+        *(dig(table, "project", "dependencies") or main),
+        *_group_requirements(dependencies, table, groups),
+    ]
     pending = [*lines, *select("extra", extras, known_extras)]
     selected = set(extras)
     needed = []
     for line in pending:
-        item = Requirement(line)
-        if not found.applies(str(item.marker or ""), selected):
+        requirement = Requirement(line)
+        if not dependencies.applies(str(requirement.marker or ""), selected):
             continue
-        if canonicalize_name(item.name) == own_name(table):  # an extra that includes others
-            pending += select("extra", more := set(normal(item.extras)) - selected, known_extras)
-            selected |= more
+        if canonicalize_name(requirement.name) == own_name(table):  # an extra that includes others
+            pending += select(
+                "extra", included := set(normal(requirement.extras)) - selected, known_extras
+            )
+            selected |= included
         else:
-            item.marker = None
-            needed.append(item)
+            requirement.marker = None
+            needed.append(requirement)
     return needed
 
 
-def _groups(found: Dependencies, table: Table, names: Sequence[str]) -> Iterator[str]:
+def _group_requirements(
+    dependencies: Dependencies, table: Table, names: Sequence[str]
+) -> Iterator[str]:
     standard = dig(table, "dependency-groups")
-    known = {str(canonicalize_name(name)): list(items) for name, items in standard.items()}
+    known = {str(canonicalize_name(name)): list(members) for name, members in standard.items()}
     poetry = dig(table, "tool", "poetry")
     for name, group in dig(poetry, "group").items():
-        items = known.setdefault(canonicalize_name(name), [])
-        items += _of_poetry(found, dig(group, "dependencies"), is_optional=False)
-        items += ({"include-group": other} for other in dig(group, "include-groups"))
+        members = known.setdefault(canonicalize_name(name), [])
+        members += _of_poetry(dependencies, dig(group, "dependencies"), is_optional=False)
+        members += ({"include-group": other} for other in dig(group, "include-groups"))
     if older := dig(poetry, "dev-dependencies"):
-        known.setdefault("dev", []).extend(_of_poetry(found, older, is_optional=False))
+        known.setdefault("dev", []).extend(_of_poetry(dependencies, older, is_optional=False))
     if older := dig(table, "tool", "uv", "dev-dependencies"):
         known.setdefault("dev", []).extend(older)
     pending = list(names)
     for name in pending:
-        for item in select("group", [name], known):
-            if isinstance(item, str):
-                yield item
-            elif (other := canonicalize_name(item["include-group"])) not in pending:
+        for member in select("group", [name], known):
+            if isinstance(member, str):
+                yield member
+            elif (other := canonicalize_name(member["include-group"])) not in pending:
                 pending.append(other)
 
 
-def _of_poetry(found: Dependencies, table: Table, *, is_optional: bool) -> Iterator[str]:
+def _of_poetry(dependencies: Dependencies, table: Table, *, is_optional: bool) -> Iterator[str]:
     """Yield the names, extras and versions in a table of Poetry that apply to this interpreter."""
     for name, keys in _entries(table):
-        if is_here(found, keys) and name != "python" and keys.get("optional", False) == is_optional:
+        if (
+            is_here(dependencies, keys)
+            and name != "python"
+            and keys.get("optional", False) == is_optional
+        ):
             yield f"{name}[{','.join(keys.get('extras', ()))}]{specifiers(keys.get('version', ''))}"
 
 
-def is_here(found: Dependencies, keys: Table, extras: Sequence[str] = ()) -> bool:
-    """Return whether a dependency of Poetry or a source of uv applies to this platform and interpreter."""
+def is_here(dependencies: Dependencies, keys: Table, extras: Sequence[str] = ()) -> bool:
+    """Return whether a Poetry dependency or uv source applies to this platform and Python."""
     return (
         keys.get("platform", "linux") == "linux"
-        and allows(keys.get("python", ""), found.python)
-        and found.applies(keys.get("markers") or keys.get("marker", ""), extras)
+        and allows(keys.get("python", ""), dependencies.python)
+        and dependencies.applies(keys.get("markers") or keys.get("marker", ""), extras)
     )
 
 
 def _entries(table: Table) -> Iterator[tuple[str, Table]]:
     """Yield each form of each package in a table of Poetry, or in the sources of uv."""
     for name, value in table.items():
-        for item in value if isinstance(value, list) else [value]:
-            yield canonicalize_name(name), {"version": item} if isinstance(item, str) else item
+        for form in value if isinstance(value, list) else [value]:
+            yield canonicalize_name(name), {"version": form} if isinstance(form, str) else form
 
 
 def poetry_lists(table: Table) -> list[dict[str, object]]:
@@ -334,12 +356,15 @@ def standard_lists(table: Table) -> list[list[object]]:
 
 def sources_of(table: Table) -> Iterator[tuple[str, Table]]:
     """Yield the packages for which uv or Poetry has settings, such as a path or a repository."""
-    for items in (dig(table, "tool", "uv", "sources"), *poetry_lists(table)):
-        yield from _entries(items)
+    for packages in (dig(table, "tool", "uv", "sources"), *poetry_lists(table)):
+        yield from _entries(packages)
 
 
 def is_member(table: Table, folder: str) -> bool:
-    """Return whether a folder belongs to the uv workspace of the pyproject.toml in whose folder it starts."""
+    """Return whether a folder belongs to the uv workspace that a pyproject.toml declares.
+
+    `folder` is relative to that file.
+    """
     keys = dig(table, "tool", "uv", "workspace")
 
     def is_in(key: str) -> bool:

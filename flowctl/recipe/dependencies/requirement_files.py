@@ -1,4 +1,4 @@
-"""Prepare requirements files for pip: only the lines of flowctl and of local packages are changed."""
+"""Prepare requirements files for pip; only the lines of flowctl and local packages change."""
 
 from __future__ import annotations
 
@@ -50,10 +50,10 @@ class _SourceOptions(argparse.ArgumentParser):
 
 
 class RequirementFiles:
-    """Adds requirements files to `found`; each file and folder is read once, so cycles end."""
+    """Adds requirements files to `dependencies`; reads each file and folder once, so cycles end."""
 
-    def __init__(self, found: Dependencies) -> None:
-        self._found = found
+    def __init__(self, dependencies: Dependencies) -> None:
+        self._found = dependencies
         self._open_files: list[str] = []
         self._described: set[str] = set()
 
@@ -63,10 +63,10 @@ class RequirementFiles:
         if pyproject.is_static(table) or not pyproject.is_package(self._found, folder):
             pyproject.add_folder(self._found, folder)
             needed = pyproject.requirements(self._found, table, extras, groups)
-            texts = [self._dependency(item, folder) for item in needed]
+            texts = [self._dependency(requirement, folder) for requirement in needed]
         else:
             needed = pyproject.requirements(self._found, table, (), groups)
-            texts = [self._dependency(item, folder) for item in needed]
+            texts = [self._dependency(requirement, folder) for requirement in needed]
             texts.append(self._local(folder, extras))
         self._found.lines[GENERATED] = [
             Line(number, text, is_requirement=True)
@@ -105,18 +105,22 @@ class RequirementFiles:
         return Line(number, self._requirement(text), is_requirement=True)
 
     def _option_line(self, line: Line, options: argparse.Namespace, folder: str) -> Line:
-        found = self._found
-        found.addresses += [*options.index_url, *options.extra_index_url, *options.trusted_host]
-        found.extra_indexes += options.extra_index_url
+        dependencies = self._found
+        dependencies.addresses += [
+            *options.index_url,
+            *options.extra_index_url,
+            *options.trusted_host,
+        ]
+        dependencies.extra_indexes += options.extra_index_url
         if options.index_url:
-            found.index = options.index_url[-1]
+            dependencies.index = options.index_url[-1]
         for place in options.find_links:
             if _is_remote(place) or is_outside(posixpath.join(folder, place)):
-                found.addresses.append(place)
+                dependencies.addresses.append(place)
         for place in (*options.requirement, *options.constraint):
             if _is_remote(place):
-                found.addresses.append(place)
-            elif (path := found.inside(folder, place)) and path not in self._open_files:
+                dependencies.addresses.append(place)
+            elif (path := dependencies.inside(folder, place)) and path not in self._open_files:
                 self.add_file(path, is_constraint=place in options.constraint)
             else:
                 return line._replace(text="")
@@ -140,33 +144,33 @@ class RequirementFiles:
 
     def _place(self, path: str) -> str | None:
         """Return where a local package is; its path starts in the folder in which pip is run."""
-        found = self._found
-        for folder in (posixpath.dirname(found.file), found.home):
+        dependencies = self._found
+        for folder in (posixpath.dirname(dependencies.file), dependencies.home):
             place = posixpath.join(folder, path)
             files = (place, f"{place}/pyproject.toml", f"{place}/setup.py")
-            if not place.startswith(("/", "..")) and any(map(found.exists, files)):
-                return found.inside(folder, path)
-        return found.inside(".", path)
+            if not place.startswith(("/", "..")) and any(map(dependencies.exists, files)):
+                return dependencies.inside(folder, path)
+        return dependencies.inside(".", path)
 
     def _local(self, path: str, extras: Sequence[str]) -> str:
         """Return the requirement for a folder or an archive: its name if it needs no build."""
-        found = self._found
+        dependencies = self._found
         selected = f"[{','.join(extras)}]" if extras else ""
         if path.lower().endswith(ARCHIVES):
-            found.installed.add(path)
+            dependencies.installed.add(path)
             return f"./{path}{selected}"
-        table = found.table(pyproject.file_in(path))
-        if not (table or found.exists(f"{path}/setup.py")):
+        table = dependencies.table(pyproject.file_in(path))
+        if not (table or dependencies.exists(f"{path}/setup.py")):
             raise ValueError(f'"{path}" has no pyproject.toml or setup.py, or is not uploaded')
         name = pyproject.own_name(table)
-        is_imported = pyproject.add_folder(found, path) and name in found.imported
+        is_imported = pyproject.add_folder(dependencies, path) and name in dependencies.imported
         if dig(table, "tool", "uv", "sources"):
-            found.tool = Tool.UV_PIP
-            unlocked.add_sources(found, path, extras)
+            dependencies.tool = Tool.UV_PIP
+            unlocked.add_sources(dependencies, path, extras)
         elif is_imported and pyproject.is_static(table) and not any(pyproject.poetry_lists(table)):
             self._describe(path, table, extras)
             return name
-        found.installed.add(path)
+        dependencies.installed.add(path)
         return f"./{path}{selected}"
 
     def _describe(self, folder: str, table: Table, extras: Sequence[str]) -> None:
@@ -177,24 +181,24 @@ class RequirementFiles:
         self._described.add(key)
         package = self._found.imported[pyproject.own_name(table)]
         package.is_required = True
-        for item in pyproject.requirements(self._found, table, extras, ()):
-            if text := self._dependency(item, folder):
+        for requirement in pyproject.requirements(self._found, table, extras, ()):
+            if text := self._dependency(requirement, folder):
                 package.requires.append(text)
 
-    def _dependency(self, item: Requirement, folder: str) -> str:
-        """Return a requirement of a pyproject.toml as the installer gets it; empty if it is skipped."""
-        if is_flowctl(item.name):
+    def _dependency(self, requirement: Requirement, folder: str) -> str:
+        """Return a requirement of pyproject.toml as the installer gets it; empty if skipped."""
+        if is_flowctl(requirement.name):
             return ""
-        if not (path := unlocked.local_path(str(item))):
-            self._found.requirements.append(str(item))
-            return str(item)
-        if not (place := self._found.inside(folder, path, item.name)):
+        if not (path := unlocked.local_path(str(requirement))):
+            self._found.requirements.append(str(requirement))
+            return str(requirement)
+        if not (place := self._found.inside(folder, path, requirement.name)):
             return ""
-        line = self._local(place, normal(item.extras))
+        line = self._local(place, normal(requirement.extras))
         if not line.startswith("./"):
             return line
-        item.url = f"{PROJECT_URL}/{quote(place)}"
-        return str(item)
+        requirement.url = f"{PROJECT_URL}/{quote(place)}"
+        return str(requirement)
 
 
 def _is_remote(place: str) -> bool:
@@ -202,7 +206,7 @@ def _is_remote(place: str) -> bool:
 
 
 def _logical_lines(text: str) -> Iterator[tuple[int, str]]:
-    """Yield the lines that are not empty, joined at backslashes and without comments, with their numbers."""
+    """Yield the numbered lines that are not empty, joined at backslashes and without comments."""
     start = 0
     joined = ""
     for number, line in enumerate([*text.splitlines(), ""], 1):
@@ -210,5 +214,7 @@ def _logical_lines(text: str) -> Iterator[tuple[int, str]]:
         if line.endswith("\\") and not line.lstrip().startswith("#"):
             joined += line[:-1]
             continue
-        yield from ((start, found) for found in packages([joined + re.sub("^#.*", "", line)]))
+        yield from (
+            (start, requirement) for requirement in packages([joined + re.sub("^#.*", "", line)])
+        )
         joined = ""

@@ -14,24 +14,31 @@ SUPPORTED = {"uv": ">=0.13", "poetry": ">=2.1,<3", "pip": ">=22.3"}
 _RELEASE = re.compile(r"(\d+)(?:\.(\d+))?(?:\.(\d+))?")
 
 
-def add(found: Dependencies) -> None:
-    """Add the versions that the project requires of its tool; warn if flowctl supports none of them."""
-    if found.tool is Tool.POETRY:
-        table = found.table(pyproject.file_in(found.top))
-        _add(found, "poetry", "requires-poetry", dig(table, "tool", "poetry", "requires-poetry"))
-    elif found.tool not in (Tool.PIP, Tool.ANY) or found.uv_folder:
-        settings = project_indexes.uv_settings(found, found.uv_folder or found.top)
-        _add(found, "uv", "required-version", settings.get("required-version", ""))
+def add(dependencies: Dependencies) -> None:
+    """Add the versions that the project requires of its tool; warn if flowctl supports none."""
+    if dependencies.tool is Tool.POETRY:
+        table = dependencies.table(pyproject.file_in(dependencies.top))
+        _add(
+            dependencies,
+            "poetry",
+            "requires-poetry",
+            dig(table, "tool", "poetry", "requires-poetry"),
+        )
+    elif dependencies.tool not in (Tool.PIP, Tool.ANY) or dependencies.uv_folder:
+        settings = project_indexes.uv_settings(
+            dependencies, dependencies.uv_folder or dependencies.top
+        )
+        _add(dependencies, "uv", "required-version", settings.get("required-version", ""))
 
 
-def _add(found: Dependencies, tool: str, key: str, required: str) -> None:
+def _add(dependencies: Dependencies, tool: str, key: str, required: str) -> None:
     if not required:
         return
     both = ",".join(filter(None, [SUPPORTED[tool], pyproject.specifiers(required)]))
     if _is_satisfiable(both):
-        found.tool_versions[tool] = both
+        dependencies.tool_versions[tool] = both
     else:
-        found.warnings.append(
+        dependencies.warnings.append(
             f"`{key}` of {tool} is {required}, but hosts install with {tool}{SUPPORTED[tool]}; "
             "allow such a version"
         )

@@ -1,4 +1,4 @@
-"""Warnings about the settings of a project that would change its packages, and that builds do not use."""
+"""Warnings about project settings that would change its packages, but that builds do not use."""
 
 from __future__ import annotations
 
@@ -20,8 +20,8 @@ _OTHER_LOCKS = {
 """The lock files of other tools, with the commands that convert them."""
 _PIP_PLACES = re.compile(r"^\s*(extra[-_])?index[-_]url|^\s*find[-_]links", re.MULTILINE)
 _DEVELOPMENT = re.compile(
-    r"dev|test|lint|doc|typ|mypy|format|style|check|cov|bench|debug|build|release|local|tool|notebook"
-    r"|quality|commit|^(ci|qa)$"
+    r"dev|test|lint|doc|typ|mypy|format|style|check|cov|bench|debug|build|release|local|tool"
+    r"|notebook|quality|commit|^(ci|qa)$"
 )
 """The names of groups that tasks do not need."""
 
@@ -41,28 +41,38 @@ def of_variables(processor: str, names: Iterable[str]) -> Iterator[str]:
         )
 
 
-def of_files(found: Dependencies) -> Iterator[str]:
+def of_files(dependencies: Dependencies) -> Iterator[str]:
     """Yield warnings for the files beside the dependencies that no tool of the hosts reads."""
-    folder = found.top if found.file else found.home
-    is_exported = found.is_locked or found.file.endswith(".txt")
+    folder = dependencies.top if dependencies.file else dependencies.home
+    is_exported = dependencies.is_locked or dependencies.file.endswith(".txt")
     for name, command in _OTHER_LOCKS.items():
-        if not is_exported and found.exists(file := posixpath.normpath(f"{folder}/{name}")):
+        if not is_exported and dependencies.exists(file := posixpath.normpath(f"{folder}/{name}")):
             yield f"hosts do not use the versions and indexes of {file}; export them: {command}"
-    has_own_places = found.addresses or found.is_locked
+    has_own_places = dependencies.addresses or dependencies.is_locked
     file = posixpath.normpath(f"{folder}/pip.conf")
-    if found.file and not has_own_places and _PIP_PLACES.search(found.read(file) or ""):
+    if (
+        dependencies.file
+        and not has_own_places
+        and _PIP_PLACES.search(dependencies.read(file) or "")
+    ):
         yield (
             f"hosts do not read {file}, so they may install public packages in place of yours; "
             "name its indexes in the requirements file, or in the settings of uv"
         )
 
 
-def of_groups(found: Dependencies) -> Iterator[str]:
+def of_groups(dependencies: Dependencies) -> Iterator[str]:
     """Yield a warning for the groups that the tool of the project would install by default."""
-    if not found.file and not dig(found.table(pyproject.file_in(found.home)), "dependency-groups"):
+    if not dependencies.file and not dig(
+        dependencies.table(pyproject.file_in(dependencies.home)), "dependency-groups"
+    ):
         return
-    file = pyproject.file_in(found.project if found.file else found.home)
-    names = [name for name in _default_groups(found, file) if not _DEVELOPMENT.search(name.lower())]
+    file = pyproject.file_in(dependencies.project if dependencies.file else dependencies.home)
+    names = [
+        name
+        for name in _default_groups(dependencies, file)
+        if not _DEVELOPMENT.search(name.lower())
+    ]
     if names:
         yield (
             f"hosts install no group of {file} unless the source names it; "
@@ -70,18 +80,18 @@ def of_groups(found: Dependencies) -> Iterator[str]:
         )
 
 
-def _default_groups(found: Dependencies, file: str) -> list[str]:
-    table = found.table(file)
+def _default_groups(dependencies: Dependencies, file: str) -> list[str]:
+    table = dependencies.table(file)
     standard = list(dig(table, "dependency-groups"))
-    if found.tool is Tool.POETRY:
+    if dependencies.tool is Tool.POETRY:
         groups = dig(table, "tool", "poetry", "group")
         names = dict.fromkeys([*standard, *groups])
         return [name for name in names if name != "main" and not dig(groups, name, "optional")]
-    if found.tool not in (Tool.UV, Tool.ANY):
+    if dependencies.tool not in (Tool.UV, Tool.ANY):
         return []
     default = dig(table, "tool", "uv", "default-groups")
     if default == "all" or not (
-        default or pyproject.is_package(found, posixpath.dirname(file) or ".")
+        default or pyproject.is_package(dependencies, posixpath.dirname(file) or ".")
     ):
         return standard
     return list(default)

@@ -62,11 +62,15 @@ class Draft(Struct, frozen=True, kw_only=True, dict=True):
     @cached_property
     def names(self) -> dict[str, str]:
         """The new names of processors of the network, by their present names."""
-        found: dict[str, str] = {}
-        for old, new in (step.renamed for step in self.steps if step.renamed):
-            found[next((first for first, name in found.items() if name == old), old)] = new
+        renamed: dict[str, str] = {}
+        for step in self.steps:
+            if not step.renamed:
+                continue
+            old, new = step.renamed
+            original = next((first for first, name in renamed.items() if name == old), old)
+            renamed[original] = new
         present = {processor.name for processor in self.base.processors}
-        return {old: new for old, new in found.items() if old in present and old != new}
+        return {old: new for old, new in renamed.items() if old in present and old != new}
 
     @cached_property
     def start(self) -> NetworkSpec:
@@ -154,8 +158,8 @@ def rebase(draft: Draft, present: NetworkSpec, revision: int) -> Draft:
     """Return the draft based on the present network, with the changes of other users.
 
     Raises:
-        Conflict: they changed a setting that the draft changes differently, deleted a socket that it
-            connects, or use a name that it gives to a processor.
+        Conflict: they changed a setting that the draft changes differently, deleted a socket that
+            it connects, or use a name that it gives to a processor.
     """
     _check_names(present, draft.names)
     # The names are new already in both networks.
@@ -172,15 +176,15 @@ def _open_steps(draft: Draft, present: NetworkSpec) -> tuple[DraftEdit, ...]:
     they can only be undone together.
     """
     names = draft.names
-    here = {processor.name for processor in present.processors}
-    if names.keys() <= here:
+    present_names = {processor.name for processor in present.processors}
+    if names.keys() <= present_names:
         return draft.steps
-    left = [
+    pending = [
         DraftEdit(words=f"rename {old} to {new}", differences=(), renamed=(old, new))
         for old, new in names.items()
-        if old in here
+        if old in present_names
     ]
-    return (DraftEdit(words="all edits since the draft was begun", differences=()), *left)
+    return (DraftEdit(words="all edits since the draft was begun", differences=()), *pending)
 
 
 def _merge(
@@ -191,19 +195,24 @@ def _merge(
     Raises:
         Conflict: another change of the same setting would be lost; not if `is_undo`.
     """
-    objects = {(own.kind, own.name): own.after for own in differences(diff(None, spec))}
+    objects = {(change.kind, change.name): change.after for change in differences(diff(None, spec))}
     owners = {name for kind, name in objects if kind == "processor"}
-    owners |= {own.name for own in changes if own.kind == "processor" and own.after is not None}
+    owners |= {
+        change.name for change in changes if change.kind == "processor" and change.after is not None
+    }
     sockets = {name for kind, name in objects if kind == "socket"}
-    sockets |= {own.name for own in changes if own.kind == "socket" and own.after is not None}
+    sockets |= {
+        change.name for change in changes if change.kind == "socket" and change.after is not None
+    }
     users = {processor.name for processor in spec.processors if processor.network}
     users |= {
-        own.name
-        for own in changes
-        if own.kind == "processor" and own.after is not None
-        if decoding.convert(own.after, ProcessorSpec).network
+        change.name
+        for change in changes
+        if change.kind == "processor" and change.after is not None
+        if decoding.convert(change.after, ProcessorSpec).network
     }
-    edits, clashes = [], []
+    edits = []
+    clashes = []
     for change in changes:
         present = objects.get((change.kind, change.name))
         was, became = (
@@ -286,7 +295,7 @@ def summarize_counts(changes: Changes) -> str:
     return ", ".join(filter(None, [*parts, _count_by_kind(changes, "remove", "removed")]))
 
 
-def _count_by_kind(changes: Changes, action: Action, word: str) -> str:
+def _count_by_kind(changes: Changes, action: Action, participle: str) -> str:
     """Return the number of objects by kind; the sockets of a counted processor belong to it."""
     whole = {change.name for change in changes.of("processor", action)}
     counts = Counter[str](
@@ -296,4 +305,4 @@ def _count_by_kind(changes: Changes, action: Action, word: str) -> str:
         and not (change.kind == "socket" and processor_of(SocketName(change.name)) in whole)
     )
     kinds = [plural(counts[kind], kind) for kind in TYPES if counts[kind]]
-    return f"{', '.join(kinds)} {word}" if kinds else ""
+    return f"{', '.join(kinds)} {participle}" if kinds else ""

@@ -1,4 +1,4 @@
-"""Edits of a network that drafts need: sockets for the functions of a processor, and new names. Pure.
+"""Edits of a network for drafts: sockets for the functions of a processor, and new names. Pure.
 
 The order of objects is left to validation.
 """
@@ -26,7 +26,7 @@ from flowctl.recipe.syntax.functions import Function, functions, imported_names
 
 
 def callable_functions(code: str, cls: str = "") -> list[Function]:
-    """Return the functions of a module, or the methods of one of its classes, that sockets can call.
+    """Return the functions of a module, or the methods of a class in it, that sockets can call.
 
     Names that begin with an underscore are left out. Imported functions are only returned if the
     module defines none.
@@ -34,16 +34,18 @@ def callable_functions(code: str, cls: str = "") -> list[Function]:
     Raises:
         SyntaxProblem: the code is not valid Python.
     """
-    found = {function.name: function for function in functions(code, cls).functions}
-    own = [function for name, function in found.items() if not name.startswith("_")]
-    others = () if own or cls else imported_names(code)
-    return own or [
-        Function(name=name, arguments=(), source="", line=0, doc="imported") for name in others
+    by_name = {function.name: function for function in functions(code, cls).functions}
+    public = [function for name, function in by_name.items() if not name.startswith("_")]
+    if public or cls:
+        return public
+    return [
+        Function(name=name, arguments=(), source="", line=0, doc="imported")
+        for name in imported_names(code)
     ]
 
 
 def with_functions(spec: ProcessorSpec, names: Collection[str]) -> ProcessorSpec:
-    """Return a processor with sockets for these functions only; present sockets keep their settings.
+    """Return a processor with sockets for these functions only; existing ones keep their settings.
 
     The functions of a router become routes of its first socket, unless a function selects the
     routes.
@@ -60,7 +62,7 @@ def with_functions(spec: ProcessorSpec, names: Collection[str]) -> ProcessorSpec
 
 
 def with_processor(network: NetworkSpec, spec: ProcessorSpec) -> NetworkSpec:
-    """Return the network with a processor added or replaced; plugs of sockets that it lost are removed."""
+    """Return the network with a processor added or replaced, without plugs of sockets it lost."""
     others = [other for other in network.processors if other.name != spec.name]
     sockets = {socket_name(spec.name, socket.name) for socket in spec.sockets}
 
@@ -79,9 +81,9 @@ def with_new_name(network: NetworkSpec, old: str, new: str) -> NetworkSpec:
     name, socket = split_socket(SocketName(old))
     if name == old:
         return renamed_network(network, old, new)
-    found = next(spec for spec in network.processors if spec.name == name)
+    owner = next(spec for spec in network.processors if spec.name == name)
     sockets = tuple(
-        replace(spec, name=new) if spec.name == socket else spec for spec in found.sockets
+        replace(spec, name=new) if spec.name == socket else spec for spec in owner.sockets
     )
 
     def plug(spec: PlugSpec) -> PlugSpec:
@@ -94,7 +96,7 @@ def with_new_name(network: NetworkSpec, old: str, new: str) -> NetworkSpec:
     return replace(
         network,
         processors=tuple(
-            replace(spec, sockets=sockets) if spec is found else spec for spec in network.processors
+            replace(spec, sockets=sockets) if spec is owner else spec for spec in network.processors
         ),
         plugs=tuple(plug(spec) for spec in network.plugs),
     )
@@ -103,7 +105,7 @@ def with_new_name(network: NetworkSpec, old: str, new: str) -> NetworkSpec:
 def renamed_live(
     spec: NetworkSpec, old: str, new: str, kept: Collection[str] | None = None
 ) -> NetworkSpec:
-    """Return a running network after a renaming, in which plugs keep the names that functions send to.
+    """Return a running network after a renaming; plugs keep the names that functions send to.
 
     `kept` limits this to the plugs of these names: functions cannot send to others yet.
     """
@@ -126,7 +128,7 @@ def renamed_live(
 
 
 def with_new_names(spec: NetworkSpec, names: Mapping[str, str]) -> NetworkSpec:
-    """Return a running network after these renamings; processors that it does not have are skipped."""
+    """Return a running network after these renamings; processors that it lacks are skipped."""
     present = {processor.name for processor in spec.processors}
     for old, new in names.items():
         if old in present:
@@ -137,7 +139,9 @@ def with_new_names(spec: NetworkSpec, names: Mapping[str, str]) -> NetworkSpec:
 def names_of(spec: NetworkSpec) -> list[str]:
     """Return the names of all processors and sockets."""
     sockets = [
-        socket_name(item.name, socket.name) for item in spec.processors for socket in item.sockets
+        socket_name(processor.name, socket.name)
+        for processor in spec.processors
+        for socket in processor.sockets
     ]
     return [*sockets, *(processor.name for processor in spec.processors)]
 

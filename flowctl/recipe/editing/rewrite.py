@@ -33,7 +33,7 @@ _LINE_END = re.compile("(\r\n|[\n\r\x85\u2028\u2029])")
 def rewrite_recipe(
     text: str, target: NetworkSpec, *, folder: str, auto_concurrency: int = 1
 ) -> str | None:
-    """Return a valid recipe changed to describe `target`, or None if it cannot be changed line by line.
+    """Return a valid recipe changed to describe `target`; None if line edits cannot do that.
 
     That is the case if a changed value is shared by several keys with YAML aliases.
     """
@@ -50,14 +50,14 @@ def rewrite_recipe(
     changed.edit(
         root, recipe_values(in_order(built.spec)), recipe_values(target), len(changed.lines)
     )
-    found = changed.text
+    rewritten = changed.text
     try:
         # The comments of the text are kept as text.
         desired = in_order(replace(target, comments=()))
-        is_right = parse(found, folder=folder, auto_concurrency=auto_concurrency) == desired
+        is_right = parse(rewritten, folder=folder, auto_concurrency=auto_concurrency) == desired
     except RecipeError:
         return None
-    return found if is_right else None
+    return rewritten if is_right else None
 
 
 class _Lines:
@@ -138,7 +138,10 @@ class _Lines:
         self._changes.append((first, end, list(lines)))
 
     def _ranges(self, parts: Sequence[Any], end: int) -> Iterator[tuple[int, int]]:
-        """Yield the first line of each key or item, and the line after it; comments before the next are left out."""
+        """Yield the first line of each key or item, and the line after it.
+
+        The comments before the next one are left out.
+        """
         starts = [part.place.line - 1 for part in parts]
         for part, first, limit in zip(parts, starts, [*starts[1:], end], strict=True):
             last = limit
@@ -181,7 +184,10 @@ class _Lines:
 
 
 def _is_block(entry: KeyValue) -> bool:
-    """Return whether a value begins in a line of its own, as no value in brackets does that flowctl writes."""
+    """Return whether a value has each part in a separate line below its key.
+
+    No value in brackets that flowctl writes does.
+    """
     parts = (
         entry.value.items
         if isinstance(entry.value, Listing)

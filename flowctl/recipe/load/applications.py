@@ -49,7 +49,7 @@ Discover = Callable[[ProcessorSpec], Application | None]
 
 
 def with_socket_names(document: Node) -> Node:
-    """Return a document in which the sockets of applications have their names, where it has those of tasks."""
+    """Return a document with the names of sockets where those of applications have task names."""
     recipe = plain_value(document) if isinstance(document, MappingNode) else {}
     processors = recipe.get("processors")
     owners = [recipe, *(processors.values() if isinstance(processors, dict) else ())]
@@ -60,17 +60,17 @@ def with_socket_names(document: Node) -> Node:
 
 
 def _renamed(node: Node, path: tuple[str | None, ...]) -> Node:
+    """Return a node with socket names as the keys at `path`, in which None matches any key."""
     if not isinstance(node, MappingNode):
         return node
-    entries = (
-        replace(
-            entry,
-            value=_renamed(entry.value, path[1:]) if path[0] in (None, entry.key) else entry.value,
-        )
-        if path
-        else replace(entry, key=name_of(entry.key))
-        for entry in node.entries
-    )
+    entries = []
+    for entry in node.entries:
+        if not path:
+            entries.append(replace(entry, key=name_of(entry.key)))
+        elif path[0] in (None, entry.key):
+            entries.append(replace(entry, value=_renamed(entry.value, path[1:])))
+        else:
+            entries.append(entry)
     return replace(node, entries=tuple(entries))
 
 
@@ -92,36 +92,39 @@ def with_applications(
     done: dict[str, Values] = {}
     while heads:
         source = given[heads[0]]["source"]
-        own = [name for name in heads if given[name]["source"] == source]
-        heads = [name for name in heads if name not in own]
-        head = _head(recipe, own[0], given[own[0]], folder, notes)
+        same_source = [name for name in heads if given[name]["source"] == source]
+        heads = [name for name in heads if name not in same_source]
+        head = _head(recipe, same_source[0], given[same_source[0]], folder, notes)
         if discover and not notes.problems and (application := discover(head)):
-            found = _Merge(recipe, application, notes)
-            names = [name for name in refining if name in found.queues or not heads]
-            made = found.processors({name: given.pop(name) for name in [*own, *names]})
+            merge = _Merge(recipe, application, notes)
+            names = [name for name in refining if name in merge.queues or not heads]
+            completed = merge.processors({name: given.pop(name) for name in [*same_source, *names]})
         else:
             names = [*refining]
-            made = {name: {"source": source, **given.pop(name)} for name in [*own, *names]}
+            completed = {
+                name: {"source": source, **given.pop(name)} for name in [*same_source, *names]
+            }
         refining -= {*names}
-        for name in made.keys() & {*given, *done}:
+        for name in completed.keys() & {*given, *done}:
             message = "is also the name of a queue of the application"
             notes.add(f"processors.{name}", message, "rename the processor or the queue")
-        done |= made
+        done |= completed
     done.pop(_EVERY_QUEUE, None)
     return {**recipe, "processors": given | done}
 
 
 def _head(recipe: Values, name: str, values: Values, folder: str, notes: Notes) -> ProcessorSpec:
     """Return the processor that names an application, and report the problems of its keys."""
-    own = Notes()
-    (spec,) = build({**recipe, "processors": {name: values}}, folder, own).spec.processors
-    for problem in own.problems:
+    head_notes = Notes()
+    (spec,) = build({**recipe, "processors": {name: values}}, folder, head_notes).spec.processors
+    for problem in head_notes.problems:
         if problem.path.startswith(f"processors.{name}.") and not notes.problems:
             notes.add(problem.path.removeprefix("processors.."), problem.message, problem.remedy)
     return spec
 
 
 def _is_open(values: Values) -> bool:
+    """Return whether the source of a processor or recipe is an application to import."""
     source = values.get("source", {})
     return bool(source.keys() & _KEYS) and "snapshot" not in source
 
@@ -142,7 +145,9 @@ class _Merge:
     def __init__(self, recipe: Values, application: Application, notes: Notes) -> None:
         self._application = application
         self._notes = notes
-        self._pinned = {item.get("processor") for item in recipe.get("deployments", {}).values()}
+        self._pinned = {
+            deployment.get("processor") for deployment in recipe.get("deployments", {}).values()
+        }
         self._keys = self._read("source", application.keys)
         self.queues = {
             name: self._read(f"processors.{name}", values)
@@ -154,10 +159,10 @@ class _Merge:
 
     def _read(self, path: str, values: Values) -> dict[str, Any]:
         notes = Notes()
-        found: dict[str, Any] = read(PROCESSOR, tree_of(values), path, notes)
+        checked: dict[str, Any] = read(PROCESSOR, tree_of(values), path, notes)
         for problem in notes.problems:
             self._notes.add(problem.path, problem.message, problem.remedy)
-        return found
+        return checked
 
     def processors(self, declared: dict[str, Values]) -> dict[str, Values]:
         """Return all processors; the first declared one has the source."""
@@ -171,28 +176,28 @@ class _Merge:
         if head not in self.queues and OTHER_TASKS not in first.get("sockets", {}):
             shared = dict(declared.pop(head))  # it is no queue, so it stands for all of them
             for name, keys in shared.pop("sockets", {}).items():
-                if own := self._task_socket(f"processors.{head}", name, keys):
-                    moved.setdefault(self._homes[own], {})[name] = keys
-        found = {}
+                if task_socket := self._task_socket(f"processors.{head}", name, keys):
+                    moved.setdefault(self._homes[task_socket], {})[name] = keys
+        processors = {}
         for name in {**self.queues, **declared}:
             values = declared.get(name, {})
             start = {} if "source" in values and name != head else shared
             if name == BEAT_PROCESSOR:
                 start = {key: value for key, value in start.items() if key not in _SIZES}
             sockets = moved.get(name, {}) | values.get("sockets", {})
-            found[name] = self._processor(
+            processors[name] = self._processor(
                 name, _override(start, values) if name != head else values, sockets
             )
-        return found
+        return processors
 
     def _processor(self, name: str, declared: Values, sockets: Values) -> Values:
-        found = self.queues.get(name) or self._other_queue(name, declared)
+        discovered = self.queues.get(name) or self._other_queue(name, declared)
         if name in self._pinned:
-            found = {key: value for key, value in found.items() if key not in _SIZES}
-        merged = dict(found["sockets"])
+            discovered = {key: value for key, value in discovered.items() if key not in _SIZES}
+        merged = dict(discovered["sockets"])
         for socket, keys in sockets.items():
             merged[socket] = self._socket(name, socket, keys, merged.get(socket))
-        values = _override(_override(found, self._keys), declared)
+        values = _override(_override(discovered, self._keys), declared)
         if "container" in declared and "python" not in declared:
             values.pop("python", None)  # the image decides
         return values | {"sockets": merged, "source": self._keys.get("source", values["source"])}
@@ -208,26 +213,31 @@ class _Merge:
         like = max(self.queues.values(), key=lambda values: "scale" in values)
         return like | {"sockets": {OTHER_TASKS: like["sockets"][OTHER_TASKS]}}
 
-    def _socket(self, queue: str, name: str, keys: Values, found: Values | None) -> Values:
-        if found is None:
-            own = self._task_socket(f"processors.{queue}", name, keys)
-            home = self.queues[self._homes[own]]["sockets"][own] if own else {}
-            found = {key: value for key, value in home.items() if key in ("task", "rate")}
-            if own == name:
+    def _socket(self, queue: str, name: str, keys: Values, discovered: Values | None) -> Values:
+        if discovered is None:
+            task_socket = self._task_socket(f"processors.{queue}", name, keys)
+            home = (
+                self.queues[self._homes[task_socket]]["sockets"][task_socket] if task_socket else {}
+            )
+            discovered = {key: value for key, value in home.items() if key in ("task", "rate")}
+            if task_socket == name:
                 self._application.warn(
-                    f"{found['task']} is routed to {self._homes[own]}: {queue}.{name} gets only "
+                    f"{discovered['task']} is routed to {self._homes[task_socket]}: "
+                    f"{queue}.{name} gets only "
                     "the calls that are sent to its queue"
                 )
         replaced = TIMES if keys.keys() & TIMES else ()
-        return {key: value for key, value in found.items() if key not in replaced} | dict(keys)
+        return {key: value for key, value in discovered.items() if key not in replaced} | dict(keys)
 
     def _task_socket(self, path: str, name: str, keys: Values) -> str:
-        """Return the socket that the application has for the task of a declared one; report if there is none."""
-        own = name if name in self._homes else name_of(keys.get("task", name))
-        if own not in self._homes:
+        """Return the application's socket for the task of a declared one; report if it has none."""
+        socket = name if name in self._homes else name_of(keys.get("task", name))
+        if socket not in self._homes:
             message = f'the application has no task "{keys.get("task", name)}"'
-            self._notes.add(f"{path}.sockets.{name}", message, self._notes.hint(own, self._homes))
-        return own if own in self._homes else ""
+            self._notes.add(
+                f"{path}.sockets.{name}", message, self._notes.hint(socket, self._homes)
+            )
+        return socket if socket in self._homes else ""
 
 
 def _override(values: Values, other: Values) -> dict[str, Any]:

@@ -12,17 +12,17 @@ from flowctl.recipe.syntax.functions import Function, SyntaxProblem, functions
 
 def function_of(processor: ProcessorSpec, socket: SocketSpec, read: Read | None) -> Function | None:
     """Return the function of a socket, if its code can be read."""
-    if not (found := text_of(processor.source, read)):
+    if not (text_and_file := text_of(processor.source, read)):
         return None
     try:
-        module = functions(found[0], processor.source.module.partition(":")[2])
+        module = functions(text_and_file[0], processor.source.module.partition(":")[2])
     except SyntaxProblem:
         return None
     return module.find(socket.task)
 
 
 def join_arguments(socket: SocketSpec, function: Function | None) -> tuple[str, ...]:
-    """Return the arguments that a call needs if there are several: one value is not enough for it."""
+    """Return the arguments that a call needs if there are several, so that one value is too few."""
     if function is None or function.is_decorated or socket.wait_all:
         return ()
     needed = function.needs()
@@ -37,7 +37,7 @@ def unfed_arguments(spec: NetworkSpec, read: Read | None = None) -> dict[str, tu
     filled: dict[str, set[str]] = defaultdict(set)
     for plug in spec.plugs:
         filled[plug.target].add(plug.argument)
-    found: dict[str, tuple[str, ...]] = {}
+    unfed: dict[str, tuple[str, ...]] = {}
     for processor in spec.processors:
         for socket in processor.sockets:
             name = socket_name(processor.name, socket.name)
@@ -47,8 +47,8 @@ def unfed_arguments(spec: NetworkSpec, read: Read | None = None) -> dict[str, tu
             # A plug without an argument fills the first one.
             known = filled[name] | ({needed[0]} if needed and "" in filled[name] else set())
             if missing := tuple(argument for argument in needed if argument not in known):
-                found[name] = missing
-    return found
+                unfed[name] = missing
+    return unfed
 
 
 def unfed_text(socket: str, missing: tuple[str, ...]) -> str:
@@ -60,4 +60,5 @@ def unfed_text(socket: str, missing: tuple[str, ...]) -> str:
     'order.label needs the arguments price and weight, which no plug of the network fills'
     """
     names = " and ".join(missing)
-    return f"{socket} needs the argument{'s' * (len(missing) > 1)} {names}, which no plug of the network fills"
+    noun = "arguments" if len(missing) > 1 else "argument"
+    return f"{socket} needs the {noun} {names}, which no plug of the network fills"

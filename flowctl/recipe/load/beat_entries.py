@@ -56,10 +56,13 @@ def with_entries(
     declared: Mapping[str, Sockets],
     warn: Callable[[str], None],
 ) -> dict[str, dict[str, Any]]:
-    """Return the processors of an application with its entries; `declared` are the sockets in the recipe."""
+    """Return the processors of an application with its entries.
+
+    `declared` are the sockets in the recipe, by processor.
+    """
     sockets = {name: dict(values["sockets"]) for name, values in processors.items()}
     new = _place_declared(entries, declared, sockets, warn)
-    names = {name for own in declared.values() for name in own}
+    names = {name for processor_sockets in declared.values() for name in processor_sockets}
     former = [old for old in _schedules(applied) if not _is_scheduled(old, sockets)]
     taken = {(old.processor, old.name) for old in former}
     for entry, old in _candidates(new, former):
@@ -69,8 +72,8 @@ def with_entries(
             former.remove(old)
     for entry in new:
         used = {name for processor, name in taken if processor == entry.processor}
-        own = sockets[entry.processor]
-        own[_new_name(entry, own, used, names)] = entry.keys
+        processor_sockets = sockets[entry.processor]
+        processor_sockets[_new_name(entry, processor_sockets, used, names)] = entry.keys
     for old in _schedules(applied):
         if old.schedule.paused and CELERY in old.payload and not _is_scheduled(old, sockets):
             warn(
@@ -86,22 +89,26 @@ def _place_declared(
     sockets: Mapping[str, Sockets],
     warn: Callable[[str], None],
 ) -> list[BeatEntry]:
-    """Give entries the sockets whose payload in the recipe names them, as in exports; return the others."""
+    """Give entries the sockets whose payload in the recipe names them; return the other entries.
+
+    Exports have such payloads.
+    """
     left = list(entries)
-    free = [own for own in _declared_schedules(declared) if own.entry]
-    for entry, own in _candidates(entries, free):
-        if entry not in left or own not in free:
+    free = [scheduled for scheduled in _declared_schedules(declared) if scheduled.entry]
+    for entry, scheduled in _candidates(entries, free):
+        if entry not in left or scheduled not in free:
             continue
-        is_other_queue = own.processor in sockets and own.processor != entry.processor
-        if is_other_queue or not _may_use(entry, own.name, sockets[entry.processor]):
+        is_other_queue = scheduled.processor in sockets and scheduled.processor != entry.processor
+        if is_other_queue or not _may_use(entry, scheduled.name, sockets[entry.processor]):
             warn(
                 f'the entry "{entry.name}" of beat_schedule runs twice, because it cannot use '
-                f"{socket_name(own.processor, own.name)}; remove that schedule from the recipe"
+                f"{socket_name(scheduled.processor, scheduled.name)}; "
+                "remove that schedule from the recipe"
             )
         else:
-            sockets[entry.processor][own.name] = entry.keys
+            sockets[entry.processor][scheduled.name] = entry.keys
             left.remove(entry)
-        free.remove(own)
+        free.remove(scheduled)
     return left
 
 
@@ -146,6 +153,7 @@ def _may_be_same(entry: BeatEntry, old: _Applied) -> bool:
 
 
 def _likeness(entry: BeatEntry, old: _Applied) -> tuple[bool, ...]:
+    """Return the signs that a schedule belongs to an entry, the strongest first."""
     return (
         old.entry == entry.name,
         old.processor == entry.processor,

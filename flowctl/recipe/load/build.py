@@ -146,12 +146,15 @@ def _env_files(path: str, values: Values, folder: str, notes: Notes) -> Iterator
 
 
 def _env_file(values: Values, folder: str) -> EnvFile:
-    """Return a file with the name of its secret: `env-file` for .env, `env-file-api-prod` for api/.env.prod."""
+    """Return a file with the name of its secret.
+
+    That is `env-file` for .env, and `env-file-api-prod` for api/.env.prod.
+    """
     if "path" not in values:
         names = tuple(filter(None, values["shell"]))
         return EnvFile(path="", secret=values.get("secret", SHELL_SECRET), shell=names)
-    words = [word for word in re.findall("[A-Za-z0-9_]+", values["path"]) if word != "env"]
-    secret = values.get("secret") or f"env-file-{'-'.join(words)[-50:]}".rstrip("-")
+    parts = [part for part in re.findall("[A-Za-z0-9_]+", values["path"]) if part != "env"]
+    secret = values.get("secret") or f"env-file-{'-'.join(parts)[-50:]}".rstrip("-")
     return EnvFile(path=posixpath.normpath(posixpath.join(folder, values["path"])), secret=secret)
 
 
@@ -162,6 +165,7 @@ def plug_within(network: str, values: Values) -> PlugSpec:
 
 
 def _is_whole(plug: Values | None) -> bool:
+    """Return whether a plug has both its ends."""
     return plug is not None and {"from", "to"} <= plug.keys()
 
 
@@ -228,20 +232,20 @@ def _source(
         return no_source(processor)
     if not ("source" in values or notes.has(f"{path}.source") or notes.has(f"{path}.type")):
         notes.add(path, '"source" is missing', "source of the code")
-    found = dict(values.get("source", {}))
-    kind = next((kind for kind in _KINDS if kind.value in found), SourceKind.PATH)
+    fields = dict(values.get("source", {}))
+    kind = next((kind for kind in _KINDS if kind.value in fields), SourceKind.PATH)
     if kind is SourceKind.CODE:
-        found.setdefault("module", default_module(processor))
-    _check_code_keys(f"{path}.source", kind, found, notes)
-    for key in found.keys() & {"command", "exclude", "watch", "extras", "groups"}:
-        found[key] = tuple(word for word in found[key] if word is not None)
-    if kind is SourceKind.PROJECT or found.get("extras") or found.get("groups"):
-        found.setdefault("dependencies", sources.AUTO)
+        fields.setdefault("module", default_module(processor))
+    _check_code_keys(f"{path}.source", kind, fields, notes)
+    for key in fields.keys() & {"command", "exclude", "watch", "extras", "groups"}:
+        fields[key] = tuple(element for element in fields[key] if element is not None)
+    if kind is SourceKind.PROJECT or fields.get("extras") or fields.get("groups"):
+        fields.setdefault("dependencies", sources.AUTO)
     if kind is SourceKind.GIT:
-        found["url"] = found.pop("git")
-    elif (key := "project" if kind is SourceKind.PROJECT else "path") in found:
-        found[key] = posixpath.normpath(posixpath.join(folder, found[key]))
-    return Source(kind=kind, **found)
+        fields["url"] = fields.pop("git")
+    elif (key := "project" if kind is SourceKind.PROJECT else "path") in fields:
+        fields[key] = posixpath.normpath(posixpath.join(folder, fields[key]))
+    return Source(kind=kind, **fields)
 
 
 def _check_code_keys(path: str, kind: SourceKind, source: Values, notes: Notes) -> None:

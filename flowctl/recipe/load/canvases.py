@@ -76,10 +76,10 @@ def replace_keys(spec: ProcessorSpec, given: Values) -> str:
         del values["steps"]
     if "final" in texts:
         values["final"] = read(texts["final"])
-    found = expression_of(spec.name, spec.type, values, notes)
+    expression = expression_of(spec.name, spec.type, values, notes)
     if notes.problems:
         raise RecipeError(notes.in_order(), source=f"processor {spec.name}")
-    return found
+    return expression
 
 
 def _tree(path: str, type_: ProcessorType, values: Values, notes: Notes) -> Node:
@@ -99,19 +99,16 @@ def _tree(path: str, type_: ProcessorType, values: Values, notes: Notes) -> Node
 
 def _require_key(path: str, key: str, values: Values, notes: Notes) -> Any:
     if key not in values and not notes.has(f"{path}.{key}"):
-        notes.add(
-            path,
-            f'"{key}" is missing',
-            "write the socket that receives the results" * (key == "final"),
-        )
+        remedy = "write the socket that receives the results" if key == "final" else ""
+        notes.add(path, f'"{key}" is missing', remedy)
     return values.get(key)
 
 
-def _step(found: Any) -> Node:
+def _step(step: Any) -> Node:
     """Return a step; a nested list is a parallel."""
-    if isinstance(found, list | tuple):
-        return Parallel(branches=tuple(branch for branch in found if branch is not None))
-    return found  # type: ignore[no-any-return]
+    if isinstance(step, list | tuple):
+        return Parallel(branches=tuple(branch for branch in step if branch is not None))
+    return step  # type: ignore[no-any-return]
 
 
 def from_completion(processors: Sequence[ProcessorSpec], plug: PlugSpec) -> PlugSpec:
@@ -209,14 +206,17 @@ def _step_sockets(tree: Node) -> set[str]:
 
 
 def _reachable_canvases(name: str, inner: Mapping[str, set[str]]) -> set[str]:
-    """Return the canvases that a canvas calls, directly or indirectly; `inner` has the direct ones of each."""
-    seen: set[str] = set()
+    """Return the canvases that a canvas calls, directly or indirectly.
+
+    `inner` has those that each canvas calls directly.
+    """
+    reached: set[str] = set()
     waiting = [name]
     while waiting:
-        fresh = inner[waiting.pop()] - seen
-        seen |= fresh
+        fresh = inner[waiting.pop()] - reached
+        reached |= fresh
         waiting.extend(fresh)
-    return seen
+    return reached
 
 
 def rename_sockets(program: Node, names_: dict[str, str]) -> Node:

@@ -60,7 +60,7 @@ def _check_processor(processor: ProcessorSpec, notes: Notes) -> None:
         if is_code and socket.task and not is_function(socket.task):
             message = f'"{socket.task}" cannot be the name of a function'
             is_derived = socket.task == default_task(socket.name)
-            notes.add(f"{inner}.task", message, "write the key `task`" * is_derived)
+            notes.add(f"{inner}.task", message, "write the key `task`" if is_derived else "")
         if len(socket.tags) > MAX_TAGS:
             notes.add(f"{inner}.tags", f"has {len(socket.tags):,} tags, the limit is {MAX_TAGS}")
         if socket.retry:
@@ -127,7 +127,7 @@ def _check_retry(path: str, retry: Retry, notes: Notes) -> None:
 
 
 def _check_container(path: str, processor: ProcessorSpec, notes: Notes) -> None:
-    """Report a container without an image, and settings that only code outside of a container can have."""
+    """Report a container without an image, and settings that do not apply in a container."""
     container = processor.container
     if container == Container() or notes.has(f"{path}.container"):
         return

@@ -29,7 +29,7 @@ class Comments:
     @classmethod
     def of(cls, spec: NetworkSpec) -> Comments:
         """Return the comments of a network, without those of objects that it no longer has."""
-        found = cls()
+        comments = cls()
         names = {f"plugs[{plug_name(plug)}]": n for n, plug in enumerate(spec.plugs)}
         processors = {processor.name for processor in spec.processors}
         for comment in spec.comments:
@@ -38,9 +38,13 @@ class Comments:
                 path = f"plugs[{names[path]}]" if path in names else ""
             elif path.startswith("processors."):
                 path = path if path.split(".")[1] in processors else ""
-            if path:
-                (found.beside if comment.beside else found.above)(path, comment.text)
-        return found
+            if not path:
+                continue
+            if comment.beside:
+                comments.beside(path, comment.text)
+            else:
+                comments.above(path, comment.text)
+        return comments
 
     def above(self, path: str, text: str) -> None:
         """Add a line above a key or item."""
@@ -60,21 +64,21 @@ class Comments:
         starts = set(places.values())
         above = _by_line(self._above, places)
         beside = _by_line(self._beside, places)
-        found: list[str] = []
+        commented: list[str] = []
         for number, line in enumerate(lines, 1):
             indent = line[: len(line) - len(line.lstrip())]
-            found += [f"{indent}# {text}".rstrip() for text in above[number]]
+            commented += [f"{indent}# {text}".rstrip() for text in above[number]]
             following = "".join(lines[number : number + 1])
             is_text = number + 1 not in starts and not line.endswith(_BLOCKS)
             if line.endswith(",") or (following and is_text):  # the value continues there
-                found += [f"{indent}# {text}" for text in beside[number]]
-                found.append(line)
+                commented += [f"{indent}# {text}" for text in beside[number]]
+                commented.append(line)
+            elif beside[number]:
+                commented.append(f"{line}  # {'; '.join(beside[number])}")
             else:
-                found.append(
-                    "  # ".join([line, *(["; ".join(beside[number])] * bool(beside[number]))])
-                )
-        found += [f"# {text}".rstrip() for text in above[places[END]]]
-        return "".join(f"{line}\n" for line in found)
+                commented.append(line)
+        commented += [f"# {text}".rstrip() for text in above[places[END]]]
+        return "".join(f"{line}\n" for line in commented)
 
 
 def _line(text: str) -> str:
@@ -96,9 +100,9 @@ def places_in(node: Node, path: str = "") -> Iterator[tuple[str, int]]:
 
 
 def _by_line(comments: dict[str, list[str]], places: dict[str, int]) -> dict[int, list[str]]:
-    found = defaultdict[int, list[str]](list)
+    texts_by_line = defaultdict[int, list[str]](list)
     for path, texts in comments.items():
         while path and path not in places:
             path = path[: max(path.rfind("."), path.rfind("["), 0)]
-        found[places.get(path, 1)] += texts
-    return found
+        texts_by_line[places.get(path, 1)] += texts
+    return texts_by_line

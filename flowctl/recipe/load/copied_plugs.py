@@ -33,7 +33,7 @@ def wait_all_sockets(processors: Iterable[ProcessorSpec]) -> set[str]:
 
 
 class KeptNames:
-    """The names of the plugs that the database contains; `waiting` are the sockets with `wait: all`."""
+    """The names of the plugs in the database; `waiting` are the sockets with `wait: all`."""
 
     def __init__(self, present: Iterable[PlugSpec], waiting: Collection[str]) -> None:
         self._waiting = waiting
@@ -42,7 +42,10 @@ class KeptNames:
             self._names[_ends(plug)].append(plug_name(plug))
 
     def carrier(self, plug: PlugSpec, declared: str) -> PlugSpec:
-        """Return a plug that carries out the declared one; if there are several, its name ends with its source."""
+        """Return a plug that carries out the declared one, with the name that it keeps.
+
+        If several do so, the name of each ends with its source.
+        """
         if plug_name(plug) == declared or not (plug.gather or plug.target in self._waiting):
             return plug
         return structs.replace(
@@ -50,7 +53,9 @@ class KeptNames:
         )
 
     def copies(self, plugs: Mapping[str, Sequence[PlugSpec]]) -> dict[str, list[PlugSpec]]:
-        """Return the copied plugs of each processor that stands for a network; their names begin with its name.
+        """Return the copied plugs of each processor that stands for a network.
+
+        Their names begin with the name of that processor.
 
         If a renamed processor has kept such a name, the one that took its place gets a number, as
         in `vat-2-`.
@@ -61,14 +66,17 @@ class KeptNames:
             for group in self._groups(copied)
         ]
         taken = {name for _, _, names in groups for name in names}
-        found: dict[str, list[PlugSpec]] = {user: [] for user in plugs}
+        named: dict[str, list[PlugSpec]] = {user: [] for user in plugs}
         for user, group, kept in groups:
             names = zip(group, kept or _free(user, group, taken), strict=True)
-            found[user] += [structs.replace(plug, name=name) for plug, name in names]
-        return found
+            named[user] += [structs.replace(plug, name=name) for plug, name in names]
+        return named
 
     def _groups(self, plugs: Sequence[PlugSpec]) -> list[list[PlugSpec]]:
-        """Group the plugs to each socket with `wait: all`: they need one prefix, to stay in the order of the arguments."""
+        """Group the plugs to each socket with `wait: all`.
+
+        They need one prefix, to stay in the order of the arguments.
+        """
         groups = defaultdict[str | int, list[PlugSpec]](list)
         for index, plug in enumerate(plugs):
             groups[plug.target if plug.target in self._waiting else index].append(plug)
@@ -86,21 +94,21 @@ class KeptNames:
 
     def _prefix(self, user: str, group: Sequence[PlugSpec]) -> str:
         """Return the name that `user` had when these plugs were made; empty if all are new."""
-        found = Counter[str]()
+        counts = Counter[str]()
         for plug in group:
             pattern = rf"([^.]+){re.escape(plug.name.removeprefix(user))}"
             matches = (re.fullmatch(pattern, name) for name in self._names[_ends(plug)])
-            found.update(match[1] for match in matches if match)
-        return max(found, key=lambda name: (found[name], name == user, -len(name)), default="")
+            counts.update(match[1] for match in matches if match)
+        return max(counts, key=lambda name: (counts[name], name == user, -len(name)), default="")
 
     def _find(self, plug: PlugSpec, pattern: str) -> str:
-        """Return the name of a present plug with the same ends that matches; each is returned only once."""
+        """Return the matching name of a present plug with the same ends; each name only once."""
         names = self._names[_ends(plug)]
         matching = [name for name in names if re.fullmatch(pattern, name)]
-        found = plug.name if plug.name in names else min(matching, key=len, default="")
-        if found:
-            names.remove(found)
-        return found
+        kept = plug.name if plug.name in names else min(matching, key=len, default="")
+        if kept:
+            names.remove(kept)
+        return kept
 
 
 def _ends(plug: PlugSpec) -> _Ends:

@@ -28,7 +28,10 @@ class Ways:
             self._inbound[plug.target].append(plug)
 
     def after(self, starts: Iterable[str], *, requests: bool = True) -> set[str]:
-        """Return these sockets and all that follow, also or not over the plugs for requests of approvals."""
+        """Return these sockets and all that follow them.
+
+        With `requests`, the plugs for requests of approvals are followed too.
+        """
         edges = defaultdict[str, set[str]](set, {"": set(starts)})
         for plug in self._plugs:
             if requests or plug.kind is not PlugKind.REQUEST:
@@ -37,15 +40,17 @@ class Ways:
 
     def requested(self, sockets: Collection[str]) -> set[str]:
         """Return the sockets that receive the requests of the approvals among these."""
-        asking = (plug for plug in self._plugs if plug.kind is PlugKind.REQUEST)
-        return {plug.target for plug in asking if plug.source in sockets}
+        request_plugs = (plug for plug in self._plugs if plug.kind is PlugKind.REQUEST)
+        return {plug.target for plug in request_plugs if plug.source in sockets}
 
     def running(self, starts: Iterable[str]) -> set[str]:
-        """Return the sockets that can run if only these receive values: a join needs all its inputs."""
-        found = set(starts)
-        while fresh := {name for name in self._inbound.keys() - found if self._runs(name, found)}:
-            found |= fresh
-        return found
+        """Return the sockets that can run if only these get values; a join needs all its inputs."""
+        runnable = set(starts)
+        while fresh := {
+            name for name in self._inbound.keys() - runnable if self._runs(name, runnable)
+        }:
+            runnable |= fresh
+        return runnable
 
     def _runs(self, socket: str, running: Collection[str]) -> bool:
         filled = defaultdict[str, bool](bool)
@@ -84,7 +89,10 @@ class Crossing:
             return (
                 f"in network {self.network}, lead the requests to sockets that results do not pass"
             )
-        twice = f"use the network twice, with one processor `{{network: {self.network}}}` for each entry"
+        twice = (
+            "use the network twice, with one processor "
+            f"`{{network: {self.network}}}` for each entry"
+        )
         return f"{twice}; or write the same plug from each entry, to receive the values of all"
 
 

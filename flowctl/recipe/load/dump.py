@@ -118,7 +118,11 @@ class _Dumper(_BASE):  # type: ignore[misc]  # the base is C or Python, whicheve
 def _write_text(dumper: Any, text: str) -> Any:
     is_block = "\n" in text and all(_fits_block(line) for line in text.split("\n"))
     is_odd = blank_in_key(text) or blank_after_colon(text)
-    style = "|" if is_block else "'" if is_odd else None
+    style: str | None = None
+    if is_block:
+        style = "|"
+    elif is_odd:
+        style = "'"
     return dumper.represent_scalar(_TEXT_TAG, text, style=style)
 
 
@@ -280,30 +284,28 @@ def _socket(spec: SocketSpec) -> Any:
         **(_inline(spec.inline) if spec.inline else {}),
     }
     is_short = not values.keys() - {"task"}
-    return spec.task or _Flow() if is_short else _Flow(_in_order(SOCKET_KEYS, values))
+    if is_short:
+        return spec.task or _Flow()
+    return _Flow(_in_order(SOCKET_KEYS, values))
 
 
 def _schemas(spec: SocketSpec) -> dict[str, Any]:
-    found = {name: json.loads(text) for name, text in spec.schemas.items()}
-    whole = {"schema": found.pop("")} if "" in found else {}
-    arguments = {name: _Flow({"schema": schema}) for name, schema in found.items()}
+    schemas = {name: json.loads(text) for name, text in spec.schemas.items()}
+    whole = {"schema": schemas.pop("")} if "" in schemas else {}
+    arguments = {name: _Flow({"schema": schema}) for name, schema in schemas.items()}
     return {**whole, **_unless_empty("arguments", _Flow(arguments))}
 
 
-def _inline(found: Inline) -> dict[str, Any]:
-    is_json = found.kind is InlineKind.JSON
-    return {found.kind.value: json.loads(found.text) if is_json else found.text}
+def _inline(inline: Inline) -> dict[str, Any]:
+    is_json = inline.kind is InlineKind.JSON
+    return {inline.kind.value: json.loads(inline.text) if is_json else inline.text}
 
 
 def _plug(plug: PlugSpec) -> Any:
     is_named = plug.name != plug_name(structs.replace(plug, name=""))
     values = _keys(plug if is_named else structs.replace(plug, name=""))
-    if plug.kind not in (PlugKind.RESULT, PlugKind.ERROR) or values.keys() - {
-        "from",
-        "to",
-        "on",
-        "route",
-    }:
+    fits_arrow = values.keys() <= {"from", "to", "on", "route"}
+    if plug.kind not in (PlugKind.RESULT, PlugKind.ERROR) or not fits_arrow:
         return _Flow(values)
     source = f"{plug.source}:{plug.route}" if plug.route else plug.source
     return f"{source} {'!>' if plug.kind is PlugKind.ERROR else '->'} {plug.target}"

@@ -89,7 +89,7 @@ class OpenSockets:
         return list(dict.fromkeys(short_name_of(socket) for socket in known))
 
     def exit_sockets(self, socket: str, kind: PlugKind = PlugKind.RESULT) -> list[str]:
-        """Return the sockets whose outcomes of a kind leave the network, for values that came to `socket`.
+        """Return the sockets at which outcomes of a kind leave, for values that came to `socket`.
 
         From an entry this is everything that follows, from an exit only the socket itself. What
         follows from the request of an approval is no result or rejection, since the value still
@@ -111,7 +111,7 @@ class OpenSockets:
     def strangers(
         self, entry: str, kind: PlugKind, others: Collection[str], shared: Collection[str]
     ) -> Iterator[tuple[str, str]]:
-        """Yield each exit of an entry with an origin of values that leave there without having passed the entry.
+        """Yield each exit of an entry with each origin whose values reach it but not the entry.
 
         The origins are the entries `others`, and the sockets that receive requests. Values of the
         entries `shared` are expected, too. A value that a join combines with one of the entry has
@@ -145,7 +145,7 @@ class Part:
     def processors(self, present: Mapping[str, ProcessorSpec]) -> Iterator[ProcessorSpec]:
         """Yield the copies; `present` are those that the database contains."""
         names: dict[str, str] = {
-            socket_name(processor.name, socket.name): self._here(
+            socket_name(processor.name, socket.name): self._copied_name(
                 socket_name(processor.name, socket.name)
             )
             for processor in self._processors
@@ -153,7 +153,7 @@ class Part:
         }
         for spec in self._processors:
             canvas = write(rename_sockets(read(spec.canvas), names)) if spec.canvas else ""
-            copy = with_name(structs.replace(spec, canvas=canvas), self._here(spec.name))
+            copy = with_name(structs.replace(spec, canvas=canvas), self._copied_name(spec.name))
             yield structs.replace(
                 copy,
                 # Scheduled calls belong to the network itself: each copy would repeat them.
@@ -178,14 +178,17 @@ class Part:
         for plug in self._plugs:
             yield structs.replace(
                 plug,
-                source=self._here(plug.source),
-                target=self._here(plug.target),
-                gather=plug.gather and self._here(plug.gather),
+                source=self._copied_name(plug.source),
+                target=self._copied_name(plug.target),
+                gather=plug.gather and self._copied_name(plug.gather),
                 name=self._plug_name(plug, is_argument=plug.target in waiting),
             )
 
     def _plug_name(self, plug: PlugSpec, *, is_argument: bool) -> str:
-        """Return the name of a copied plug, from which `naming.named_target` derives what functions call it."""
+        """Return the name of a copied plug.
+
+        `naming.named_target` derives from it what functions call the plug.
+        """
         name = plug_name(plug)
         # The name of a plug that gathers may begin with a former name of its source.
         source = (
@@ -195,46 +198,49 @@ class Part:
         )
         # A socket that waits for all its plugs receives the values in the order of their names.
         if is_argument or name.startswith(f"{source}-"):
-            return self._here(name)
+            return self._copied_name(name)
         route = f"-{plug.route}" if plug.route else ""
-        return f"{self._here(plug.source)}{route}-{name}"
+        return f"{self._copied_name(plug.source)}{route}-{name}"
 
     def name_sockets(self) -> dict[str, str]:
-        """Give each open socket one name that plugs can use, and return the copied sockets by these names.
+        """Give each open socket one name for plugs, and return the copied sockets by these names.
 
         It is the name in the recipe, or that of the socket. If others have the same one, it begins
         with the processor.
         """
-        names = {socket: word for word, socket in self.user.open_sockets.items()}
+        names = {socket: alias for alias, socket in self.user.open_sockets.items()}
         for socket in (*self._open.entries, *self._open.exits):
-            word = short_name_of(socket)
-            is_clear = self._open.find_sockets(word, self.user.open_sockets) == [socket]
-            names.setdefault(socket, word if is_clear else socket.replace(".", "-"))
-        chosen = {word: socket for socket, word in names.items()}
+            alias = short_name_of(socket)
+            is_clear = self._open.find_sockets(alias, self.user.open_sockets) == [socket]
+            names.setdefault(socket, alias if is_clear else socket.replace(".", "-"))
+        chosen = {alias: socket for socket, alias in names.items()}
         self.user = structs.replace(self.user, open_sockets=chosen)
         return {
-            socket_name(self.user.name, word): self._here(socket) for word, socket in chosen.items()
+            socket_name(self.user.name, alias): self._copied_name(socket)
+            for alias, socket in chosen.items()
         }
 
     def entries(self) -> dict[str, str]:
         """Return the copied sockets that values enter by, by their names for plugs."""
-        inside = {self._here(socket) for socket in self._open.entries}
+        inside = {self._copied_name(socket) for socket in self._open.entries}
         return {name: socket for name, socket in self.name_sockets().items() if socket in inside}
 
-    def _here(self, name: str) -> str:
+    def _copied_name(self, name: str) -> str:
+        """Return the name that a processor, socket or plug has in the copy."""
         return f"{self.user.name}-{name}"
 
     def find(self, end: str, path: str, notes: Notes) -> str:
-        """Return the open socket that the end of a plug means; report if there is not exactly one."""
+        """Return the open socket that a plug's end means; report if there is not exactly one."""
         name = short_name_of(reference_to(end))
-        found = self._open.find_sockets(name, self.user.open_sockets)
-        if len(found) == 1:
-            return found[0]
-        if found:
+        candidates = self._open.find_sockets(name, self.user.open_sockets)
+        if len(candidates) == 1:
+            return candidates[0]
+        if candidates:
             message = (
-                f'network {self._network} has several open sockets "{name}": {", ".join(found)}'
+                f'network {self._network} has several open sockets "{name}": '
+                f"{', '.join(candidates)}"
             )
-            remedy = f"choose one: {self.user.name}: {{open_sockets: {{{name}: {found[0]}}}}}"
+            remedy = f"choose one: {self.user.name}: {{open_sockets: {{{name}: {candidates[0]}}}}}"
         else:
             target = self.user.open_sockets.get(name, name)
             message = f'network {self._network} has no open socket "{target}"'
@@ -243,41 +249,48 @@ class Part:
         return ""
 
     def target(self, end: str, path: str, notes: Notes) -> str:
-        """Return the copied socket that a plug leads to; empty if there is none, which is reported."""
-        found = self.find(end, path, notes)
-        if found and found not in self._open.entries:
+        """Return the copied socket that a plug leads to; if none, report that and return ""."""
+        socket = self.find(end, path, notes)
+        if socket and socket not in self._open.entries:
             message = (
-                f"{found} of network {self._network} receives values only from its own network"
+                f"{socket} of network {self._network} receives values only from its own network"
             )
             notes.add(path, message, f"its entries are {', '.join(self._open.entries)}")
             return ""
-        return found and self._here(found)
+        return socket and self._copied_name(socket)
 
     def sources(self, plug: PlugSpec, path: str, notes: Notes) -> list[str]:
         """Return the copied sockets that a plug leaves from; report if there are none."""
         start = self.find(plug.source, path, notes)
-        found = self._open.exit_sockets(start, plug.kind) if start else []
-        if start and not found:
+        exit_sockets = self._open.exit_sockets(start, plug.kind) if start else []
+        if start and not exit_sockets:
             message = f"no {plug.kind} leaves network {self._network} after {start}"
             notes.add(path, message, "plugs inside that network take them all")
-        return [self._here(name) for name in found]
+        return [self._copied_name(name) for name in exit_sockets]
 
     def entry(self, end: str) -> str:
-        """Return the entry that the end of a plug means, by its name in its network; empty if it is none."""
+        """Return the entry that a plug's end means, as named in its network; else empty."""
         name = short_name_of(reference_to(end))
-        found = self._open.find_sockets(name, self.user.open_sockets)
-        is_entry = processor_of(reference_to(end)) == self.user.name and len(found) == 1
-        return found[0] if is_entry and found[0] in self._open.entries else ""
+        candidates = self._open.find_sockets(name, self.user.open_sockets)
+        is_entry = processor_of(reference_to(end)) == self.user.name and len(candidates) == 1
+        return candidates[0] if is_entry and candidates[0] in self._open.entries else ""
 
     def used_entries(self, plugs: Sequence[PlugSpec], outside: Collection[str]) -> set[str]:
-        """Return the entries that plugs name, and those whose copies are among the sockets `outside`."""
+        """Return the entries that plugs name, and those whose copies are in `outside`."""
         named = {self.entry(end) for plug in plugs for end in (plug.source, plug.target)}
-        return {name for name in self._open.entries if name in named or self._here(name) in outside}
+        return {
+            name
+            for name in self._open.entries
+            if name in named or self._copied_name(name) in outside
+        }
 
     def crossings(
         self, plugs: Sequence[PlugSpec], used: Collection[str], waiting: Collection[str]
     ) -> Iterator[Crossing]:
-        """Yield the plugs from entries that would receive other values; `waiting` have `wait: all`."""
+        """Yield the plugs from entries that would receive other values.
+
+        `waiting` are the sockets with `wait: all`.
+        """
         leaving = [(plug, entry) for plug in plugs if (entry := self.entry(plug.source))]
         for plug, entry in leaving:
             equal = [name for other, name in leaving if effect(other) == effect(plug)]
@@ -288,7 +301,10 @@ class Part:
 
 
 def _concurrency(spec: ProcessorSpec, present: ProcessorSpec | None) -> int:
-    """Return the concurrency of a copy: what users or the scheduler set, until that of the original changes."""
+    """Return the concurrency of a copy.
+
+    It keeps what users or the scheduler set, until the concurrency of the original changes.
+    """
     if present is None or present.original is None:
         return spec.concurrency
     if spec.scale:
@@ -308,7 +324,7 @@ def expand_networks(
     plug_paths: Sequence[str] = (),
     present: NetworkSpec | None = None,
 ) -> NetworkSpec:
-    """Return a declared network with the copies of the networks that it uses; report what prevents it.
+    """Return a declared network with copies of the networks that it uses; report what prevents it.
 
     `plug_paths` are the paths of its plugs, and `present` is the network in the database, with its
     copies.
@@ -333,29 +349,32 @@ def expand_networks(
         ]
         if ends:
             outer[ends[0]].append(plug)
-        made = carriers(path, plug, parts, notes)
-        made = [carrier for carrier in made if plug_name(carrier) not in repeated]
-        placed += [(path, kept.carrier(carrier, plug_name(plug))) for carrier in made]
+        plug_carriers = carriers(path, plug, parts, notes)
+        plug_carriers = [carrier for carrier in plug_carriers if plug_name(carrier) not in repeated]
+        placed += [(path, kept.carrier(carrier, plug_name(plug))) for carrier in plug_carriers]
     _check_names(spec, copies, notes)
     if notes.problems:
         return spec
     for name, plugs in kept.copies({name: [*part.plugs()] for name, part in parts.items()}).items():
         placed += [(f"processors.{name}.network", plug) for plug in plugs]
-    own = [
+    declared = [
         structs.replace(processor, wiring=tuple(sorted(outer[processor.name], key=plug_name)))
         for processor in spec.processors
     ]
-    found = structs.replace(
-        spec, processors=(*own, *copies), plugs=tuple(plug for _, plug in placed)
+    expanded = structs.replace(
+        spec, processors=(*declared, *copies), plugs=tuple(plug for _, plug in placed)
     )
-    check(found, notes, plug_paths=[path for path, _ in placed])
-    return in_order(found)
+    check(expanded, notes, plug_paths=[path for path, _ in placed])
+    return in_order(expanded)
 
 
 def _repeated_carriers(
     plugs: Sequence[PlugSpec], parts: Mapping[str, Part], waiting: Collection[str]
 ) -> set[str]:
-    """Return the names of the carriers that would deliver a value twice: equal plugs from entries share an exit."""
+    """Return the names of the carriers that would deliver a value twice.
+
+    That happens if equal plugs from several entries share an exit.
+    """
     names = defaultdict[tuple[str, bytes], list[str]](list)
     for plug in plugs:
         part = parts.get(processor_of(plug.source))
@@ -372,17 +391,17 @@ def _repeated_carriers(
 def find_crossings(
     spec: NetworkSpec, networks: Networks, outside: Collection[str] = ()
 ) -> Iterator[tuple[str, Crossing]]:
-    """Yield the crossings of a declared network and of those in it, each with the processor that contains it.
+    """Yield the crossings of a declared network and of those in it, each with its processor.
 
     `outside` are its entries that a network around it uses.
     """
     waiting = wait_all_sockets(spec.processors)
     for name, part in parts_of(spec, networks, Notes()).items():
         used = part.used_entries(spec.plugs, outside)
-        yield from ((name, found) for found in part.crossings(spec.plugs, used, waiting))
+        yield from ((name, crossing) for crossing in part.crossings(spec.plugs, used, waiting))
         if inner := networks(part.user.network):
             deeper = find_crossings(declared_spec(inner), networks, used)
-            yield from ((name, found) for _, found in deeper)
+            yield from ((name, crossing) for _, crossing in deeper)
 
 
 def check_crossings(
@@ -399,24 +418,25 @@ def check_crossings(
 
 
 def new_crossings(spec: NetworkSpec, networks: Networks, present: NetworkSpec) -> list[Crossing]:
-    """Return the crossings of a declared network that `present`, with its copies, does not have already."""
+    """Return the crossings of a declared network that `present`, with its copies, does not have."""
 
     def copied(user: str, crossing: Crossing) -> tuple[str, str, str]:
         return crossing.plug.kind, f"{user}-{crossing.origin}", f"{user}-{crossing.exit}"
 
-    if not (found := list(find_crossings(spec, networks))):
+    if not (crossings := list(find_crossings(spec, networks))):
         return []
     # `networks` may have changed since, so the ways must be in the present copies, too.
     ways = Ways(present.processors, present.plugs)
-    before = [copied(*item) for item in find_crossings(declared_spec(present), networks)]
+    present_crossings = find_crossings(declared_spec(present), networks)
+    before = [copied(user, crossing) for user, crossing in present_crossings]
     known = Counter(key for key in before if key[2] in ways.after([key[1]]))
-    new = Counter(copied(*item) for item in found) - known
-    return [crossing for user, crossing in found if copied(user, crossing) in new]
+    new = Counter(copied(user, crossing) for user, crossing in crossings) - known
+    return [crossing for user, crossing in crossings if copied(user, crossing) in new]
 
 
 def parts_of(spec: NetworkSpec, networks: Networks, notes: Notes) -> dict[str, Part]:
     """Return the copy of each network that a network uses."""
-    found = {}
+    parts = {}
     for user in spec.processors:
         path = f"processors.{user.name}.network"
         if not user.network:
@@ -424,15 +444,15 @@ def parts_of(spec: NetworkSpec, networks: Networks, notes: Notes) -> dict[str, P
         if loop := _loop(spec.name, user.network, networks):
             notes.add(path, f"network {spec.name} would contain itself: {' -> '.join(loop)}")
         elif network := networks(user.network):
-            found[user.name] = Part(user, network)
+            parts[user.name] = Part(user, network)
         else:
             message = f'there is no network "{user.network}"'
             notes.add(path, message, f"apply network {user.network} first")
-    return found
+    return parts
 
 
 def _loop(network: str, used: str, networks: Networks) -> list[str]:
-    """Return the networks on the way from one back to itself, over those that it uses; empty if there is none."""
+    """Return the chain of used networks that leads back to `network`; empty if there is none."""
     ways = {used: [network, used]}
     waiting = [used]
     while waiting:
@@ -448,7 +468,7 @@ def _loop(network: str, used: str, networks: Networks) -> list[str]:
 
 
 def carriers(path: str, plug: PlugSpec, parts: Mapping[str, Part], notes: Notes) -> list[PlugSpec]:
-    """Return the plugs that carry out a declared one: several if results leave a network in several places."""
+    """Return the plugs that carry out a declared one: one for each exit that results leave by."""
     begin, end, start = (
         parts.get(processor_of(name)) for name in (plug.source, plug.target, plug.gather)
     )
@@ -483,7 +503,7 @@ def _check_names(spec: NetworkSpec, copies: Sequence[ProcessorSpec], notes: Note
 
 
 def with_copies(declared: Networks) -> Networks:
-    """Return a function that returns networks with their copies of others, from one for declared networks."""
+    """Wrap a lookup of declared networks, so that they contain their copies of others."""
     known: dict[str, NetworkSpec | None] = {}
 
     def find(name: str) -> NetworkSpec | None:
@@ -497,7 +517,7 @@ def with_copies(declared: Networks) -> Networks:
 
 
 def entry(spec: NetworkSpec, name: str) -> tuple[str, tuple[str, ...]] | None:
-    """Return the copied socket that values for an open socket enter by, and those whose results leave.
+    """Return the copied socket that values for an open socket enter by, and their exits.
 
     `spec` contains the copies. None if the processor in `name` does not stand for a network.
 
@@ -505,19 +525,24 @@ def entry(spec: NetworkSpec, name: str) -> tuple[str, tuple[str, ...]] | None:
         NotFound: that network has no entry of this name, or several.
     """
     user = next(
-        (item for item in spec.processors if item.name == processor_of(SocketName(name))), None
+        (
+            processor
+            for processor in spec.processors
+            if processor.name == processor_of(SocketName(name))
+        ),
+        None,
     )
     if user is None or not user.network:
         return None
     sockets = _copied_sockets(spec, user.name)
-    own = short_name_of(SocketName(name))
-    others = {word: f"{user.name}-{socket}" for word, socket in user.open_sockets.items()}
-    found = sockets.find_sockets(own, others) if own else sockets.entries
-    found = [socket for socket in found if socket in sockets.entries]
-    if len(found) != 1:
-        known = ", ".join(socket_name(user.name, word) for word in sockets.names())
+    short_name = short_name_of(SocketName(name))
+    others = {alias: f"{user.name}-{socket}" for alias, socket in user.open_sockets.items()}
+    candidates = sockets.find_sockets(short_name, others) if short_name else sockets.entries
+    candidates = [socket for socket in candidates if socket in sockets.entries]
+    if len(candidates) != 1:
+        known = ", ".join(socket_name(user.name, alias) for alias in sockets.names())
         raise NotFound("socket", name, remedy=f"open sockets of network {user.network}: {known}")
-    return found[0], tuple(sockets.exit_sockets(found[0]))
+    return candidates[0], tuple(sockets.exit_sockets(candidates[0]))
 
 
 def exits(spec: NetworkSpec, socket: SocketReference) -> tuple[str, ...] | None:
@@ -525,7 +550,9 @@ def exits(spec: NetworkSpec, socket: SocketReference) -> tuple[str, ...] | None:
 
     None if values do not enter such a network by it.
     """
-    copy = next((item for item in spec.processors if item.name == processor_of(socket)), None)
+    copy = next(
+        (processor for processor in spec.processors if processor.name == processor_of(socket)), None
+    )
     if copy is None or copy.original is None:
         return None
     sockets = _copied_sockets(spec, copy.original.user)
@@ -534,7 +561,11 @@ def exits(spec: NetworkSpec, socket: SocketReference) -> tuple[str, ...] | None:
 
 def _copied_sockets(spec: NetworkSpec, user: str) -> OpenSockets:
     """Return the open sockets of the copies that work for the processor `user`."""
-    copies = [item for item in spec.processors if item.original and item.original.user == user]
+    copies = [
+        processor
+        for processor in spec.processors
+        if processor.original and processor.original.user == user
+    ]
     inside = {copy.name for copy in copies}
     plugs = [
         plug

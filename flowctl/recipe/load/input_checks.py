@@ -1,4 +1,4 @@
-"""Checks the input of a call against the schemas of its socket, for workers and the HTTP API. Pure."""
+"""Checks the input of a call against its socket's schemas, for workers and the HTTP API. Pure."""
 
 from __future__ import annotations
 
@@ -41,9 +41,9 @@ def violations(spec: SocketSpec, values: Mapping[str, Any]) -> list[Violation]:
     ]
 
 
-def schema_failure(found: Sequence[Violation]) -> Failure:
+def schema_failure(all_violations: Sequence[Violation]) -> Failure:
     """Return the failure of a call whose input has these violations."""
-    shown = "; ".join(map(str, found[:_MAX_VIOLATIONS]))
-    more = len(found) - _MAX_VIOLATIONS
+    shown = "; ".join(map(str, all_violations[:_MAX_VIOLATIONS]))
+    more = len(all_violations) - _MAX_VIOLATIONS
     message = shown + (f"; and {more} more" if more > 0 else "")
-    return Failure(type="schema", message=message, details=msgspec.to_builtins(found))
+    return Failure(type="schema", message=message, details=msgspec.to_builtins(all_violations))

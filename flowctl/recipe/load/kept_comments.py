@@ -31,16 +31,16 @@ class _FoundComment(Struct, frozen=True):
 
 def with_comments(spec: NetworkSpec, text: str) -> NetworkSpec:
     """Return the network of a valid recipe with the comments in its text."""
-    if not (found := _comments(spec, text)):
+    if not (comments := _comments(spec, text)):
         return spec
     # As an export writes them, so that reading an export changes nothing.
-    written = dump(structs.replace(spec, comments=found))
+    written = dump(structs.replace(spec, comments=comments))
     return structs.replace(spec, comments=_comments(spec, written))
 
 
 def _comments(spec: NetworkSpec, text: str) -> tuple[Comment, ...]:
-    found = list(_scan(text)) if "#" in text else []
-    if not found:
+    comments = list(_scan(text)) if "#" in text else []
+    if not comments:
         return ()
     node = compose(text.removeprefix("\ufeff"), Notes())
     paths: dict[int, str] = {}
@@ -53,12 +53,12 @@ def _comments(spec: NetworkSpec, text: str) -> tuple[Comment, ...]:
         step = -1 if comment.beside else 1
         lines = range(comment.line, 0 if comment.beside else last + 1, step)
         path = next((paths[line] for line in lines if line in paths), END)
-        item = path.partition("]")[0] + "]"
-        return names.get(item, path)
+        item_path = path.partition("]")[0] + "]"
+        return names.get(item_path, path)
 
     return tuple(
         Comment(path=path_of(comment), text=comment.text, beside=comment.beside)
-        for comment in found
+        for comment in comments
     )
 
 
@@ -66,12 +66,12 @@ def _names_of_plugs(spec: NetworkSpec, node: Node) -> dict[str, str]:
     """Return the path with the name of each plug, by the path with its number."""
     entries = node.entries if isinstance(node, MappingNode) else ()
     value = next((entry.value for entry in entries if entry.key == "plugs"), None)
-    found = {}
+    paths = {}
     for number, item in enumerate(value.items if isinstance(value, Listing) else ()):
         plug = plug_within(spec.name, read(PLUG, item, "", Notes()))
         name = plug_name(canvases.from_completion(spec.processors, plug))
-        found[f"plugs[{number}]"] = f"plugs[{name}]"
-    return found
+        paths[f"plugs[{number}]"] = f"plugs[{name}]"
+    return paths
 
 
 def _scan(text: str) -> Iterator[_FoundComment]:
@@ -84,10 +84,10 @@ def _scan(text: str) -> Iterator[_FoundComment]:
             is_alone = not text[:end].rpartition("\n")[2].strip()
             if "#" in first:
                 yield _FoundComment(
-                    start.line + 1 if is_alone else line + 1, _words(first), not is_alone
+                    start.line + 1 if is_alone else line + 1, _comment_text(first), not is_alone
                 )
             yield from (
-                _FoundComment(start.line + 1, _words(other), False)
+                _FoundComment(start.line + 1, _comment_text(other), False)
                 for other in rest
                 if "#" in other
             )
@@ -96,6 +96,6 @@ def _scan(text: str) -> Iterator[_FoundComment]:
             line = stop.line
 
 
-def _words(line: str) -> str:
+def _comment_text(line: str) -> str:
     """Return the text of a comment without its sign; control characters become visible."""
     return printable(line.partition("#")[2].removeprefix(" ").rstrip())

@@ -29,8 +29,10 @@ def renamed_network(spec: NetworkSpec, old: str, new: str) -> NetworkSpec:
         comments=renamed_comments(spec.comments, old, new, names),
         pages=renamed_pages(spec.pages, old, new, names),
         deployments=tuple(
-            structs.replace(item, processor=new) if item.processor == old else item
-            for item in spec.deployments
+            structs.replace(deployment, processor=new)
+            if deployment.processor == old
+            else deployment
+            for deployment in spec.deployments
         ),
     )
     return in_order(changed)
@@ -39,7 +41,7 @@ def renamed_network(spec: NetworkSpec, old: str, new: str) -> NetworkSpec:
 def renamed_comments(
     comments: tuple[Comment, ...], old: str, new: str, plugs: Mapping[str, str]
 ) -> tuple[Comment, ...]:
-    """Return comments that follow a renamed processor; `plugs` are the new names of plugs by the old ones."""
+    """Return comments that follow a renamed processor; `plugs` maps old plug names to new ones."""
     paths = {f"plugs[{was}]": f"plugs[{name}]" for was, name in plugs.items()}
 
     def renamed_path(path: str) -> str:
@@ -47,7 +49,7 @@ def renamed_comments(
             return f"processors.{new}{path.removeprefix(f'processors.{old}')}"
         return paths.get(path, path)
 
-    return tuple(structs.replace(item, path=renamed_path(item.path)) for item in comments)
+    return tuple(structs.replace(comment, path=renamed_path(comment.path)) for comment in comments)
 
 
 def renamed_pages(
@@ -85,7 +87,7 @@ def renamed_processor(spec: ProcessorSpec, old: str, new: str) -> ProcessorSpec:
 
 
 def with_name(spec: ProcessorSpec, name: str) -> ProcessorSpec:
-    """Return a processor with another name; a module that has the name of the processor follows it."""
+    """Return a processor with another name; a module named after the processor is renamed too."""
     source = spec.source
     if is_without_code(spec):
         source = no_source(name)
@@ -114,12 +116,12 @@ def in_turn(names: Mapping[str, str], used: Iterable[str]) -> dict[str, str]:
     """
     left = dict(names)
     taken = set(used)
-    found = dict[str, str]()
+    ordered = dict[str, str]()
     while left:
         old = next((old for old, new in left.items() if new not in taken), next(iter(left)))
-        found[old] = left.pop(old)
-        taken = taken - {old} | {found[old]}
-    return found
+        ordered[old] = left.pop(old)
+        taken = taken - {old} | {ordered[old]}
+    return ordered
 
 
 def renamed_socket(name: str, old: str, new: str) -> str:

@@ -74,15 +74,15 @@ def needs_task(processor: ProcessorSpec, socket: SocketSpec) -> bool:
 
 def inline(values: Values) -> Inline | None:
     """Return the object in a socket."""
-    found = next((key for key in INLINE if key in values), None)
-    return Inline(kind=InlineKind(found), text=values[found]) if found else None
+    inline_key = next((key for key in INLINE if key in values), None)
+    return Inline(kind=InlineKind(inline_key), text=values[inline_key]) if inline_key else None
 
 
 def schemas(values: Values) -> dict[str, str]:
     """Return the schemas of a socket, by argument."""
-    found = {"": values["schema"]} if "schema" in values else {}
+    of_input = {"": values["schema"]} if "schema" in values else {}
     arguments = values.get("arguments", {}).items()
-    return found | {name: value["schema"] for name, value in arguments if "schema" in value}
+    return of_input | {name: value["schema"] for name, value in arguments if "schema" in value}
 
 
 def check_nodes(processors: Sequence[ProcessorSpec], placed: Placed, notes: Notes) -> None:
@@ -205,9 +205,9 @@ def _check_approval(path: str, owner: ProcessorSpec, socket: SocketSpec, notes: 
         notes.add(f"processors.{owner.name}.source", "an approval runs no code", "remove it")
     plain = SocketSpec(name=socket.name)
     for field in declared_fields(SocketSpec):
-        if field.key.name not in _OF_APPROVALS and getattr(socket, field.name) != getattr(
-            plain, field.name
-        ):
+        if field.key.name in _OF_APPROVALS:
+            continue
+        if getattr(socket, field.name) != getattr(plain, field.name):
             message = f'"{field.key.name}" does not apply to an approval'
             notes.add(
                 f"{path}.{field.key.name}", message, "put it on the socket before or after it"

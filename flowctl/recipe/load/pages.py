@@ -42,7 +42,7 @@ def _check(path: str, pin: Pin, notes: Notes) -> None:
 
 
 def without_missing(spec: NetworkSpec) -> tuple[NetworkSpec, list[str]]:
-    """Return a network without the charts of objects that it does not contain, and a warning for each."""
+    """Return a network without the charts of objects that it lacks, and a warning for each."""
     known = object_names(spec)
     missing = {
         pin: f'page {page.name} loses a chart: there is no {pin.kind} "{pin.name}"'

@@ -152,8 +152,8 @@ def has_pages(recipe: str) -> bool:
 
 def is_for_pyfi(node: Node) -> bool:
     """Return whether a document describes a network for PYFI, which `flowctl import` converts."""
-    found = (entry.value for entry in _entries(node) if entry.key == "network")
-    return any(isinstance(value, MappingNode) for value in found)
+    networks = (entry.value for entry in _entries(node) if entry.key == "network")
+    return any(isinstance(value, MappingNode) for value in networks)
 
 
 def _for_pyfi(node: Node, source: str) -> Problem:
@@ -180,7 +180,7 @@ def read_tree(text: str | bytes, notes: Notes, *, keep_last: bool = False) -> No
 
 
 def spans(text: str) -> Iterator[tuple[Any, Any]]:
-    """Yield the beginning and the end of each token of a valid text: only comments are between them."""
+    """Yield the start and end of each token of a valid text; only comments are between them."""
     for token in yaml.scan(text, Loader=_LOADER):
         yield token.start_mark, token.end_mark
 
@@ -296,12 +296,12 @@ class _Composer:
             return self._alias(event, level)
         before = self._characters
         self._grow(1, len(getattr(event, "value", "")), level, event)
-        node = self._fresh(event, path, level)
+        node = self._new_node(event, path, level)
         if event.anchor:
             self._anchors[event.anchor] = node, self._characters - before
         return node
 
-    def _fresh(self, event: Any, path: str, level: int) -> Node:
+    def _new_node(self, event: Any, path: str, level: int) -> Node:
         if isinstance(event, yaml.ScalarEvent):
             return _scalar(event)
         _refuse_tag(event)
@@ -317,6 +317,7 @@ class _Composer:
         return node
 
     def _grow(self, size: int, characters: int, level: int, event: Any) -> None:
+        """Count further nodes and characters, and refuse a document that exceeds a limit."""
         self._count += size
         self._characters += characters
         if self._characters > MOST_CHARACTERS:
@@ -365,7 +366,9 @@ class _Composer:
         return MappingNode(_place(start), tuple(entries.values()), size + len(entries), depth)
 
     def _report_duplicate(self, key: str, path: str, first: Position, event: Any) -> None:
-        remedy = f"the first is in line {first.line}" + "; the last is used" * self._keep_last
+        remedy = f"the first is in line {first.line}"
+        if self._keep_last:
+            remedy += "; the last is used"
         self._notes.add(path, f'duplicate key "{key}"', remedy, place=_place(event))
 
 

@@ -19,11 +19,13 @@ def check_partitions(processors: Sequence[ProcessorSpec], notes: Notes) -> None:
     """Report limits that would have no effect, or contradict each other."""
     named: dict[str, tuple[str, PartitionLimit]] = {}
     for processor in processors:
-        for socket in (socket for socket in processor.sockets if socket.has_partitions):
+        for socket in processor.sockets:
+            if not socket.has_partitions:
+                continue
             problems = list(_problems(processor, socket))
             if (limit := socket.limit) and limit.name:
-                own = socket_name(processor.name, socket.name)
-                other, first = named.setdefault(limit.name, (own, limit))
+                name = socket_name(processor.name, socket.name)
+                other, first = named.setdefault(limit.name, (name, limit))
                 if (limit.concurrency, limit.rate) != (first.concurrency, first.rate):
                     message = f'the limit "{limit.name}" has another concurrency or rate in {other}'
                     problems.append(("limit", message, "write the same in both, or rename one"))

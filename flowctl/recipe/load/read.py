@@ -85,13 +85,13 @@ def _plain(kind: Plain, node: Node, path: str, notes: Notes) -> Any:
     except ValueError as error:
         why = str(error)
         message = "" if why.startswith("not a ") else why
-        found = f"expected {kind.expects}, found {name_of(node)}"
-        notes.add(path, message or found, _suggest_spelling(kind, node), place=node.place)
+        mismatch = f"expected {kind.expects}, found {name_of(node)}"
+        notes.add(path, message or mismatch, _suggest_spelling(kind, node), place=node.place)
         return None
 
 
 def _suggest_spelling(kind: Plain, node: Node) -> str:
-    """Return the correction of a word that is only wrong because of quotes or full-width letters."""
+    """Return the correction of a word that is wrong only due to quotes or full-width letters."""
     if not isinstance(node, Scalar):
         return ""
     word = unicodedata.normalize("NFKC", node.text)
@@ -152,7 +152,7 @@ def _record(kind: RecordKind, node: Node, path: str, notes: Notes) -> dict[str, 
 
 
 def _values(kind: RecordKind, node: MappingNode, path: str, notes: Notes) -> dict[str, Any]:
-    """Return the value of each key that is written, under its current name; None if it is invalid."""
+    """Return the value of each written key, under its current name; None if it is invalid."""
     values: dict[str, Any] = {}
     written: dict[str, KeyValue] = {}
     for entry in node.entries:
@@ -197,8 +197,10 @@ def _value(key: Key, entry: KeyValue, path: str, notes: Notes) -> Any:
 def _variant(kind: Variants, node: Node, path: str, notes: Notes) -> dict[str, Any] | None:
     if not isinstance(node, MappingNode):
         shapes = ", ".join(name for name, _ in kind.records)
-        found = name_of(node)
-        notes.add(path, f"expected a mapping with one of {shapes}; found {found}", place=node.place)
+        actual = name_of(node)
+        notes.add(
+            path, f"expected a mapping with one of {shapes}; found {actual}", place=node.place
+        )
         return None
     keys = {entry.key for entry in node.entries}
     for name, record in kind.records:

@@ -49,7 +49,7 @@ def text_of(source: Source, read: Read | None) -> tuple[str, str] | None:
 
 
 def module_files(source: Source) -> tuple[str, ...]:
-    """Return the possible files of the module of a source; those of a snapshot begin with its ID."""
+    """Return the possible files of a source's module; those of a snapshot begin with its ID."""
     dotted = source.module.partition(":")[0].replace(".", "/")
     bases = (posixpath.join(folder, dotted) for folder in _folders(source))
     return tuple(base + end for base in bases for end in (".py", "/__init__.py"))
@@ -64,9 +64,9 @@ def _folders(source: Source) -> list[str]:
 
 def _module(processor: ProcessorSpec, notes: Notes, read: Read | None) -> Module | None:
     path = f"processors.{processor.name}.source.{processor.source.kind}"
-    if not (found := text_of(processor.source, read)):
+    if not (text_and_file := text_of(processor.source, read)):
         return None
-    text, file = found
+    text, file = text_and_file
     cls = processor.source.module.partition(":")[2]
     try:
         if cls and not has_class(text, cls):
@@ -84,20 +84,20 @@ def _check_processor(
     processor: ProcessorSpec, module: Module, notes: Notes
 ) -> Mapping[str, Function]:
     """Report unknown functions; return those of the sockets."""
-    found: dict[str, Function] = {}
+    by_socket: dict[str, Function] = {}
     for socket in processor.sockets:
         path = f"processors.{processor.name}.sockets.{socket.name}"
         places = [("task", socket.task)] if socket.task else []
         for key, name in [*places, *((f"routes.{r}", f) for r, f in socket.routes.items())]:
             function = module.find(name)
             if function:
-                found[socket_name(processor.name, socket.name)] = function
+                by_socket[socket_name(processor.name, socket.name)] = function
             elif ":" not in name and not module.may_have(name):
                 what = "object" if processor.type is ProcessorType.DATA else "function"
                 known = [other.name for other in module.functions]
                 hint = notes.hint(name, sorted(module.others) if what == "object" else known)
                 notes.add(f"{path}.{key}", f'there is no {what} "{name}" in the code', hint)
-    return found
+    return by_socket
 
 
 def _check_argument(path: str, plug: PlugSpec, function: Function, notes: Notes) -> None:

@@ -13,7 +13,7 @@ from flowctl.recipe.load.wiring import reach
 
 
 def default_warnings(spec: NetworkSpec) -> list[str]:
-    """Return the warnings about gathers, then those about joins; each names its place and the remedy."""
+    """Return the warnings about gathers, then about joins; each names its place and the remedy."""
     return [*_gather_warnings(spec), *_list_warnings(spec), *_join_warnings(spec)]
 
 
@@ -22,7 +22,9 @@ def _gather_warnings(spec: NetworkSpec) -> Iterator[str]:
     for plug in declared_spec(spec).plugs:
         if plug.gather and not plug.on_failure:
             yield _gather_warning(plug, "to the plug")
-    originals = {item.name: item.original for item in spec.processors if item.original}
+    originals = {
+        processor.name: processor.original for processor in spec.processors if processor.original
+    }
     for plug in spec.plugs:
         if plug.gather and not plug.on_failure:
             ends = [
@@ -40,7 +42,7 @@ def _gather_warning(plug: PlugSpec, place: str) -> str:
 
 
 def _list_warnings(spec: NetworkSpec) -> Iterator[str]:
-    """Yield a warning for each input that gets several lists of one generator, which looks like one list."""
+    """Yield a warning for each input that gets several lists of one generator instead of one."""
     waiting = {
         socket_name(p.name, s.name) for p in spec.processors for s in p.sockets if s.wait_all
     }
@@ -52,13 +54,14 @@ def _list_warnings(spec: NetworkSpec) -> Iterator[str]:
     for (generator, target, _), count in lists.items():
         if count > 1:
             yield (
-                f"{count} plugs gather {generator} into {target}, which runs once for each of their "
+                f"{count} plugs gather {generator} into {target}, "
+                "which runs once for each of their "
                 "lists; for one list, plug their sources into one socket, and gather behind it"
             )
 
 
 def _join_warnings(spec: NetworkSpec) -> Iterator[str]:
-    """Yield a warning for each join without a rule that gets only some of its arguments from one call."""
+    """Yield a warning for each join without a rule that gets only some arguments from one call."""
     inbound = defaultdict[str, list[PlugSpec]](list)
     for plug in spec.plugs:
         inbound[plug.target].append(plug)
@@ -71,8 +74,8 @@ def _join_warnings(spec: NetworkSpec) -> Iterator[str]:
             for plug in inbound.get(name, ()):
                 if argument := plug_name(plug) if socket.wait_all else plug.argument:
                     arguments[argument].append(plug)
-            if len(arguments) > 2 and (found := _partial_fork(name, arguments, spec.plugs)):
-                fork, reached = found
+            if len(arguments) > 2 and (partial_fork := _partial_fork(name, arguments, spec.plugs)):
+                fork, reached = partial_fork
                 others = sorted(arguments.keys() - reached)
                 yield (
                     f"{name} pairs its values in the order of arrival: {fork} leads to "
@@ -84,18 +87,23 @@ def _join_warnings(spec: NetworkSpec) -> Iterator[str]:
 def _partial_fork(
     join: str, arguments: Mapping[str, Sequence[PlugSpec]], plugs: Sequence[PlugSpec]
 ) -> tuple[str, set[str]] | None:
-    """Return a socket whose branches lead to several arguments, and these, if none before it leads to all."""
+    """Return a socket whose branches lead to several arguments of a join, and these arguments.
+
+    A socket does not count if it, or one before it, leads to all arguments.
+    """
     feeding = defaultdict[str, set[str]](set)
     for plug in filter(_continues_call, plugs):
         if plug.source != join and plug.target != join:
             feeding[plug.target].add(plug.source)
     reached = defaultdict[str, set[str]](set)
-    for argument, own in arguments.items():
-        for plug in filter(_continues_call, own):
+    for argument, inbound in arguments.items():
+        for plug in filter(_continues_call, inbound):
             for socket in reach(plug.source, feeding):
                 reached[socket].add(argument)
-    whole = {socket for socket, found in reached.items() if len(found) == len(arguments)}
-    before = {socket: reach(socket, feeding) for socket, found in reached.items() if len(found) > 1}
+    whole = {socket for socket, filled in reached.items() if len(filled) == len(arguments)}
+    before = {
+        socket: reach(socket, feeding) for socket, filled in reached.items() if len(filled) > 1
+    }
     forks = [socket for socket in sorted(before) if whole.isdisjoint(before[socket])]
     if not forks:
         return None

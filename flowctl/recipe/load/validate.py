@@ -45,8 +45,8 @@ def validate(
     """
     accepted = (ON_CANVAS,) if is_stored else ()
     values = recipe_values(spec)
-    found = from_values(values, source=source, folder=folder, read=read, accepted=accepted)
-    return structs.replace(found, comments=spec.comments)
+    validated = from_values(values, source=source, folder=folder, read=read, accepted=accepted)
+    return structs.replace(validated, comments=spec.comments)
 
 
 def from_values(
@@ -59,7 +59,9 @@ def from_values(
     discover: Discover | None = None,
     accepted: Collection[str] = (),
 ) -> NetworkSpec:
-    """Return the network whose recipe has these plain values; problems with a message in `accepted` are ignored.
+    """Return the network whose recipe has these plain values.
+
+    Problems whose message is in `accepted` are ignored.
 
     Raises:
         RecipeError: it is invalid. The problems have paths, but no lines.
@@ -71,9 +73,9 @@ def from_values(
     built = build_checked(
         node, notes, folder=folder, read=read, auto_concurrency=auto_concurrency, discover=discover
     )
-    found = [problem for problem in notes.in_order() if problem.message not in accepted]
-    if found or built is None:
-        problems = (replace(problem, line=0, column=0) for problem in found)
+    refused = [problem for problem in notes.in_order() if problem.message not in accepted]
+    if refused or built is None:
+        problems = (replace(problem, line=0, column=0) for problem in refused)
         raise RecipeError(tuple(problems), source=source)
     return built
 

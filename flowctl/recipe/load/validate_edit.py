@@ -1,4 +1,4 @@
-"""Validation of a network after an edit: only the objects that the edit changed are read again. Pure."""
+"""Validation of a network after an edit; only the changed objects are read again. Pure."""
 
 from __future__ import annotations
 
@@ -21,16 +21,16 @@ from flowctl.recipe.syntax.schema import RECIPE
 def validate_edit(
     present: NetworkSpec, target: NetworkSpec, *, source: str, read: Read | None = None
 ) -> NetworkSpec:
-    """Return `target` as `validate` does, but faster; `present` is the valid network before the edit.
+    """Return `target` as `validate` does, but faster; `present` is the valid network before it.
 
     Raises:
         RecipeError: the network is invalid. The problems have paths, but no lines.
     """
     notes = Notes()
-    found = _check_edit(present, target, notes, read)
-    if found is None or notes.problems:  # the whole recipe has the paths of the problems
+    validated = _check_edit(present, target, notes, read)
+    if validated is None or notes.problems:  # the whole recipe has the paths of the problems
         return validate(target, source=source, read=read)
-    return found
+    return validated
 
 
 def _check_edit(
@@ -41,7 +41,9 @@ def _check_edit(
     kept = tuple(plug for plug in target.plugs if plug in plugs)
     edited = structs.replace(
         target,
-        processors=tuple(item for item in target.processors if known.get(item.name) != item),
+        processors=tuple(
+            processor for processor in target.processors if known.get(processor.name) != processor
+        ),
         plugs=tuple(plug for plug in target.plugs if plug not in plugs),
     )
     if _may_be_too_long(target):
@@ -54,7 +56,7 @@ def _check_edit(
         return None
     built = build(values, "", notes).spec
     changed = {processor.name: processor for processor in built.processors}
-    processors = tuple(changed.get(item.name, item) for item in target.processors)
+    processors = tuple(changed.get(processor.name, processor) for processor in target.processors)
     whole = structs.replace(
         built,
         processors=processors,
@@ -66,6 +68,6 @@ def _check_edit(
 
 
 def _may_be_too_long(spec: NetworkSpec) -> bool:
-    """Return whether the recipe of a network may exceed a limit: it is shorter than all fields as JSON."""
+    """Return whether a network's recipe may exceed a limit; its JSON is an upper bound."""
     text = json.encode(spec)
     return len(text) > LARGEST or 2 * text.count(b":") + text.count(b",") > MOST_NODES

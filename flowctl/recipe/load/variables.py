@@ -15,7 +15,10 @@ _MOST_INSERTED = 1 << 20
 
 
 def with_variables(document: Node, notes: Notes) -> Node:
-    """Return a document with its variables inserted; other names stay, since shells and pip use the syntax too."""
+    """Return a document with its variables inserted.
+
+    Other names stay, since shells and pip use the syntax too.
+    """
     entries = document.entries if isinstance(document, MappingNode) else ()
     table = next((entry.value for entry in entries if entry.key == "variables"), None)
     if not isinstance(table, MappingNode):
@@ -23,9 +26,9 @@ def with_variables(document: Node, notes: Notes) -> Node:
     values: dict[str, Scalar] = {}
     left = _MOST_INSERTED
 
-    def insert(found: re.Match[str]) -> str:
+    def insert(match: re.Match[str]) -> str:
         nonlocal left
-        text = values[found[1]].text if found[1] in values else found[0]
+        text = values[match[1]].text if match[1] in values else match[0]
         left -= len(text)
         return text if left >= 0 else ""
 
@@ -41,10 +44,9 @@ def with_variables(document: Node, notes: Notes) -> Node:
         whole = _REFERENCE.fullmatch(node.text)  # then a number stays a number
         return replace(node, text=text, value=values[whole[1]].value if whole and text else text)
 
-    # Each may use earlier ones.
-    values.update(
-        (e.key, found) for e in table.entries if isinstance(found := expand(e.value), Scalar)
-    )
+    # Lazily, so that each variable may use earlier ones.
+    expanded_variables = ((entry.key, expand(entry.value)) for entry in table.entries)
+    values.update((name, node) for name, node in expanded_variables if isinstance(node, Scalar))
     expanded = expand(document)
     if left < 0:
         notes.add(

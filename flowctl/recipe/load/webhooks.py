@@ -33,7 +33,10 @@ def check_webhook(path: str, owner: ProcessorSpec, socket: SocketSpec, notes: No
 def _unused_keys(webhook: Webhook) -> Iterator[tuple[str, str, str]]:
     has_tolerance = webhook.tolerance != Webhook().tolerance
     if webhook.signature is Scheme.NONE:
-        for key in ("secret", "previous_secret", *["tolerance"] * has_tolerance):
+        signature_keys = ["secret", "previous_secret"]
+        if has_tolerance:
+            signature_keys.append("tolerance")
+        for key in signature_keys:
             if getattr(webhook, key):
                 remedy = "add signature: github, stripe, slack or standard"
                 yield key, f'"{key}" requires a signature', remedy

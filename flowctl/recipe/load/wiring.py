@@ -62,7 +62,10 @@ def _check_waits(spec: NetworkSpec, placed: Placed, notes: Notes) -> None:
             and (join := joins.get(SocketName(plug.target)))
             and (join.field or join.timeout)
         ):
-            message = f"{plug.target} has a join by a field or with a timeout, which gathers do not follow"
+            message = (
+                f"{plug.target} has a join by a field or with a timeout, "
+                "which gathers do not follow"
+            )
             notes.add(f"{path}.gather", message, "gather at another socket, and plug that one in")
 
 
@@ -114,8 +117,8 @@ def _report_missing(
     if near := notes.near(end, sockets):
         hint = f'did you mean "{near}"?'
     else:
-        mine = [socket for socket in sockets if socket.startswith(socket_prefix(processor))]
-        hint = f"{processor} has {', '.join(mine[:12])}" if mine else _NO_SOCKETS
+        of_processor = [socket for socket in sockets if socket.startswith(socket_prefix(processor))]
+        hint = f"{processor} has {', '.join(of_processor[:12])}" if of_processor else _NO_SOCKETS
     notes.add(path, f'there is no socket "{end}"', hint)
 
 
@@ -123,9 +126,9 @@ _NO_SOCKETS = "sockets are written under `sockets` of their processor"
 
 
 def _check_repeats(placed: Placed, notes: Notes) -> None:
-    seen = defaultdict[tuple[str, ...], dict[str, str]](dict)
+    paths_by_edge = defaultdict[tuple[str, ...], dict[str, str]](dict)
     for path, plug in placed:
-        others = seen[_edge(plug)]
+        others = paths_by_edge[_edge(plug)]
         # A function can write to each of several plugs between the same sockets, by their names.
         is_distinct = plug.name and not {"", plug.name} & others.keys()
         if others and not is_distinct:
@@ -193,13 +196,13 @@ def _check_gathers(
 
 def reach(start: str, edges: Mapping[str, Iterable[str]]) -> set[str]:
     """Return everything that edges lead to from a start, which is included."""
-    seen = {start}
+    reached = {start}
     waiting = deque([start])
     while waiting:
-        fresh = set(edges.get(waiting.popleft(), ())) - seen
-        seen |= fresh
+        fresh = set(edges.get(waiting.popleft(), ())) - reached
+        reached |= fresh
         waiting.extend(fresh)
-    return seen
+    return reached
 
 
 def _check_cycles(placed: Placed, notes: Notes) -> None:
@@ -211,10 +214,10 @@ def _check_cycles(placed: Placed, notes: Notes) -> None:
     for cycle in cycles(edges):
         closing = edges[cycle[-2]][cycle[-1]]
         remedy = "write `allow_cycle: true` on one of these plugs to allow it"
-        notes.add(closing, f"a cycle: {_trail(cycle)}", remedy)
+        notes.add(closing, f"a cycle: {_cycle_text(cycle)}", remedy)
 
 
-def _trail(cycle: list[str]) -> str:
+def _cycle_text(cycle: list[str]) -> str:
     left_out = len(cycle) - _LONGEST_TRAIL
     if left_out > 0:
         cycle = [*cycle[:-2][: _LONGEST_TRAIL - 2], f"({left_out} more)", *cycle[-2:]]
@@ -227,15 +230,15 @@ def cycles(edges: Mapping[str, Mapping[str, object]]) -> list[list[str]]:
     >>> cycles({"a": {"b": 1}, "b": {"c": 1}, "c": {"a": 1}})
     [['a', 'b', 'c', 'a']]
     """
-    found: list[list[str]] = []
+    closed_paths: list[list[str]] = []
     done: set[str] = set()
     for start in edges:
-        if start not in done and len(found) < _MOST_CYCLES:
-            found.extend(_from(start, edges, done))
-    return found[:_MOST_CYCLES]
+        if start not in done and len(closed_paths) < _MOST_CYCLES:
+            closed_paths.extend(_cycles_from(start, edges, done))
+    return closed_paths[:_MOST_CYCLES]
 
 
-def _from(
+def _cycles_from(
     start: str, edges: Mapping[str, Mapping[str, object]], done: set[str]
 ) -> Iterator[list[str]]:
     """Search depth-first without recursion; a plug back to the current path closes a cycle."""

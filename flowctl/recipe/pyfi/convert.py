@@ -96,13 +96,17 @@ def _validate(values: Values, draft: ConversionDraft, notes: Notes, source: str)
     Raises:
         RecipeError: it is invalid; the positions are those in the description.
     """
-    found = Notes()
-    built = build(read(RECIPE, compose(json.dumps(values), found), "", found) or {}, "", found)
-    check(built.spec, found, plug_paths=built.plug_paths)
-    if not found.problems:
+    recipe_notes = Notes()
+    built = build(
+        read(RECIPE, compose(json.dumps(values), recipe_notes), "", recipe_notes) or {},
+        "",
+        recipe_notes,
+    )
+    check(built.spec, recipe_notes, plug_paths=built.plug_paths)
+    if not recipe_notes.problems:
         return built.spec
     known = len(notes.problems)
-    for problem in found.problems:
+    for problem in recipe_notes.problems:
         path = problem.path
         while path and path not in draft.origins:
             path = path[: max(path.rfind("."), path.rfind("["), 0)]

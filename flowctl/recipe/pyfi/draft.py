@@ -62,9 +62,9 @@ class ConversionDraft:
 
     def queue(self, path: str, section: Section, renamed: str) -> Values:
         """Return the key `queue` of a socket or plug, if its queue has limits."""
-        found = section.section("queue", short="name")
-        name = found.text("name")
-        found.close({})
+        queue_section = section.section("queue", short="name")
+        name = queue_section.text("name")
+        queue_section.close({})
         if name and name != renamed:
             self.comments.beside(path, f"formerly queue {name}")
         if name in self.doubts:
@@ -96,9 +96,9 @@ def valid_name(name: str, taken: Container[str] = ()) -> str:
     plain = unicodedata.normalize("NFKD", name).encode("ascii", "ignore").decode()
     base = re.sub(r"[^A-Za-z0-9_-]+", "-", plain).strip("-")[:56] or "unnamed"
     base = base if re.match("[A-Za-z]", base) else f"n{base}"
-    found = base
+    candidate = base
     number = 1
-    while found in taken:
+    while candidate in taken:
         number += 1
-        found = f"{base}-{number}"
-    return found
+        candidate = f"{base}-{number}"
+    return candidate

@@ -103,8 +103,10 @@ def _deployments(processor: str, values: Values, shares: list[_Share]) -> Values
         return {}
     return {
         share.deployment or f"{processor}.{share.agent}": {
-            "processor": processor, "agent": share.agent, "concurrency": share.concurrency,
+            "processor": processor,
+            "agent": share.agent,
+            "concurrency": share.concurrency,
         }
         for share in shares
         if share.concurrency > 0
-    }  # fmt: skip
+    }

@@ -12,36 +12,38 @@ from flowctl.recipe.pyfi.section import Section
 
 def read_plugs(draft: ConversionDraft, network: Section) -> list[Values]:
     """Return the plugs. Omitted ones become comments, so that people can add them again."""
-    found: dict[str, Values] = {}
+    by_name: dict[str, Values] = {}
     omitted: list[str] = []
     for name, section in network.sections("plugs"):
-        called = valid_name(name, found)
-        path = f"plugs[{len(found)}]"
-        plug = _plug(draft, section) | {"name": called}
+        new_name = valid_name(name, by_name)
+        path = f"plugs[{len(by_name)}]"
+        plug = _plug(draft, section) | {"name": new_name}
         if why := _obstacle(draft, section, plug):
             section.note("", f"{why}, so it was omitted", "it is a comment in the recipe")
             section.section("queue")
-            words = ", ".join(f"{key}: {value}" for key, value in plug.items())
-            omitted.append(f"- {{{words}}} ({why})")
+            keys_text = ", ".join(f"{key}: {value}" for key, value in plug.items())
+            omitted.append(f"- {{{keys_text}}} ({why})")
         else:
             draft.origins[path] = section.path
-            found[called] = plug | draft.queue(path, section, named_queue(draft.network, called))
-            if called != name:
-                remedy = f'code that uses plugs["{name}"] must use plugs["{called}"]'
-                section.note("", f'its name is "{called}" now', remedy)
+            by_name[new_name] = plug | draft.queue(
+                path, section, named_queue(draft.network, new_name)
+            )
+            if new_name != name:
+                remedy = f'code that uses plugs["{name}"] must use plugs["{new_name}"]'
+                section.note("", f'its name is "{new_name}" now', remedy)
         section.close({})
     if omitted:
-        where = "plugs[0]" if found else "processors"
+        where = "plugs[0]" if by_name else "processors"
         for line in ("Omitted plugs:", *omitted):
             draft.comments.above(where, line)
-    plugs = list(found.values())
+    plugs = list(by_name.values())
     _allow_cycles(draft, plugs)
     _pair_by_arrival(draft, plugs)
     return plugs
 
 
 def _pair_by_arrival(draft: ConversionDraft, plugs: list[Values]) -> None:
-    """Let the sockets whose arguments plugs fill combine values in the order of arrival, as PYFI does."""
+    """Let sockets whose arguments plugs fill combine values in order of arrival, as PYFI does."""
     for plug in plugs:
         if "argument" in plug:
             processor, socket = split_socket(plug["to"])
@@ -82,8 +84,8 @@ def _allow_cycles(draft: ConversionDraft, plugs: list[Values]) -> None:
     edges = defaultdict[str, dict[str, list[int]]](dict)
     for index, plug in enumerate(plugs):
         edges[plug["from"]].setdefault(plug["to"], []).append(index)
-    while found := cycles(edges):
-        *_, source, target = found[0]
+    while remaining := cycles(edges):
+        *_, source, target = remaining[0]
         for index in edges[source].pop(target):
             plugs[index]["allow_cycle"] = True
             draft.comments.beside(f"plugs[{index}]", "closes a cycle")

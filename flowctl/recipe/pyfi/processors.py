@@ -36,20 +36,20 @@ def add_processor(draft: ConversionDraft, name: str, section: Section) -> tuple[
             section.note("", f'differs from the first processor "{name}"', "the first is used")
         return draft.names[name], concurrency
     draft.originals[name] = section.values()
-    found = draft.names[name] = valid_name(name, draft.processors)
-    path = f"processors.{found}"
+    new_name = draft.names[name] = valid_name(name, draft.processors)
+    path = f"processors.{new_name}"
     draft.origins[path] = section.path
-    if found != name:
+    if new_name != name:
         draft.comments.above(path, f'formerly "{name}"')
-    values = draft.processors[found] = {"source": _source(draft, path, section)}
+    values = draft.processors[new_name] = {"source": _source(draft, path, section)}
     _note_container(draft, path, section)
     beat = section.flag("beat", default=False)
     sockets: Values = {}
     for socket, inner in section.sections("sockets"):
-        _add_socket(draft, found, sockets, socket, inner, beat=beat)
+        _add_socket(draft, new_name, sockets, socket, inner, beat=beat)
     values["sockets"] = sockets
     section.close(_PROCESSOR, _USUAL)
-    return found, concurrency
+    return new_name, concurrency
 
 
 def _source(draft: ConversionDraft, path: str, section: Section) -> Values:
@@ -63,12 +63,12 @@ def _source(draft: ConversionDraft, path: str, section: Section) -> Values:
         return {"path": ".", "module": module}
     if not any("git" in values["source"] for values in draft.processors.values()):
         draft.comments.above(f"{path}.source", _PACKAGES)
-    found = git_source(address)
-    if urlsplit(address).netloc not in found["git"]:
+    keys = git_source(address)
+    if urlsplit(address).netloc not in keys["git"]:
         remedy = "use SSH keys or a git credential helper"
         section.note("gitrepo", "the password in the address was left out", remedy)
     pinned = {"ref": commit or branch} if commit or branch else {}
-    return {**found, **pinned, "module": module}
+    return {**keys, **pinned, "module": module}
 
 
 def git_source(address: str) -> dict[str, str]:
@@ -84,14 +84,17 @@ def git_source(address: str) -> dict[str, str]:
     url, _, fragment = address.removeprefix("git+").partition("#")
     host = url.find("://") + 3 if "://" in url else 0
     path = url.find("/" if host else ":", host)
-    url, ref = (url[:at], url[at + 1 :]) if (at := url.rfind("@")) > path >= 0 else (url, "")
+    ref = ""
+    if (at := url.rfind("@")) > path >= 0:
+        ref = url[at + 1 :]
+        url = url[:at]
     if host and "@" in url[host:path]:
         user, _, place = url[host:path].rpartition("@")
         kept = "" if url.startswith("http") else f"{user.partition(':')[0]}@"
         url = url[:host] + kept + place + url[path:]
     folder = parse_qs(fragment).get("subdirectory", [""])[0]
-    found = {"git": f"file://{url}" if url.startswith("/") else url, "ref": ref, "path": folder}
-    return {key: value for key, value in found.items() if value}
+    keys = {"git": f"file://{url}" if url.startswith("/") else url, "ref": ref, "path": folder}
+    return {key: value for key, value in keys.items() if value}
 
 
 def _note_container(draft: ConversionDraft, path: str, section: Section) -> None:

@@ -1,4 +1,4 @@
-"""Values of a network description for PYFI. What is not read is reported as having no equivalent."""
+"""Values of a PYFI network description. What is not read is reported as having no equivalent."""
 
 from __future__ import annotations
 
@@ -31,8 +31,8 @@ class Section:
 
     def values(self) -> dict[str, Any]:
         """Return everything in the mapping except the concurrency, as plain values."""
-        found = plain_value(self._node) if isinstance(self._node, MappingNode) else {}
-        return {key: value for key, value in found.items() if key not in ("cpus", "workers")}
+        everything = plain_value(self._node) if isinstance(self._node, MappingNode) else {}
+        return {key: value for key, value in everything.items() if key not in ("cpus", "workers")}
 
     def text(self, key: str) -> str:
         """Return a text; empty if there is none."""
@@ -73,9 +73,9 @@ class Section:
 
     def sections(self, key: str) -> Iterator[tuple[str, Section]]:
         """Yield the named mappings at a key."""
-        found = self.section(key)
-        for name in found.names():
-            yield name, found.section(name)
+        parent = self.section(key)
+        for name in parent.names():
+            yield name, parent.section(name)
 
     def names(self) -> list[str]:
         """Return the keys that were not read yet."""

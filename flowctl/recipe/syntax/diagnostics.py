@@ -60,9 +60,9 @@ class Notes:
 
     def in_order(self) -> tuple[Problem, ...]:
         """Return all problems in the order of the text."""
-        found = sorted(dict.fromkeys(self.problems), key=lambda p: (p.line, p.column, p.path))
+        ordered = sorted(dict.fromkeys(self.problems), key=lambda p: (p.line, p.column, p.path))
         rest = [Problem(f"and {self._left_out:,} more problems")] if self._left_out else []
-        return (*found, *rest)
+        return (*ordered, *rest)
 
     def _place(self, path: str) -> Position | None:
         while path and path not in self._places:

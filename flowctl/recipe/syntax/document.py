@@ -97,7 +97,7 @@ def resolve(text: str) -> Value:
 
 
 def is_ambiguous(word: Scalar) -> bool:
-    """Return whether an unquoted word was read as a number but may be text, such as 01234 and +4930.
+    """Return whether an unquoted word was read as a number but may be text, as 01234 or +4930.
 
     >>> place = Position(1, 1)
     >>> [is_ambiguous(Scalar(place, text, resolve(text))) for text in ("01234", "0.5", "0", "+49")]
@@ -133,11 +133,11 @@ def _node(value: Any, places: Iterator[Position]) -> Node:
     place = next(places)
     if isinstance(value, Mapping):
         entries = tuple(
-            KeyValue(str(key), next(places), _node(item, places)) for key, item in value.items()
+            KeyValue(str(key), next(places), _node(child, places)) for key, child in value.items()
         )
         size, depth = extent([entry.value for entry in entries])
         return MappingNode(place, entries, size + len(entries), depth)
     if isinstance(value, list | tuple):
-        items = tuple(_node(item, places) for item in value)
+        items = tuple(_node(child, places) for child in value)
         return Listing(place, items, *extent([*items]))
     return Scalar(place, value if isinstance(value, str) else json.dumps(value), value)

@@ -64,69 +64,69 @@ def read(text: str) -> Node:
 
 
 def _quote_names(text: str) -> tuple[str, list[int]]:
-    """Return the text with quotes around names that are not valid in Python, and their positions."""
-    made = ""
+    """Return the text with quotes around names that are invalid in Python, and their positions."""
+    quoted = ""
     quotes = []
-    seen = 0
-    for found in _NAMES.finditer(text):
-        made = made + text[seen : found.start()]
-        seen = found.end()
-        name = found.group()
+    position = 0
+    for match in _NAMES.finditer(text):
+        quoted = quoted + text[position : match.start()]
+        position = match.end()
+        name = match.group()
         if name[0] in "\"'" or _is_plain(name):
-            made += name
+            quoted += name
         else:
-            quotes += [len(made) + 1, len(made) + len(name) + 2]
-            made += f'"{name}"'
-    return made + text[seen:], quotes
+            quotes += [len(quoted) + 1, len(quoted) + len(name) + 2]
+            quoted += f'"{name}"'
+    return quoted + text[position:], quotes
 
 
 _REMEDY = 'write for example "a.x | [b.y, c.z]"; see docs/reference/compositions.md'
 
 
-def _node(found: ast.expr) -> Node:
-    if isinstance(found, ast.BinOp) and isinstance(found.op, ast.BitOr):
-        return Pipeline(steps=tuple(_chain(found)))
-    if isinstance(found, ast.List | ast.Tuple):
-        return Parallel(branches=_nodes(found.elts))
-    if isinstance(found, ast.Call):
-        return _call(found)
-    return Step(socket=reference_to(_socket(found)))
+def _node(expression: ast.expr) -> Node:
+    if isinstance(expression, ast.BinOp) and isinstance(expression.op, ast.BitOr):
+        return Pipeline(steps=tuple(_chain(expression)))
+    if isinstance(expression, ast.List | ast.Tuple):
+        return Parallel(branches=_nodes(expression.elts))
+    if isinstance(expression, ast.Call):
+        return _call(expression)
+    return Step(socket=reference_to(_socket(expression)))
 
 
-def _chain(found: ast.expr) -> list[Node]:
+def _chain(expression: ast.expr) -> list[Node]:
     """Return the steps of `a | b | c`, which Python reads as `(a | b) | c`."""
     steps: list[Node] = []
-    while isinstance(found, ast.BinOp) and isinstance(found.op, ast.BitOr):
-        steps.append(_node(found.right))
-        found = found.left
-    return [_node(found), *reversed(steps)]
+    while isinstance(expression, ast.BinOp) and isinstance(expression.op, ast.BitOr):
+        steps.append(_node(expression.right))
+        expression = expression.left
+    return [_node(expression), *reversed(steps)]
 
 
-def _nodes(found: Sequence[ast.expr]) -> tuple[Node, ...]:
-    return tuple(_node(node) for node in found)
+def _nodes(expressions: Sequence[ast.expr]) -> tuple[Node, ...]:
+    return tuple(_node(node) for node in expressions)
 
 
-def _socket(found: ast.expr) -> str:
-    name = found.value if isinstance(found, ast.Constant) else ast.unparse(found)
+def _socket(expression: ast.expr) -> str:
+    name = expression.value if isinstance(expression, ast.Constant) else ast.unparse(expression)
     if isinstance(name, str) and _ADDRESS.fullmatch(name):
         return name
-    raise _wrong(found, f"{ast.unparse(found)} is not a socket: write processor.socket")
+    raise _wrong(expression, f"{ast.unparse(expression)} is not a socket: write processor.socket")
 
 
-def _wrong(found: ast.AST, message: str) -> SyntaxError:
+def _wrong(expression: ast.AST, message: str) -> SyntaxError:
     error = SyntaxError(message)
-    error.offset = getattr(found, "col_offset", 0) + 1
+    error.offset = getattr(expression, "col_offset", 0) + 1
     return error
 
 
-def _call(found: ast.Call) -> Node:
-    name = found.func.id if isinstance(found.func, ast.Name) else ""
+def _call(call: ast.Call) -> Node:
+    name = call.func.id if isinstance(call.func, ast.Name) else ""
     if name in _PATTERNS:
-        return _PATTERNS[name](found)
-    named = {_name(keyword): _value(keyword.value) for keyword in found.keywords}
-    args = [_value(argument) for argument in found.args]
+        return _PATTERNS[name](call)
+    named = {_name(keyword): _value(keyword.value) for keyword in call.keywords}
+    args = [_value(argument) for argument in call.args]
     return Step(
-        socket=reference_to(_socket(found.func)),
+        socket=reference_to(_socket(call.func)),
         args=_json(args) if args else "",
         named=_json(named) if named else "",
     )
@@ -142,31 +142,34 @@ def _name(keyword: ast.keyword) -> str:
     return keyword.arg
 
 
-def _value(found: ast.expr) -> Any:
+def _value(expression: ast.expr) -> Any:
     """Return a JSON value, written as in Python or in JSON."""
-    if isinstance(found, ast.Name) and found.id in _CONSTANTS:
-        return _CONSTANTS[found.id]
-    if isinstance(found, ast.List | ast.Tuple):
-        return [_value(elt) for elt in found.elts]
-    if isinstance(found, ast.Dict):
-        return {_key(k, found): _value(v) for k, v in zip(found.keys, found.values, strict=True)}
+    if isinstance(expression, ast.Name) and expression.id in _CONSTANTS:
+        return _CONSTANTS[expression.id]
+    if isinstance(expression, ast.List | ast.Tuple):
+        return [_value(elt) for elt in expression.elts]
+    if isinstance(expression, ast.Dict):
+        return {
+            _key(k, expression): _value(v)
+            for k, v in zip(expression.keys, expression.values, strict=True)
+        }
     try:
-        value = ast.literal_eval(found)
+        value = ast.literal_eval(expression)
     except ValueError:
         value = ...
     if isinstance(value, str | int | float) or value is None:
         return value
-    raise _wrong(found, f"{ast.unparse(found)} is not a JSON value")
+    raise _wrong(expression, f"{ast.unparse(expression)} is not a JSON value")
 
 
-def _key(found: ast.expr | None, whole: ast.expr) -> str:
-    if isinstance(found, ast.Constant) and isinstance(found.value, str):
-        return found.value
-    raise _wrong(found or whole, "keys in JSON must be text in quotes")
+def _key(expression: ast.expr | None, whole: ast.expr) -> str:
+    if isinstance(expression, ast.Constant) and isinstance(expression.value, str):
+        return expression.value
+    raise _wrong(expression or whole, "keys in JSON must be text in quotes")
 
 
-def _options(found: ast.Call, *known: str) -> dict[str, ast.expr]:
-    given = {_name(keyword): keyword.value for keyword in found.keywords}
+def _options(call: ast.Call, *known: str) -> dict[str, ast.expr]:
+    given = {_name(keyword): keyword.value for keyword in call.keywords}
     for name, value in given.items():
         if name not in known:
             message = f'unknown option "{name}"' + (f"; use {', '.join(known)}" if known else "")
@@ -183,39 +186,39 @@ def _keep(given: dict[str, ast.expr]) -> bool:
     return _KEEP[value]
 
 
-def _pipeline(found: ast.Call) -> Node:
-    _options(found)
-    return Pipeline(steps=_flat(found.args))
+def _pipeline(call: ast.Call) -> Node:
+    _options(call)
+    return Pipeline(steps=_flat(call.args))
 
 
-def _parallel(found: ast.Call) -> Node:
-    given = _options(found, "errors")
-    return Parallel(branches=_flat(found.args), keep=_keep(given))
+def _parallel(call: ast.Call) -> Node:
+    given = _options(call, "errors")
+    return Parallel(branches=_flat(call.args), keep=_keep(given))
 
 
-def _flat(found: Sequence[ast.expr]) -> tuple[Node, ...]:
+def _flat(expressions: Sequence[ast.expr]) -> tuple[Node, ...]:
     """Return nodes given as separate arguments, or as one list."""
-    if len(found) == 1 and isinstance(found[0], ast.List | ast.Tuple):
-        return _nodes(found[0].elts)
-    return _nodes(found)
+    if len(expressions) == 1 and isinstance(expressions[0], ast.List | ast.Tuple):
+        return _nodes(expressions[0].elts)
+    return _nodes(expressions)
 
 
-def _funnel(found: ast.Call) -> Node:
-    given = _options(found, "final", "errors")
-    branches = list(found.args)
+def _funnel(call: ast.Call) -> Node:
+    given = _options(call, "final", "errors")
+    branches = list(call.args)
     if (final := given.get("final")) is None:
         if len(branches) < 2:
-            raise _wrong(found, "a funnel needs `final`: funnel([a.x, b.y], c.z)")
+            raise _wrong(call, "a funnel needs `final`: funnel([a.x, b.y], c.z)")
         final = branches.pop()
     return Funnel(branches=_flat(branches), final=_node(final), keep=_keep(given))
 
 
-def _segment(found: ast.Call) -> Node:
-    given = _options(found, "size", "errors")
-    values = [*found.args, *([given["size"]] if "size" in given else [])]
+def _segment(call: ast.Call) -> Node:
+    given = _options(call, "size", "errors")
+    values = [*call.args, *([given["size"]] if "size" in given else [])]
     size = _value(values[1]) if len(values) == 2 else None
     if type(size) is not int or size < 1:
-        raise _wrong(found, "a segment takes a step and the size of a chunk: segment(a.x, 100)")
+        raise _wrong(call, "a segment takes a step and the size of a chunk: segment(a.x, 100)")
     return Segment(step=_node(values[0]), size=size, keep=_keep(given))
 
 

@@ -114,11 +114,11 @@ def functions(text: str, cls: str = "") -> Module:
     body = tuple(_flat(tree.body))
     if not cls:
         return _module(body, lines, bound=0)
-    found = next((n for n in body if isinstance(n, ast.ClassDef) and n.name == cls), None)
-    if found is None:
+    class_node = next((n for n in body if isinstance(n, ast.ClassDef) and n.name == cls), None)
+    if class_node is None:
         return Module((), is_open=_may_bind(body, cls))
-    inner = _module(tuple(_flat(found.body)), lines, bound=1)
-    inherits = any(not (isinstance(b, ast.Name) and b.id == "object") for b in found.bases)
+    inner = _module(tuple(_flat(class_node.body)), lines, bound=1)
+    inherits = any(not (isinstance(b, ast.Name) and b.id == "object") for b in class_node.bases)
     return Module(inner.functions, inner.others, inner.is_open or inherits)
 
 
@@ -183,7 +183,7 @@ def _tree(text: str) -> ast.Module:
 
 
 def _flat(body: Sequence[ast.AST]) -> Iterator[ast.AST]:
-    """Yield statements, including those in `if`, `try`, `with` and loops, but not those in definitions."""
+    """Yield statements, also those in `if`, `try`, `with` and loops, but not in definitions."""
     for node in body:
         yield node
         if not isinstance(node, _Def | ast.ClassDef):
@@ -192,10 +192,12 @@ def _flat(body: Sequence[ast.AST]) -> Iterator[ast.AST]:
 
 
 def _module(body: Sequence[ast.AST], lines: Sequence[str], bound: int) -> Module:
-    found = tuple(_function(node, lines, bound) for node in body if isinstance(node, _Def))
+    defined = tuple(_function(node, lines, bound) for node in body if isinstance(node, _Def))
     others = frozenset(name for node in body for name in _bindings(node))
-    is_open = "*" in others or any(function.name == "__getattr__" for function in found)
-    public = tuple(function for function in found if not (bound and function.name.startswith("__")))
+    is_open = "*" in others or any(function.name == "__getattr__" for function in defined)
+    public = tuple(
+        function for function in defined if not (bound and function.name.startswith("__"))
+    )
     return Module(public, others - {"*"}, is_open)
 
 
@@ -235,17 +237,17 @@ def _function(node: _Def, lines: Sequence[str], bound: int) -> Function:
         signature=_signature(node, lines, skipped),
         doc=(ast.get_docstring(node) or "").partition("\n")[0],
         is_async=isinstance(node, ast.AsyncFunctionDef),
-        is_generator=any(isinstance(n, ast.Yield | ast.YieldFrom) for n in _own(node)),
+        is_generator=any(isinstance(n, ast.Yield | ast.YieldFrom) for n in _own_nodes(node)),
         is_decorated=len(node.decorator_list) > len({"staticmethod", "classmethod"} & set(marks)),
     )
 
 
-def _own(node: ast.AST) -> Iterator[ast.AST]:
+def _own_nodes(node: ast.AST) -> Iterator[ast.AST]:
     """Yield the nodes of a function, without those of nested functions."""
     for child in ast.iter_child_nodes(node):
         if not isinstance(child, _Def | ast.ClassDef | ast.Lambda):
             yield child
-            yield from _own(child)
+            yield from _own_nodes(child)
 
 
 def _signature(node: _Def, lines: Sequence[str], skipped: int) -> str:
@@ -253,20 +255,20 @@ def _signature(node: _Def, lines: Sequence[str], skipped: int) -> str:
     spec = node.args
     placed = [*spec.posonlyargs, *spec.args]
     defaults = [*[None] * (len(placed) - len(spec.defaults)), *spec.defaults]
-    words = [_parameter(*pair, lines) for pair in zip(placed, defaults, strict=True)][skipped:]
+    parameters = [_parameter(*pair, lines) for pair in zip(placed, defaults, strict=True)][skipped:]
     if (only_placed := len(spec.posonlyargs) - skipped) > 0:
-        words.insert(only_placed, "/")
+        parameters.insert(only_placed, "/")
     if spec.vararg:
-        words.append(f"*{_parameter(spec.vararg, None, lines)}")
+        parameters.append(f"*{_parameter(spec.vararg, None, lines)}")
     elif spec.kwonlyargs:
-        words.append("*")
-    words += [
+        parameters.append("*")
+    parameters += [
         _parameter(*pair, lines) for pair in zip(spec.kwonlyargs, spec.kw_defaults, strict=True)
     ]
     if spec.kwarg:
-        words.append(f"**{_parameter(spec.kwarg, None, lines)}")
+        parameters.append(f"**{_parameter(spec.kwarg, None, lines)}")
     result = f" -> {_source_code(node.returns, lines)}" if node.returns else ""
-    return f"({', '.join(words)}){result}"
+    return f"({', '.join(parameters)}){result}"
 
 
 def _parameter(parameter: ast.arg, default: ast.expr | None, lines: Sequence[str]) -> str:

@@ -139,7 +139,7 @@ _MEANT = {
 
 
 def meaning_of(record: RecordKind, name: str) -> str:
-    """Return a suggestion for an unknown key: that of a term of another tool, or the right place of a key.
+    """Return a suggestion for an unknown key: the key for another tool's term, or the right place.
 
     >>> meaning_of(RECIPE, "services"), meaning_of(RECIPE, "cron")
     ('did you mean "processors"?', '"cron" belongs in processors.NAME.sockets.NAME')
@@ -154,15 +154,15 @@ def meaning_of(record: RecordKind, name: str) -> str:
 
 @cache
 def _places() -> dict[str, str]:
-    """Return the place of each key that occurs in only one kind of record, and perhaps inside it."""
-    found: dict[str, dict[str, str]] = {}
+    """Return the place of each key that occurs in only one kind of record, or also inside it."""
+    paths_by_key: dict[str, dict[str, str]] = {}
     for title, name, path in _keys(RECIPE, ""):
-        found.setdefault(name, {}).setdefault(title, path)
-    outermost = {name: min(at.values(), key=len) for name, at in found.items()}
+        paths_by_key.setdefault(name, {}).setdefault(title, path)
+    outermost = {name: min(at.values(), key=len) for name, at in paths_by_key.items()}
     return {
         name: outer
         for name, outer in outermost.items()
-        if all(f"{place}.".startswith(f"{outer}.") for place in found[name].values())
+        if all(f"{place}.".startswith(f"{outer}.") for place in paths_by_key[name].values())
     }
 
 

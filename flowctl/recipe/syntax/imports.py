@@ -24,20 +24,20 @@ def foreign_packages(
     ['httpx']
     """
     pending = [module]
-    seen = set[str]()
-    found = set[str]()
-    while pending and len(seen) < _MOST_MODULES:
+    visited = set[str]()
+    foreign = set[str]()
+    while pending and len(visited) < _MOST_MODULES:
         name = pending.pop()
         top = name.partition(".")[0]
-        if name in seen or (top in _PROVIDED and name != module):
+        if name in visited or (top in _PROVIDED and name != module):
             continue
         if not is_own(top):
-            found.add(top)
+            foreign.add(top)
             continue
-        seen.add(name)
+        visited.add(name)
         pending += _imported_modules(read(name) or "", name)
         pending.append(name.rpartition(".")[0] or name)
-    return sorted(found)
+    return sorted(foreign)
 
 
 def _imported_modules(text: str, module: str) -> list[str]:
@@ -59,9 +59,8 @@ def _module_candidates(node: ast.AST, module: str) -> Iterator[str]:
             [parts[: -node.level], parts[: len(parts) + 1 - node.level]] if node.level else [[]]
         )
         for start in starts:
-            if (start or not node.level) and (
-                base := ".".join(filter(None, [*start, node.module]))
-            ):
+            base = ".".join(filter(None, [*start, node.module]))
+            if base and (start or not node.level):
                 yield from (base, *(f"{base}.{alias.name}" for alias in node.names))
     elif not (isinstance(node, ast.If) and ast.unparse(node.test).endswith("TYPE_CHECKING")):
         for child in ast.iter_child_nodes(node):

@@ -64,7 +64,7 @@ def _references(node: Any) -> Iterator[tuple[str, str]]:
 
 
 class Contract:
-    """A compiled schema; `formats` has the checks of its keyword `format`, which is otherwise ignored.
+    """A compiled schema; `formats` has the checks of the keyword `format`, else that is ignored.
 
     Raises:
         ValueError: the schema is invalid.
@@ -85,14 +85,14 @@ class Contract:
         if self._validator.is_valid(value):
             return []
         start = [argument] if argument else []
-        found = []
+        violations = []
         for error in self._validator.iter_errors(value):
             path = _pointer([*start, *error.instance_path])
             rule = _pointer(error.schema_path)
-            found.append(Violation(path=path, message=error.message[:500], rule=rule))
-            if len(found) == _MOST:
+            violations.append(Violation(path=path, message=error.message[:500], rule=rule))
+            if len(violations) == _MOST:
                 break
-        return found
+        return violations
 
 
 def _pointer(steps: Any) -> str:

@@ -132,7 +132,7 @@ def _record(kind: RecordKind) -> Json:
     schema: Json = {
         "title": kind.title,
         "type": "object",
-        "properties": {name: item for key in kind.keys for name, item in _spellings(key)},
+        "properties": {name: described for key in kind.keys for name, described in _spellings(key)},
         "additionalProperties": False,
     }
     if kind.either:

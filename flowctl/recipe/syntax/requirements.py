@@ -83,14 +83,15 @@ def _is_package(text: str) -> bool:
 
 
 def problems(lines: Sequence[str], kind: SourceKind) -> Iterator[str]:
-    """Yield the reasons why the requirements of a processor with such a source cannot be installed."""
+    """Yield why the requirements of a processor with this kind of source cannot be installed."""
     yield from filter(None, map(line_problem, lines))
     texts = packages(lines)
     for path in filter(None, map(relative_path, texts)):
         if kind not in (SourceKind.GIT, SourceKind.PROJECT):
             yield f'the path "{path}" is relative; write its whole path'
         elif posixpath.normpath(path).split("/")[0] == "..":
-            yield f'the path "{path}" is outside of the {"repository" if kind is SourceKind.GIT else kind}'
+            container = "repository" if kind is SourceKind.GIT else kind
+            yield f'the path "{path}" is outside of the {container}'
     unhashed = [text for text in texts if not _HASH.search(text)]
     if 0 < len(unhashed) < len(texts):
         yield f'"{unhashed[0]}" has no --hash=; if one requirement has a hash, all need one'
@@ -111,7 +112,8 @@ def local_package(text: str) -> LocalPackage | None:
             path = unquote(urlsplit(path).path)
         except ValueError:
             return None
-        return LocalPackage(before, path, mark + fragment + ";" * url.endswith(";") + space + after)
+        semicolon = ";" if url.endswith(";") else ""
+        return LocalPackage(before, path, mark + fragment + semicolon + space + after)
     end = _AFTER_PATH.search(rest)
     assert end is not None
     path = rest[: end.start()]
@@ -130,8 +132,10 @@ def relative_path(text: str) -> str:
 def resolve_relative(folder: str, line: str) -> str:
     """Return a requirement whose relative path starts in `folder`; others are unchanged.
 
-    >>> resolve_relative("/srv/my shop", "./libs/common[cli]"), resolve_relative("/srv", "common @ libs/a")
-    ('/srv/my shop/libs/common[cli]', 'common @ file:///srv/libs/a')
+    >>> resolve_relative("/srv/my shop", "./libs/common[cli]")
+    '/srv/my shop/libs/common[cli]'
+    >>> resolve_relative("/srv", "common @ libs/a")
+    'common @ file:///srv/libs/a'
     """
     local = next(map(local_package, packages([line])), None)
     if local is None or local.path.startswith("/") or not folder:

@@ -1,4 +1,4 @@
-"""Checks of arguments for git, pip and container engines, which must not be read as options or programs.
+"""Checks that git, pip and container engines cannot read an argument as an option or program.
 
 Each function returns the reason why a text is refused, or an empty one. They are applied when a
 recipe is read, and again before the program is run.
@@ -74,7 +74,8 @@ def _address_problem(url: str) -> str:
     if (parts.username or "").startswith("-"):
         return 'the user in a git address does not begin with "-"'
     return (
-        "a password in a URL is visible in listings and logs; use SSH keys or a git credential helper"
+        "a password in a URL is visible in listings and logs; "
+        "use SSH keys or a git credential helper"
         if password
         else ""
     )
@@ -83,7 +84,10 @@ def _address_problem(url: str) -> str:
 def git_ref_problem(ref: str) -> str:
     """Return the reason why a text is not a branch, tag or commit, or an empty text."""
     if not _REF.fullmatch(ref) or ".." in ref or ref.endswith((".lock", "/", ".")):
-        return "a git ref begins with a letter or digit and contains only letters, digits and . _ / + @ -"
+        return (
+            "a git ref begins with a letter or digit and contains only letters, digits and . "
+            "_ / + @ -"
+        )
     return ""
 
 
@@ -117,17 +121,17 @@ def volume_problem(text: str) -> str:
     >>> volume_problem("./data:/data")
     'the folder "./data" is relative; write its whole path'
     """
-    found = _VOLUME.fullmatch(text)
-    if not found or _CONTROL.search(text):
+    match = _VOLUME.fullmatch(text)
+    if not match or _CONTROL.search(text):
         return "a volume is SOURCE:TARGET or SOURCE:TARGET:ro, and TARGET begins with /"
-    options = (found["options"] or "rw").split(",")
+    options = (match["options"] or "rw").split(",")
     if unknown := [option for option in options if option not in _VOLUME_OPTIONS]:
         return f'unknown option "{unknown[0]}" of a volume; use ro, rw, z or Z'
-    if found["source"].startswith((".", "~")):
-        return f'the folder "{found["source"]}" is relative; write its whole path'
-    is_valid = found["source"].startswith("/") or _VOLUME_NAME.fullmatch(found["source"])
+    if match["source"].startswith((".", "~")):
+        return f'the folder "{match["source"]}" is relative; write its whole path'
+    is_valid = match["source"].startswith("/") or _VOLUME_NAME.fullmatch(match["source"])
     return (
-        "" if is_valid else f'"{found["source"]}" is neither a whole path nor the name of a volume'
+        "" if is_valid else f'"{match["source"]}" is neither a whole path nor the name of a volume'
     )
 
 

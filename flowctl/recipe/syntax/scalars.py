@@ -126,7 +126,7 @@ def choice(*words: str) -> Plain:
 def _flag(word: str) -> Plain:
     """Return the format of a key that is true if it has its only value."""
     only = choice(word)
-    return replace(only, convert=lambda found: bool(only.convert(found)), write=lambda _: word)
+    return replace(only, convert=lambda scalar: bool(only.convert(scalar)), write=lambda _: word)
 
 
 def _concurrency(word: Scalar) -> int:
@@ -152,7 +152,7 @@ def _shortest(number: float) -> float:
     return int(number) if number_text(number).isdigit() else number
 
 
-def _plainly(parse: Callable[[str], Any]) -> Callable[[Scalar], Any]:
+def _from_text(parse: Callable[[str], Any]) -> Callable[[Scalar], Any]:
     def convert(word: Scalar) -> Any:
         return parse(_text(word))
 
@@ -344,7 +344,7 @@ VARIABLE = _name(_VARIABLE, "the name of a variable: letters, digits and _")
 ADDRESS = Plain("processor.socket", _address, {"type": "string", "pattern": f"^{_ADDRESS}$"})
 END = Plain(
     "processor.socket, or network/processor.socket",
-    _plainly(_end),
+    _from_text(_end),
     {"type": "string", "pattern": f"^(?:{NAME}/)?{_ADDRESS}$"},
 )
 MODULE = Plain("a module such as shop.parse or shop.parse:Parser", _module)
@@ -356,13 +356,13 @@ FIELD = Plain("a path into the input such as account or order.id", _field)
 TAG = _name(tags.NAME, f"the name of a tag: {tags.NAME_RULE}")
 EXCEPTION = Plain("the name of an exception", _dotted_name)
 DURATION = Plain(
-    "a duration such as 30s or 1h30m", _plainly(parse_duration), _NUMERIC, duration_text
+    "a duration such as 30s or 1h30m", _from_text(parse_duration), _NUMERIC, duration_text
 )
 SPAN = Plain("a duration above zero such as 30s", _positive_duration, _NUMERIC, duration_text)
-SIZE = Plain("a size such as 512M", _plainly(parse_size), _NUMERIC, size_text)
+SIZE = Plain("a size such as 512M", _from_text(parse_size), _NUMERIC, size_text)
 CALLS = Plain("a number above zero", _number, {"type": "number", "exclusiveMinimum": 0}, _shortest)
 RATE = Plain("a rate such as 100/s, 60/m or 1000/h", _rate)
-SHARE = Plain("a percentage from 0.1% to 99%", _plainly(parse_share), write="{:g}%".format)
+SHARE = Plain("a percentage from 0.1% to 99%", _from_text(parse_share), write="{:g}%".format)
 CANARY = Plain(SHARE.expects, lambda word: {"share": SHARE.convert(word)})
 CONCURRENCY = Plain(
     f"{_COUNT.expects}, or auto", _concurrency, {"oneOf": [_COUNT.json, {"const": "auto"}]}

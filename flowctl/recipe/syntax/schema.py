@@ -42,7 +42,8 @@ _MODULE_OR_APPLICATION = (
     Key(
         "celery",
         scalars.APPLICATION,
-        "Celery application as for `celery -A`, instead of module: apply finds its queues and tasks.",
+        "Celery application as for `celery -A`, instead of module: "
+        "apply finds its queues and tasks.",
     ),
     Key(
         "django",
@@ -57,7 +58,8 @@ _PACKAGES = (
     Key(
         "dependencies",
         scalars.DEPENDENCIES,
-        "File that lists the packages to install, or none. auto: the first of uv.lock, poetry.lock, "
+        "File that lists the packages to install, or none. auto: the first of uv.lock, "
+        "poetry.lock, "
         "pylock.toml, pyproject.toml, requirements.txt and setup.py.",
         default="auto; for git without extras and groups, none",
     ),
@@ -244,7 +246,8 @@ RECIPE = RecordKind(
         Key(
             "strategy",
             scalars.EXTENSION,
-            "Spread workers over the agents (balanced), fill one agent after the other (efficient), "
+            "Spread workers over the agents (balanced), "
+            "fill one agent after the other (efficient), "
             "or use the strategy of an installed extension.",
             default="balanced",
         ),
@@ -276,7 +279,8 @@ RECIPE = RecordKind(
             "pages",
             MapOf(scalars.NAMED, ListOf(RecordKind("a pinned chart", keys(Pin)))),
             "Pages for the monitor of the cockpit, by name. Each is a list of charts, such as "
-            "`sales: [{chart: calls}, {value: amount, processor: price}]`; `pages: {}` deletes all.",
+            "`sales: [{chart: calls}, {value: amount, processor: price}]`; `pages: "
+            "{}` deletes all.",
             default="the pages that the network has",
         ),
     ),

@@ -1,4 +1,4 @@
-"""Recipe keys of the fields that structs of the model declare: their grammar, and values in both directions."""
+"""Recipe keys of the fields of model structs: their grammar, and conversion in both directions."""
 
 from __future__ import annotations
 
@@ -71,8 +71,7 @@ def _kind(field: DeclaredField) -> Kind:
     if get_origin(field.type) is tuple:
         return ListOf(*formats)
     if get_origin(field.type) is dict:
-        record = _record_in(field)
-        values = formats[1] if formats[1:] else _record(record) if record else scalars.TEXT
+        values = _kind_of_values(field, formats)
         return MapOf(formats[0], values)
     if field.type in _RECORDS:
         return _record(field.type)
@@ -82,6 +81,14 @@ def _kind(field: DeclaredField) -> Kind:
         return formats[0]
     is_whole = field.type is int
     return scalars.whole(field.key.least, field.key.most) if is_whole else _FORMATS[field.type]
+
+
+def _kind_of_values(field: DeclaredField, formats: list[Plain]) -> Kind:
+    """Return the kind of the values of a dict: its second format, its struct, or else text."""
+    record = _record_in(field)
+    if formats[1:]:
+        return formats[1]
+    return _record(record) if record else scalars.TEXT
 
 
 def _record(struct: Any) -> Kind:
@@ -110,23 +117,25 @@ def construct(struct: type[S], values: Mapping[str, Any], **others: Any) -> S:
 
     `others` are fields without a key, or with a value that depends on more than their key.
     """
-    found = {
+    fields = {
         field.name: _value(field, values[field.key.name])
         for field in declared_fields(struct)
         if field.key.name in values
     }
-    return struct(**{**found, **others})
+    return struct(**{**fields, **others})
 
 
 def _value(field: DeclaredField, value: Any) -> Any:
     """Return the value of a field; invalid parts, which `read` has reported, are left out."""
     if isinstance(value, tuple):
-        return tuple(item for item in value if item is not None)
+        return tuple(element for element in value if element is not None)
     if get_origin(field.type) is dict:
         struct = _record_in(field)
         return {
-            name: _construct_or_default(struct, item, None) if isinstance(item, dict) else item
-            for name, item in value.items()
+            name: _construct_or_default(struct, element, None)
+            if isinstance(element, dict)
+            else element
+            for name, element in value.items()
         }
     if field.type is Join:
         return construct(Join, value, by_arrival="mode" in value)
@@ -142,16 +151,16 @@ def _construct_or_default(struct: Any, value: Mapping[str, Any], default: Any) -
 
 
 def to_recipe_keys(struct: Struct, **defaults: Any) -> dict[str, Any]:
-    """Return the keys of a struct whose values are not the default, with values as recipes have them.
+    """Return the keys of a struct that differ from their defaults, with values as in recipes.
 
     `defaults` replace those of the fields. A struct within it stays one.
     """
-    found = {}
+    values = {}
     for field, key in zip(declared_fields(type(struct)), keys(type(struct)), strict=True):
         value = getattr(struct, field.name)
         if value != defaults.get(field.name, field.default):
-            found[key.name] = _text(key.kind, value)
-    return found
+            values[key.name] = _text(key.kind, value)
+    return values
 
 
 def _text(kind: Kind, value: Any) -> Any:

@@ -49,18 +49,18 @@ def seconds(text: str) -> float:
     try:
         # Parts in any order, such as 30s1m.
         parts = _PART.findall(text) if _PARTS.fullmatch(text) else [text]
-        found = sum(map(seconds_of, parts)) if text else 0.0
+        total = sum(map(seconds_of, parts)) if text else 0.0
     except ValueError as error:
         raise InvalidInput(f'invalid duration "{text}"', remedy="write 30s, 5m or 1h30m") from error
-    if found > _LONGEST:
+    if total > _LONGEST:
         raise InvalidInput(f'duration "{text}" exceeds 100 years', remedy="write 30s, 5m or 1h30m")
-    return found
+    return total
 
 
 def moment(
     text: str, now: datetime, *, is_end: bool = False, zone: tzinfo | None = None
 ) -> datetime | None:
-    """Convert `10m`, `2 h ago`, `yesterday 03:10` or a time in any format that flowctl prints to a datetime.
+    """Convert `10m`, `2 h ago`, `yesterday 03:10` or any time that flowctl prints to a datetime.
 
     A number alone means seconds ago. A time without an offset is in `zone`, by default local. With
     `is_end` the result is the last moment of the given second, minute or day. An empty text returns
@@ -100,10 +100,11 @@ def _read(text: str, now: datetime, zone: tzinfo | None, *, is_end: bool) -> dat
         return at if at.tzinfo else _in_zone(at.replace(fold=int(is_end)), zone)
 
     today = now.astimezone(zone)
-    if found := _YESTERDAY.match(text):
-        return parse(f"{today - timedelta(days=1):%Y-%m-%d} {text[found.end() :]}")
+    if match := _YESTERDAY.match(text):
+        return parse(f"{today - timedelta(days=1):%Y-%m-%d} {text[match.end() :]}")
     if _OF_DAY.match(text):
-        at, before = parse(f"{today:%Y-%m-%d} {text}"), today - timedelta(days=1)
+        at = parse(f"{today:%Y-%m-%d} {text}")
+        before = today - timedelta(days=1)
         return at if at <= now else parse(f"{before:%Y-%m-%d} {text}")
     if _OF_YEAR.match(text):
         at = parse(f"{today.year}-{text}")

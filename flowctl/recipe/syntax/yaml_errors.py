@@ -31,29 +31,29 @@ def blank_in_key(key: str) -> str:
     >>> blank_in_key("price:\\u00a012")
     'a no-break space (U+00A0) stands where a space must'
     """
-    found = _IN_KEY.search(key)
-    return _complaint(found[0].strip(":")) if found else ""
+    match = _IN_KEY.search(key)
+    return _blank_message(match[0].strip(":")) if match else ""
 
 
 def blank_after_colon(text: str) -> str:
     """Return the problem of an unquoted text that should be `key: value`."""
-    found = _AFTER_COLON.match(text)
-    return _complaint(found[1]) if found else ""
+    match = _AFTER_COLON.match(text)
+    return _blank_message(match[1]) if match else ""
 
 
 def misplaced_blank(text: str, first: int = 1, last: int | None = None) -> Mistake | None:
     """Find such a character in the syntax of some lines."""
     for number, line in enumerate(text.splitlines()[first - 1 : last], first):
-        if found := _AFTER_COLON.match(line) or _INDENT.match(line):
-            place = Position(number, found.start(1) + 1)
-            return Mistake(_complaint(found[1]), place, "type a plain space")
+        if match := _AFTER_COLON.match(line) or _INDENT.match(line):
+            place = Position(number, match.start(1) + 1)
+            return Mistake(_blank_message(match[1]), place, "type a plain space")
     return None
 
 
 def explain(
     problem: str, context: str, begun: Position | None, place: Position, text: str
 ) -> Mistake:
-    """Return the explanation of an error of the YAML library; `begun` is the position of its context."""
+    """Return the explanation of an error of the YAML library; its context starts at `begun`."""
     lines = text.splitlines()
     line = lines[place.line - 1] if place.line <= len(lines) else ""
     if line.lstrip().startswith("```"):
@@ -63,13 +63,13 @@ def explain(
     if "\t" in line[: len(line) - len(line.lstrip())] or "'\\t'" in problem:
         return Mistake("tabs cannot be used for indentation", place, "use spaces")
     # YAML reads the text after such a character as a continuation, until a line is invalid.
-    if found := misplaced_blank(text, max(1, place.line - _BEFORE), place.line):
-        return found
+    if mistake := misplaced_blank(text, max(1, place.line - _BEFORE), place.line):
+        return mistake
     if context and begun and begun.line != place.line:
         context += f" that begins in line {begun.line}"
     remedy = "" if "quoted" in context else "quote texts that hold : # { } [ ] , & * ! | > % @"
     return Mistake(f"not YAML: {problem}{context and ' '}{context}", place, remedy)
 
 
-def _complaint(blank: str) -> str:
+def _blank_message(blank: str) -> str:
     return f"a {unicodedata.name(blank).lower()} (U+{ord(blank):04X}) stands where a space must"
