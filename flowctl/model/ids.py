@@ -42,7 +42,7 @@ def was_made_before(id_: str, moment: datetime, seconds: float) -> bool:
 
 
 def alone(call_id: str) -> str:
-    """Return a key for a single call among IDs of runs; the first call of a run has the ID of the run.
+    """Return a key for a single call among IDs of runs; a run has the ID of its first call.
 
     >>> alone("a1")
     'call/a1'
@@ -51,7 +51,10 @@ def alone(call_id: str) -> str:
 
 
 def spared(call_id: str) -> str:
-    """Return a key for a cancelled call whose running attempt may finish, as after Celery's `revoke`."""
+    """Return a key for a cancelled call whose running attempt may finish.
+
+    That is so after Celery's `revoke`.
+    """
     return f"spared/{call_id}"
 
 

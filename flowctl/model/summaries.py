@@ -140,14 +140,14 @@ class HostRow(Struct, frozen=True):
     @property
     def memory_percent(self) -> float | None:
         """The used part of the memory."""
-        found = self.agent.resources
-        return _percent_used(found.memory_total, found.memory_available)
+        resources = self.agent.resources
+        return _percent_used(resources.memory_total, resources.memory_available)
 
     @property
     def disk_percent(self) -> float | None:
         """The used part of the disk."""
-        found = self.agent.resources
-        return _percent_used(found.disk_total, found.disk_free)
+        resources = self.agent.resources
+        return _percent_used(resources.disk_total, resources.disk_free)
 
 
 class ProcessorLoad(Struct, frozen=True):

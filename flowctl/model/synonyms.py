@@ -1,4 +1,4 @@
-"""Keys that have an older name: recipes, options, columns and JSON documents accept or carry both."""
+"""Keys with an older name: recipes, options, columns and JSON documents accept or carry both."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ _CURRENT = {older: name for name, older in reversed(OLDER.items())}
 
 
 def current(key: str, known: Collection[str]) -> str:
-    """Return the key of `known` that a name means: the name itself, or the key whose older name it is.
+    """Return the key of `known` that a name means: itself, or the key whose older name it is.
 
     >>> current("cpus", ["name", "slots"]), current("slots", ["slots"]), current("x", ["slots"])
     ('slots', 'slots', 'x')
@@ -49,10 +49,10 @@ def with_current(kind: str, document: Mapping[str, Any]) -> dict[str, Any]:
     >>> with_current("agent", {"name": "h1", "cpus": 8})
     {'name': 'h1', 'cpus': 8, 'slots': 8}
     """
-    found: dict[str, Any] = {}
+    extended: dict[str, Any] = {}
     for key, value in document.items():
-        found[key] = found[current_of(kind, key)] = value
-    return found
+        extended[key] = extended[current_of(kind, key)] = value
+    return extended
 
 
 def by_stored_name(struct: Any) -> dict[str, Any]:
@@ -68,4 +68,4 @@ def option(name: str) -> tuple[str, ...]:
     (('--concurrency', '--cpus'), ('--host',))
     """
     names = [name, OLDER[name]] if name in OLDER else [name]
-    return tuple(f"--{word.replace('_', '-')}" for word in names)
+    return tuple(f"--{spelling.replace('_', '-')}" for spelling in names)

@@ -9,7 +9,7 @@ from flowctl.model.networks.reservations import Reservation
 
 
 class Amounts(Struct):
-    """Slots, memory and GPUs of an agent that are left; negative if it now offers less than is used."""
+    """Slots, memory and GPUs that an agent has left; negative if it offers less than is used."""
 
     slots: int = 0
     memory: int = 0
@@ -37,7 +37,7 @@ class Amounts(Struct):
         return max(0, count)
 
     def excess(self, needs: Reservation) -> int:
-        """Return how many executors with these needs must end until they no longer exceed the offer.
+        """Return how many executors with these needs must end to get within the offer.
 
         >>> Amounts(1, -5, 0).excess(Reservation(memory=2)), Amounts(1, -5, 0).excess(Reservation())
         (3, 0)

@@ -24,7 +24,7 @@ class ScalingHistory(Struct, frozen=True):
 def autoscale(
     scale: Scale, concurrency: int, needed: int, memory: ScalingHistory | None, now: float
 ) -> tuple[int, ScalingHistory]:
-    """Return the new concurrency if the policy returned `needed`, and the history for the next call."""
+    """Return the new concurrency for the policy's `needed`, and the history for the next call."""
     needed = clamp_concurrency(needed, scale)
     memory = ScalingHistory(since=now) if memory is None else memory
     recent = tuple(need for need in memory.needs if now - need[0] <= scale.cooldown)

@@ -26,8 +26,10 @@ def must_move(
     """Return whether the scheduler has yet to retire a deployment whose agent no longer fits."""
     unfit = {agent.name for agent in agents if not is_eligible(agent, processor.spec)}
     return any(
-        item.agent in unfit and not item.pinned and item.requested_status is not Desired.REMOVED
-        for item in deployments
+        deployment.agent in unfit
+        and not deployment.pinned
+        and deployment.requested_status is not Desired.REMOVED
+        for deployment in deployments
     )
 
 
@@ -53,7 +55,7 @@ def absent_agent(
     *,
     has_scheduler: bool,
 ) -> Finding | None:
-    """Return which agent of these deployments does not respond, unless its work will move to another."""
+    """Return which agent of these deployments does not respond, unless its work will move."""
     known = {agent.name: agent for agent in agents}
     has_other = has_scheduler and any(agent.status is AgentStatus.RUNNING for agent in agents)
     for deployment in deployments:

@@ -119,7 +119,7 @@ def complete_list(program: Node, path: Path, bodies: Sequence[bytes]) -> Iterato
 
 
 def _follow(program: Node, first: _Task) -> Iterator[Move]:
-    """Process all consequences iteratively; empty patterns complete at once, so there may be many."""
+    """Process all consequences in a loop; empty patterns complete at once, so there may be many."""
     tasks = [first]
     while tasks:
         path, given, out = tasks.pop()
@@ -229,15 +229,15 @@ def _list(bodies: Iterable[bytes]) -> bytes:
 
 
 def tolerant_pattern(program: Node, path: Path) -> Path | None:
-    """Return the path of the innermost pattern around a position that accepts failures as values."""
+    """Return the path of the innermost pattern around a position that keeps failures as values."""
     node = program
-    found = None
+    innermost = None
     for depth, index in enumerate(path):
         in_list = not isinstance(node, Pipeline) and not _is_last(node, index)
         if in_list and isinstance(node, Parallel | Funnel | Segment) and node.keep:
-            found = path[:depth]
+            innermost = path[:depth]
         node = _child(node, index)
-    return found
+    return innermost
 
 
 def at(program: Node, path: Path) -> Node:
@@ -280,28 +280,28 @@ def describe_path(program: Node, path: Path) -> str:
 
 
 def links_of(canvas: Canvas) -> tuple[_Link, ...]:
-    """Return the links of a composition, also those from the task that returned it to its first steps.
+    """Return the links of a composition, also from the task that returned it to its first steps.
 
     A canvas of a recipe has none: the graph draws it from its declaration.
     """
     if canvas.exit and not canvas.is_returned:
         return ()
-    found: set[_Link] = set()
-    _add_links(canvas.program, {canvas.name} if canvas.is_returned else set(), found)
+    links: set[_Link] = set()
+    _add_links(canvas.program, {canvas.name} if canvas.is_returned else set(), links)
     prefix = address_prefix(canvas.network)
-    return tuple(sorted((one.removeprefix(prefix), two.removeprefix(prefix)) for one, two in found))
+    return tuple(sorted((one.removeprefix(prefix), two.removeprefix(prefix)) for one, two in links))
 
 
-def _add_links(node: Node, before: Set[str], found: set[_Link]) -> Set[str]:
-    """Add the links of a node that runs after the sockets `before`; return the sockets at which it ends."""
+def _add_links(node: Node, before: Set[str], links: set[_Link]) -> Set[str]:
+    """Add the links of a node that runs after the sockets `before`; return its last sockets."""
     if isinstance(node, Step):
-        found.update(product(before, [node.socket]))
+        links.update(product(before, [node.socket]))
         return {node.socket}
     if isinstance(node, Pipeline):
         for step in node.steps:
-            before = _add_links(step, before, found)
+            before = _add_links(step, before, links)
         return before
     if not isinstance(node, Parallel | Funnel):
-        return _add_links(node.step, before, found)
-    ends = {end for branch in node.branches for end in _add_links(branch, before, found)} or before
-    return _add_links(node.final, ends, found) if isinstance(node, Funnel) else ends
+        return _add_links(node.step, before, links)
+    ends = {end for branch in node.branches for end in _add_links(branch, before, links)} or before
+    return _add_links(node.final, ends, links) if isinstance(node, Funnel) else ends

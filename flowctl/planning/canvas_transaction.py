@@ -137,7 +137,10 @@ class CanvasChanges:
     def exit_broken(
         self, canvas: Canvas, cause: CallId, failure: Failure, earlier: int = 0
     ) -> None:
-        """Send the failure of a canvas over the plugs of its processor, after `earlier` ones that were retried."""
+        """Send the failure of a canvas over the plugs of its processor.
+
+        `earlier` is the number of its failures that were retried.
+        """
         number = f"{failure.attempt}.{earlier}" if earlier else str(failure.attempt)
         call_id = CallId(derived_id("broken", canvas.id, cause, number))
         self._exit(canvas, cause, Value(json.encode(failure), FAILURE), call_id)

@@ -62,7 +62,7 @@ def add_up(socket: SocketComparison, findings: Sequence[CallFinding]) -> SocketC
 
 
 def _noise(findings: Iterable[CallFinding]) -> set[str]:
-    """Return the kinds of changes that vary so often that a second run with the same value is chance."""
+    """Return the kinds of changes that vary so often that an equal second run is chance."""
     changed = Counter[str]()
     stable = Counter[str]()
     varied = defaultdict[str, list[FieldChange]](list)
@@ -75,13 +75,13 @@ def _noise(findings: Iterable[CallFinding]) -> set[str]:
                 stable[change.kind] += 1
     return {
         kind
-        for kind, some in varied.items()
-        if len(some) >= _NOISE_SHARE * changed[kind] and _is_chance(stable[kind], some)
+        for kind, changes in varied.items()
+        if len(changes) >= _NOISE_SHARE * changed[kind] and _is_chance(stable[kind], changes)
     }
 
 
 def _is_chance(stable: int, varied: Sequence[FieldChange]) -> bool:
-    """Return whether a field that varies in some calls may have kept its value in so many others by chance.
+    """Return whether a field that varies in some calls may be `stable` in the others by chance.
 
     A second run hits the value of the other version by chance as often as that of its own. If it
     keeps its own far more often, the field is random only for some inputs, or only in some items of
@@ -97,7 +97,9 @@ def _is_chance(stable: int, varied: Sequence[FieldChange]) -> bool:
 def _without_noise(finding: CallFinding, noise: set[str]) -> CallFinding:
     if finding.effect is not Effect.DIFFERENT:
         return finding
-    if real := [item for item in finding.changes if not (item.varies or item.kind in noise)]:
+    if real := [
+        change for change in finding.changes if not (change.varies or change.kind in noise)
+    ]:
         return replace(finding, changes=tuple(real))
     if any(change.field == "." for change in finding.changes):
         return replace(finding, effect=Effect.UNTRIED, reason=_VARIES, changes=())
@@ -135,9 +137,13 @@ def _groups(calls: Iterable[tuple[str, Example]]) -> tuple[CallGroup, ...]:
 
 
 def _duration(findings: Sequence[CallFinding]) -> DurationChange | None:
-    """Return the change of the mean duration; the first call does not count, as it warms up the code."""
+    """Return the change of the mean duration, without the first call, which warms up the code."""
     is_beside = any(finding.is_beside and finding.seconds for finding in findings)
-    pairs = [item.seconds for item in findings if item.seconds and item.is_beside == is_beside]
+    pairs = [
+        finding.seconds
+        for finding in findings
+        if finding.seconds and finding.is_beside == is_beside
+    ]
     pairs = pairs[1:] or pairs
     if not any(before for before, _ in pairs):
         return None
@@ -157,7 +163,7 @@ def _duration(findings: Sequence[CallFinding]) -> DurationChange | None:
 
 
 def conclude(sockets: Sequence[SocketComparison]) -> Conclusion:
-    """Return the outcome for sockets; one that had calls to try, or was named, needs a compared call."""
+    """Return the outcome for sockets; each that was sampled or named needs a compared call."""
     if any(socket.different or socket.failing or socket.broken for socket in sockets):
         return Conclusion.DIFFERENT
     if not sockets:

@@ -1,4 +1,7 @@
-"""Plans around agents that report to the database, but cannot work: no broker, a full disk, or a failing check."""
+"""Plans around agents that report to the database, but cannot work.
+
+They lack the broker, or have a full disk or a failing check.
+"""
 
 from __future__ import annotations
 
@@ -24,7 +27,11 @@ def stalled_agents(fleet: Fleet) -> set[str]:
     }
     running = {agent.name for agent in fleet.agents if agent.status is AgentStatus.RUNNING}
     full = {agent.name for agent in fleet.agents if agent.resources.is_disk_full}
-    failed = {item.agent for item in fleet.deployments if item.status is DeploymentStatus.ERROR}
+    failed = {
+        deployment.agent
+        for deployment in fleet.deployments
+        if deployment.status is DeploymentStatus.ERROR
+    }
     without_server = having[WorkerStatus.UNREACHABLE] - having[WorkerStatus.RUNNING]
     return running & (without_server | (full & failed))
 
@@ -36,7 +43,7 @@ def unhealthy_agents(fleet: Fleet) -> set[str]:
         for agent in fleet.agents
         if agent.status is AgentStatus.RUNNING and any(c.reason for c in agent.resources.extensions)
     }
-    return failing & {item.agent for item in fleet.deployments} if failing else failing
+    return failing & {deployment.agent for deployment in fleet.deployments} if failing else failing
 
 
 def plan_around(
@@ -62,8 +69,10 @@ def plan_around(
     without = replace(fleet, agents=tuple(map(mark, fleet.agents)))
     staying = {(lack.network, lack.processor) for lack in plan(without, extension).unplaced}
     deployments = tuple(
-        replace(item, pinned=True) if (item.network, item.processor) in staying else item
-        for item in fleet.deployments
+        replace(deployment, pinned=True)
+        if (deployment.network, deployment.processor) in staying
+        else deployment
+        for deployment in fleet.deployments
     )
     moved = plan(replace(without, deployments=deployments), extension)
     # A strategy may have answered differently this time, or not at all.

@@ -28,7 +28,10 @@ def clamp_concurrency(concurrency: int, scale: Scale | None) -> int:
 
 
 def ready_concurrency(executors: int, spec: ProcessorSpec, deployed: int) -> int:
-    """Return how many calls the ready executors of a deployment can run; `deployed` is its concurrency."""
+    """Return how many calls the ready executors of a deployment can run.
+
+    `deployed` is the concurrency of the deployment.
+    """
     if spec.calls_per_executor == 1:
         return executors
     return min(deployed, executors * spec.calls_per_executor)

@@ -16,21 +16,23 @@ EXTENSIONS = "extensions"
 
 
 def chosen(spec: NetworkSpec) -> dict[str, tuple[Kind, str]]:
-    """Return the policies in a recipe, and its strategy unless that is built in, by the path of their key."""
-    found = {
-        f"processors.{item.name}.scale.policy": (POLICY, item.scale.policy)
-        for item in spec.processors
-        if item.scale and item.scale.has_policy
+    """Return a recipe's policies, and its strategy unless built in, by the path of their key."""
+    policies = {
+        f"processors.{processor.name}.scale.policy": (POLICY, processor.scale.policy)
+        for processor in spec.processors
+        if processor.scale and processor.scale.has_policy
     }
     strategy = spec.strategy.lower()
-    return found if strategy in STRATEGY.built_in else {"strategy": (STRATEGY, strategy)} | found
+    return (
+        policies if strategy in STRATEGY.built_in else {"strategy": (STRATEGY, strategy)} | policies
+    )
 
 
 def unhealthy(agent: Agent) -> Finding | None:
     """Return a finding if health checks keep work away from an agent."""
     if not (reason := agent.resources.health_problem):
         return None
-    has_failed = any(found.reason for found in agent.resources.extensions)
+    has_failed = any(extension.reason for extension in agent.resources.extensions)
     severity = Severity.ERROR if has_failed else Severity.PENDING
     text = f"agent {agent.name} gets no new work: {reason}"
     return Finding(EXTENSIONS, severity, text, kind="agent", name=agent.name)
@@ -46,7 +48,11 @@ def host_fault(agent: str, extension: HostExtension) -> Finding:
 def of_agent(agent: Agent) -> Iterator[Finding]:
     """Yield the failing checks and the faulty extensions of an agent."""
     yield from filter(None, [unhealthy(agent)])
-    yield from (host_fault(agent.name, item) for item in agent.resources.extensions if item.fault)
+    yield from (
+        host_fault(agent.name, extension)
+        for extension in agent.resources.extensions
+        if extension.fault
+    )
 
 
 def scheduler_fault(fault: ExtensionFault, processors: Sequence[str]) -> Finding:
@@ -60,10 +66,10 @@ def scheduler_fault(fault: ExtensionFault, processors: Sequence[str]) -> Finding
 
 def of_scheduler(report: SchedulerExtensions, processors: Iterable[Processor]) -> Iterator[Finding]:
     """Yield the faults of the leading scheduler's extensions that concern these processors."""
-    names = {item.address for item in processors} if report.faults else set()
+    names = {processor.address for processor in processors} if report.faults else set()
     for fault in report.faults:
-        if own := [name for name in fault.processors if name in names]:
-            yield scheduler_fault(fault, own)
+        if affected := [name for name in fault.processors if name in names]:
+            yield scheduler_fault(fault, affected)
 
 
 def shadowed(report: SchedulerExtensions) -> Iterator[Finding]:

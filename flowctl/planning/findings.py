@@ -114,7 +114,7 @@ def silent_agent(agent: Agent, now: datetime, *, has_scheduler: bool) -> Finding
 def of_agent(
     agent: Agent, workers: Iterable[Worker], now: datetime, *, has_scheduler: bool
 ) -> Iterator[Finding]:
-    """Yield the findings about an agent and its host; `workers` may include those of other agents."""
+    """Yield the findings about an agent and its host; `workers` may include those of others."""
     if silent := silent_agent(agent, now, has_scheduler=has_scheduler):
         yield silent
     if agent.status is not AgentStatus.RUNNING:
@@ -137,7 +137,7 @@ def of_agent(
 
 
 def wrong_clock(offset: float, agent: str = "") -> Finding | None:
-    """Return a finding if the clock of an agent, or else of this host, differs by `offset` seconds."""
+    """Return a finding if the clock of an agent, or else this host, is off by `offset` seconds."""
     if not offset:
         return None
     owner = f"agent {agent}" if agent else "this host"
@@ -171,9 +171,16 @@ def about(
     """Return a finding about a processor; further lines of `text` become its details."""
     first, newline, rest = text.strip().partition("\n")
     return Finding(
-        "processors", severity, first, remedy, newline + rest,
-        kind="processor", name=processor.name, network=processor.network, processor=processor.name,
-    )  # fmt: skip
+        "processors",
+        severity,
+        first,
+        remedy,
+        newline + rest,
+        kind="processor",
+        name=processor.name,
+        network=processor.network,
+        processor=processor.name,
+    )
 
 
 def undesired_state(processor: Processor) -> Finding | None:
@@ -186,7 +193,7 @@ def undesired_state(processor: Processor) -> Finding | None:
 
 
 def in_error(processor: Processor) -> Finding | None:
-    """Return a finding if a processor has an error, even if its previous version serves all calls."""
+    """Return a finding if a processor has an error, even if its previous version serves calls."""
     state = progress(processor)
     if not state.has_error:
         return None
@@ -198,7 +205,7 @@ def in_error(processor: Processor) -> Finding | None:
 
 
 def stalled(alert: Alert, call: str = "") -> Finding:
-    """Return the finding for the alert about a stalled processor; `call` is the one that it names."""
+    """Return the finding for the alert about a stalled processor, which may name a `call`."""
     text = alert.sentence
     remedy = f"flowctl logs {alert.object}, then flowctl restart {alert.object}"
     if call:
@@ -206,9 +213,15 @@ def stalled(alert: Alert, call: str = "") -> Finding:
     elif FOR_ROOM in text:
         text, _, remedy = text.rpartition("; ")
     return Finding(
-        PROGRESS, Severity.ERROR, text, remedy,
-        kind="processor", name=alert.object, network=alert.network, processor=alert.object,
-    )  # fmt: skip
+        PROGRESS,
+        Severity.ERROR,
+        text,
+        remedy,
+        kind="processor",
+        name=alert.object,
+        network=alert.network,
+        processor=alert.object,
+    )
 
 
 def failed_deployment(deployment: Deployment) -> Finding:
@@ -216,11 +229,16 @@ def failed_deployment(deployment: Deployment) -> Finding:
     reason, newline, rest = deployment.reason.strip().partition("\n")
     state = f"deployment {deployment.name} on {deployment.agent} is {deployment.status}"
     return Finding(
-        "deployments", Severity.ERROR, f"{state}: {reason}" if reason else state,
-        f"flowctl logs {deployment.processor}", newline + rest,
-        kind="deployment", name=deployment.name, network=deployment.network,
+        "deployments",
+        Severity.ERROR,
+        f"{state}: {reason}" if reason else state,
+        f"flowctl logs {deployment.processor}",
+        newline + rest,
+        kind="deployment",
+        name=deployment.name,
+        network=deployment.network,
         processor=deployment.processor,
-    )  # fmt: skip
+    )
 
 
 # Queues and calls
@@ -229,9 +247,15 @@ def failed_deployment(deployment: Deployment) -> Finding:
 def about_queue(queue: str, processor: str, text: str, remedy: str = "") -> Finding:
     """Return a notice about a queue that belongs to a processor."""
     return Finding(
-        "queues", Severity.NOTICE, text, remedy,
-        kind="queue", name=queue, network=network_of(QueueName(queue)), processor=processor,
-    )  # fmt: skip
+        "queues",
+        Severity.NOTICE,
+        text,
+        remedy,
+        kind="queue",
+        name=queue,
+        network=network_of(QueueName(queue)),
+        processor=processor,
+    )
 
 
 def waiting_messages(queue: str, processor: str, count: int, reason: str) -> Finding:
@@ -243,30 +267,36 @@ def waiting_messages(queue: str, processor: str, count: int, reason: str) -> Fin
 def orphaned_messages(queue: str, count: int) -> Finding:
     """Return the finding about messages whose socket or plug was removed."""
     text = f"{plural(count, 'message')} in {queue}, which has no consumer any more"
-    found = about_queue(queue, "", text, "flowctl queue move, or flowctl queue purge")
-    return replace(found, severity=Severity.ERROR)
+    notice = about_queue(queue, "", text, "flowctl queue move, or flowctl queue purge")
+    return replace(notice, severity=Severity.ERROR)
 
 
 def dead_letters(queue: str, processor: str, count: int) -> Finding:
     """Return the finding about a queue of dead letters that is not empty."""
     text = f"{plural(count, 'dead letter')} in {queue}"
-    found = about_queue(queue, processor, text, "flowctl errors lists the failed calls")
-    return replace(found, check=DEAD_LETTERS, severity=Severity.WARNING)
+    notice = about_queue(queue, processor, text, "flowctl errors lists the failed calls")
+    return replace(notice, check=DEAD_LETTERS, severity=Severity.WARNING)
 
 
 def incomplete_joins(joins: IncompleteJoins, now: datetime, runs: str) -> Finding:
     """Return the finding about incomplete joins; `runs` is a key of `JOIN_CAUSES`."""
     network, socket = split_queue(joins.socket)
     return Finding(
-        "joins", Severity.WARNING if runs else Severity.NOTICE,
-        f"{plural(joins.count, 'incomplete join')} at {address_of(network, socket)}: {JOIN_CAUSES[runs]}",
-        "flowctl ls joins shows what is missing", f"; the oldest has waited {age(joins.oldest_at, now)}",
-        kind="socket", name=socket, network=network, processor=processor_of(socket),
-    )  # fmt: skip
+        "joins",
+        Severity.WARNING if runs else Severity.NOTICE,
+        f"{plural(joins.count, 'incomplete join')} at {address_of(network, socket)}: "
+        f"{JOIN_CAUSES[runs]}",
+        "flowctl ls joins shows what is missing",
+        f"; the oldest has waited {age(joins.oldest_at, now)}",
+        kind="socket",
+        name=socket,
+        network=network,
+        processor=processor_of(socket),
+    )
 
 
 def failed_calls(last: Call, count: int, period: str = "", sockets: Sequence[str] = ()) -> Finding:
-    """Return the finding about `count` failed calls of one processor, of which `last` is the newest.
+    """Return the finding about `count` failed calls of one processor; `last` is the newest.
 
     `sockets` has the socket of each of them, if the processor has several.
     """
@@ -280,7 +310,13 @@ def failed_calls(last: Call, count: int, period: str = "", sockets: Sequence[str
     if last.failure:
         text += f", the last with {last.failure.type}"
     return Finding(
-        "calls", Severity.WARNING, text, f"flowctl show call {last.id[:12]}",
+        "calls",
+        Severity.WARNING,
+        text,
+        f"flowctl show call {last.id[:12]}",
         f": {last.failure.message}" if last.failure else "",
-        kind="call", name=last.id, network=last.network, processor=processor,
-    )  # fmt: skip
+        kind="call",
+        name=last.id,
+        network=last.network,
+        processor=processor,
+    )

@@ -93,7 +93,7 @@ class FreeCapacity:
         self._largest: dict[tuple[Constraint, Reservation], Largest | None] = {}
 
     def free(self, name: str, needs: Reservation = NOTHING) -> int:
-        """Return how many more executors with these needs an agent can have; 0 if it accepts none."""
+        """Return how many more executors with these needs fit an agent; 0 if it accepts none."""
         return self.left[name].fits(needs) if name in self._accepting else 0
 
     def share(self, name: str) -> float:
@@ -113,7 +113,7 @@ class FreeCapacity:
         return bool(best)
 
     def hosts(self, spec: ProcessorSpec, own: Mapping[str, int]) -> tuple[Host, ...]:
-        """Return all agents that accept executors of `spec`; `own` are those that they have, by agent."""
+        """Return all agents that accept executors of `spec`; `own` has their number by agent."""
         names = (agent.name for agent in self.candidates(spec) if agent.name in self._accepting)
         return tuple(self._host(name, spec.resources, own.get(name, 0)) for name in names)
 
@@ -141,16 +141,25 @@ class FreeCapacity:
         popped_from, popped = self._popped
         self._popped = None, ()
         for queue in self._queues.values():
-            for name in popped if queue is popped_from else placed if queue.packs else ():
-                queue.put(name, self)
+            if queue is popped_from:
+                for name in popped:
+                    queue.put(name, self)
+            elif queue.packs:
+                for name in placed:
+                    queue.put(name, self)
 
     def _host(self, name: str, needs: Reservation, executors: int) -> Host:
         agent = self.agents[name]
         left = self.left[name]
         return Host(
-            name=name, labels=agent.labels, slots=agent.slots, free_slots=max(0, left.slots),
-            room=left.fits(needs), executors=executors, cpu_percent=agent.resources.cpu_percent,
-        )  # fmt: skip
+            name=name,
+            labels=agent.labels,
+            slots=agent.slots,
+            free_slots=max(0, left.slots),
+            room=left.fits(needs),
+            executors=executors,
+            cpu_percent=agent.resources.cpu_percent,
+        )
 
     def candidates(self, spec: ProcessorSpec) -> list[Agent]:
         """Return the agents that `spec` allows, whatever their status."""
@@ -169,7 +178,7 @@ class FreeCapacity:
         return self._open[key]
 
     def largest(self, spec: ProcessorSpec) -> Largest | None:
-        """Return what was left when `spec` did not fit any more; None if no agent had a free slot."""
+        """Return what was left when `spec` no longer fitted; None if no agent had a free slot."""
         key = (constraint_of(spec), spec.resources)
         if key not in self._largest:
             names = sorted(agent.name for agent in self.candidates(spec) if self.free(agent.name))
@@ -177,8 +186,8 @@ class FreeCapacity:
             memory = [(amounts.memory, name) for amounts, name in left]
             gpus = [(amounts.gpus, name) for amounts, name in left]
             most = itemgetter(0)
-            found = Largest(max(memory, key=most), max(gpus, key=most)) if left else None
-            self._largest[key] = found
+            largest = Largest(max(memory, key=most), max(gpus, key=most)) if left else None
+            self._largest[key] = largest
         return self._largest[key]
 
 

@@ -1,4 +1,4 @@
-"""The health of a processor, from its deployments and workers, and how far it is from the desired state."""
+"""The health of a processor by its deployments and workers, and its way to the desired state."""
 
 from __future__ import annotations
 
@@ -87,11 +87,18 @@ def health(
 
 
 def _without_arrivals(processor: Processor, active: list[Deployment]) -> list[Deployment]:
-    """Leave out the targets of moves: they do not serve yet, and the others have the desired concurrency."""
+    """Leave out the targets of moves.
+
+    They do not serve yet, and the other deployments have the desired concurrency.
+    """
     if len(active) <= 1:
         return active
-    needed = [item for item in active if item.status in SERVING or item.pinned]
-    is_complete = sum(item.concurrency for item in needed) == target_concurrency(processor)
+    needed = [
+        deployment for deployment in active if deployment.status in SERVING or deployment.pinned
+    ]
+    is_complete = sum(deployment.concurrency for deployment in needed) == target_concurrency(
+        processor
+    )
     return needed if needed and is_complete else active
 
 
@@ -104,9 +111,8 @@ def _judge(
         deployment
         for deployment in active
         if deployment.status is DeploymentStatus.ERROR
-        and not 0
-        <= deployment.failed_version
-        < processor.version  # its agent has yet to try this one
+        # If an earlier version has failed, its agent has yet to try this one.
+        and not 0 <= deployment.failed_version < processor.version
     ]
     if broken:
         first = min(broken, key=lambda deployment: deployment.name)
@@ -139,7 +145,11 @@ def _serving_status(
         return ProcessorStatus.PAUSED if paused else ProcessorStatus.STARTING
     if any(deployment.requested_status is Desired.REMOVED for deployment in every):
         # A standby waits for the last call of its predecessor.
-        states = {item.status for item in active if item.requested_status is not Desired.PAUSED}
+        states = {
+            deployment.status
+            for deployment in active
+            if deployment.requested_status is not Desired.PAUSED
+        }
     return ProcessorStatus.RUNNING if states <= SERVING else ProcessorStatus.STARTING
 
 

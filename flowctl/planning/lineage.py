@@ -1,4 +1,4 @@
-"""What followed from calls: their outputs, the joins that took these, and the later steps of canvases. Pure."""
+"""What followed from calls: outputs, the joins that took these, and later canvas steps. Pure."""
 
 from __future__ import annotations
 
@@ -37,23 +37,26 @@ class Lineage:
             self._at_socket[_place(call)].append(call)
 
     def origins(self, sources: Iterable[Call]) -> dict[str, str]:
-        """Return all calls that followed from these, each with the first source that it followed from.
+        """Return all calls that followed from these, each with its first source.
 
         The sources must be in the order of time.
         """
-        found: dict[str, str] = {}
+        origins: dict[str, str] = {}
         passed: set[object] = set()
         for source in sources:
-            unread = [] if source.id in found else [source]
+            unread = [] if source.id in origins else [source]
             while unread:
                 for call in self._next(unread.pop(), passed):
-                    if call.id not in found and call.id != source.id:
-                        found[call.id] = source.id
+                    if call.id not in origins and call.id != source.id:
+                        origins[call.id] = source.id
                         unread.append(call)
-        return found
+        return origins
 
     def _next(self, call: Call, passed: set[object]) -> Iterator[Call]:
-        """Yield the calls that followed directly; `passed` keeps a join or a list from being read for each value."""
+        """Yield the calls that followed directly.
+
+        `passed` keeps a join or a list from being read again for each value.
+        """
         yield from self._children.get(call.id, ())
         if taker := self.calls.get(self._links.get(call.id, "")):
             yield taker
@@ -77,7 +80,7 @@ class Lineage:
         return parent if call.id in self._composed_steps(parent) else None
 
     def _composed_steps(self, call: Call) -> set[CallId]:
-        """Return the direct parts of the composition that a call has returned, apart from the calls that it sent."""
+        """Return the direct parts of the composition that a call returned, not its sends."""
         if call.id not in self._steps:
             has_composed = place_id(call.id, (0,)) in self.calls
             count = len(self._children[call.id]) + call.outputs if has_composed else 0
@@ -92,7 +95,10 @@ class Lineage:
     def arrivals(
         self, sources: Iterable[Call], origins: Mapping[str, str]
     ) -> Iterator[tuple[Call, dict[str, list[Call]]]]:
-        """Yield one call of each run and socket, and all of them by the source of their sender, or ""."""
+        """Yield one call of each run and socket, and all of them by their sender's source.
+
+        That source is "" if there is none.
+        """
         senders = {source.id: source.id for source in sources} | dict(origins)
         for calls in self._at_socket.values():
             by_source: dict[str, list[Call]] = defaultdict(list)

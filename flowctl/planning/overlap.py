@@ -19,7 +19,7 @@ class OverlapDecision(NamedTuple):
 
 
 def decide_overlap(overlap: Overlap, fires: Sequence[Fire], *, is_busy: bool) -> OverlapDecision:
-    """Decide about the new and the waiting due times of a socket; those of a backfill are never skipped.
+    """Decide about the new and waiting due times of a socket; a backfill is never skipped.
 
     `is_busy` is whether the previous run has not ended.
     """
@@ -28,7 +28,8 @@ def decide_overlap(overlap: Overlap, fires: Sequence[Fire], *, is_busy: bool) ->
         late = [fire for fire in ordered if fire.backfill]
         regular = [fire for fire in ordered if not fire.backfill]
         return OverlapDecision([*late[:AT_ONCE], *regular], late[AT_ONCE:], [])
-    send, rest = ([], ordered) if is_busy else (ordered[:1], ordered[1:])
+    send = [] if is_busy else ordered[:1]
+    rest = ordered[len(send) :]
     regular = [fire for fire in rest if not fire.backfill]
     skip = regular[:-1] if overlap is Overlap.QUEUE_ONE else regular
     skipped = {fire.due_at for fire in skip}

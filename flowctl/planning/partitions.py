@@ -1,4 +1,7 @@
-"""Which calls of a partition may start, and in which order partitions take turns. Times are microseconds."""
+"""Which calls of a partition may start, and in which order partitions take turns.
+
+Times are microseconds.
+"""
 
 from __future__ import annotations
 
@@ -55,12 +58,17 @@ def next_start(places: Places, now: int) -> int:
 
 
 def latest_start(limit: PartitionLimit | None, now: int) -> int:
-    """Return the bound of the next start; a later one is from a lower rate, or the clock was set back."""
+    """Return the bound of the next start.
+
+    A later one is from a lower rate, or the clock was set back.
+    """
     return now + 2 * CATCH_UP + (interval(limit) if limit else 0)
 
 
 def entry_turn(served: int, first: int) -> int:
-    """Return the turn of a partition that has none, given the last turn that started and the first that waits.
+    """Return the turn of a partition that has none.
+
+    `served` is the last turn that started, and `first` the first that waits.
 
     It goes before partitions that have had their turn, but a stream of new partitions cannot keep
     those waiting.
@@ -72,7 +80,7 @@ def entry_turn(served: int, first: int) -> int:
 
 
 def debounce_end(debounce: Debounce | None, first: int, last: int) -> int:
-    """Return when the last call of a partition runs, given the times at which the first and the last arrived."""
+    """Return when the last call of a partition runs, given the first and last arrival times."""
     if debounce is None:
         return 0
     return min(last + round(debounce.wait * SECOND), first + round(debounce.longest * SECOND))

@@ -125,14 +125,14 @@ class _Draft:
             overage -= self._cut_unready(processor, overage)
         if overage <= 0:
             return
-        claims = [claim for claim in self._free_claims(processor) if self._of(claim)]
+        claims = [claim for claim in self._free_claims(processor) if self._planned(claim)]
         packs = self._strategy(processor) == "efficient"
         claims.sort(key=lambda claim: self._worth(claim, packs=packs))
         busy = {claim.name: self._busy.get(_claim_key(claim), 0) for claim in claims}
-        changed = shrink([(claim.name, self._of(claim)) for claim in claims], overage, busy)
+        changed = shrink([(claim.name, self._planned(claim)) for claim in claims], overage, busy)
         for claim in claims:
             if claim.name in changed:
-                self._cut(claim, self._of(claim) - changed[claim.name])
+                self._cut(claim, self._planned(claim) - changed[claim.name])
 
     def _cut_unready(self, processor: Processor, overage: int) -> int:
         """Remove executors that are being added to a running worker; return their concurrency."""
@@ -143,20 +143,23 @@ class _Draft:
                     ready_concurrency(ready, processor.spec, claim.concurrency),
                     self._busy.get(_claim_key(claim), 0),
                 )
-                if (unready := min(left, self._of(claim) - serving)) > 0:
+                if (unready := min(left, self._planned(claim) - serving)) > 0:
                     self._cut(claim, unready)
                     left -= unready
         return overage - left
 
     def evict(self, processors: Sequence[Processor]) -> None:
-        """Retire deployments on agents that now offer less than is used: idle ones, then the newest."""
+        """Retire deployments on agents that now offer less than is used.
+
+        Idle ones go first, then the newest.
+        """
         agents = self._capacity.agents
         left = {name: Amounts.from_agent(agent) for name, agent in agents.items()}
         for claims in self._claims.values():
             for claim in claims:
                 if claim.agent in left:
                     left[claim.agent].take(
-                        self._needs_of(claim), self._slots(claim, self._of(claim))
+                        self._needs_of(claim), self._slots(claim, self._planned(claim))
                     )
         over = {name: amounts for name, amounts in left.items() if amounts.is_exceeded()}
         if not over:
@@ -164,14 +167,14 @@ class _Draft:
         for keeps_busy, processor in product((True, False), reversed(processors)):
             for claim in self._free_claims(processor):
                 kept = self._busy.get(_claim_key(claim), 0) if keeps_busy else 0
-                if claim.agent in over and self._of(claim) > kept:
+                if claim.agent in over and self._planned(claim) > kept:
                     spec = processor.spec
-                    used = self._slots(claim, self._of(claim))
+                    used = self._slots(claim, self._planned(claim))
                     excess = over[claim.agent].excess(spec.resources)
                     slots = min(excess, used - self._slots(claim, kept))
                     over[claim.agent].take(spec.resources, -slots)
                     fitting = (used - slots) * spec.calls_per_executor
-                    self._cut(claim, max(0, self._of(claim) - fitting))
+                    self._cut(claim, max(0, self._planned(claim) - fitting))
         self._exceeded = {name: amounts for name, amounts in over.items() if amounts.is_exceeded()}
 
     def grow(self, processor: Processor) -> Unplaced | None:
@@ -191,9 +194,9 @@ class _Draft:
         if missing <= 0 and not (reason := self._why_exceeded(processor)):
             return None
         if missing > 0 and placed is not None:
-            found = lack - spec.executors_for(missing)
-            reason = self._why_declined(processor, lack - found) or why_unplaced(
-                self._capacity, spec, lack=lack, found=found, more=deployed > 0
+            placed_executors = lack - spec.executors_for(missing)
+            reason = self._why_declined(processor, lack - placed_executors) or why_unplaced(
+                self._capacity, spec, lack=lack, found=placed_executors, more=deployed > 0
             )
         return Unplaced(
             network=processor.network,
@@ -209,10 +212,10 @@ class _Draft:
         if built_in := STRATEGY.built_in.get(name):
             hosts = self._capacity.best_hosts(spec, executors, packs=name == "efficient")
         elif self._capacity.has_room(spec):
-            own: dict[str, int] = defaultdict(int)
+            present: dict[str, int] = defaultdict(int)
             for claim in self._claims[processor.network, processor.name]:
-                own[claim.agent] += self._slots(claim, self._of(claim))
-            hosts = self._capacity.hosts(spec, own)
+                present[claim.agent] += self._slots(claim, self._planned(claim))
+            hosts = self._capacity.hosts(spec, present)
         else:
             return {}
         request = PlacementRequest(
@@ -230,9 +233,11 @@ class _Draft:
         return f'placement strategy "{name}" chose no host for {plural(executors, "executor")}'
 
     def _fill_executors(self, processor: Processor, missing: int) -> int:
-        """Add concurrency to executors that have room for more calls; return what is still missing."""
-        for claim in self._free_claims(processor) if missing > 0 else ():
-            room = min(missing, -self._of(claim) % processor.spec.calls_per_executor)
+        """Add concurrency to executors with room for more calls; return what is still missing."""
+        if missing <= 0:
+            return missing
+        for claim in self._free_claims(processor):
+            room = min(missing, -self._planned(claim) % processor.spec.calls_per_executor)
             if room and takes_new(self._capacity.agents[claim.agent]):
                 self._target[_claim_key(claim)] += room
                 missing -= room
@@ -243,7 +248,7 @@ class _Draft:
         if not processor.spec.resources:
             return ""
         for claim in self._claims[processor.network, processor.name]:
-            if claim.agent in self._exceeded and self._of(claim):
+            if claim.agent in self._exceeded and self._planned(claim):
                 agent = self._capacity.agents[claim.agent]
                 return why_exceeded(agent, self._exceeded[claim.agent], processor.spec.resources)
         return ""
@@ -254,7 +259,7 @@ class _Draft:
         resizes: list[tuple[int, Resize]] = []
         for claims in self._claims.values():
             for claim in claims:
-                slots = self._of(claim)
+                slots = self._planned(claim)
                 if slots == 0 and claim.concurrency:
                     retires.append(Retire(**place_of(claim)))
                 elif slots != claim.concurrency:
@@ -265,14 +270,21 @@ class _Draft:
         return (*sorted(retires, key=_step_key), *(step for _, step in resizes), *self._creates)
 
     def _add(self, processor: Processor, placed: Mapping[str, int], missing: int) -> int:
-        """Add executors for at most `missing` calls, with the rest on the last agent; return their concurrency."""
-        present = {claim.agent: claim for claim in self._free_claims(processor) if self._of(claim)}
+        """Add executors for at most `missing` calls, and return their concurrency.
+
+        The last agent gets the remainder.
+        """
+        present = {
+            claim.agent: claim for claim in self._free_claims(processor) if self._planned(claim)
+        }
         calls = processor.spec.calls_per_executor
         last = [*placed][-1]
         offered = sum(placed.values()) * calls
         unused = max(0, offered - missing)
         for agent, executors in sorted(placed.items()):
-            concurrency = executors * calls - unused * (agent == last)
+            concurrency = executors * calls
+            if agent == last:
+                concurrency -= unused
             if agent in present:
                 self._target[_claim_key(present[agent])] += concurrency
             else:
@@ -297,23 +309,25 @@ class _Draft:
         return next(self._unused_names[key])
 
     def _cut(self, claim: Deployment, concurrency: int) -> None:
-        before = self._of(claim)
+        before = self._planned(claim)
         self._target[_claim_key(claim)] = before - concurrency
         # A retired deployment keeps everything, also what was given back when it was only reduced.
         freed = self._slots(claim, before) - self._slots(
-            claim, self._of(claim) or claim.concurrency
+            claim, self._planned(claim) or claim.concurrency
         )
         self._capacity.give_back(claim.agent, freed, self._needs_of(claim))
 
     def _free_claims(self, processor: Processor) -> Iterable[Deployment]:
+        """Return the deployments of a processor that are not pinned."""
         claims = self._claims.get((processor.network, processor.name))
         return [claim for claim in claims if not claim.pinned] if claims else ()
 
     def _deployed_concurrency(self, processor: Processor) -> int:
         claims = self._claims[processor.network, processor.name]
-        return sum(self._of(claim) for claim in claims)
+        return sum(self._planned(claim) for claim in claims)
 
-    def _of(self, claim: Deployment) -> int:
+    def _planned(self, claim: Deployment) -> int:
+        """Return the planned concurrency of a deployment."""
         return self._target[_claim_key(claim)]
 
     def _slots(self, claim: Deployment, concurrency: int) -> int:

@@ -84,5 +84,6 @@ class DepthHistory(Struct, frozen=True):
         >>> DepthHistory().add(100, 0.0).add(700, 60.0).growth
         10.0
         """
-        (begin, first), (end, last) = self.samples[0], self.samples[-1]
+        begin, first = self.samples[0]
+        end, last = self.samples[-1]
         return growth_rate(first, last, end - begin)

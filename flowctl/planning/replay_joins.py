@@ -1,4 +1,4 @@
-"""What a join does with the result of a replayed call, which comes without the other values. Pure."""
+"""What a join does with a replayed call's result, which comes without the other values. Pure."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ class JoinSocket(NamedTuple):
     def effects(
         self, by_source: Mapping[str, Sequence[Call]]
     ) -> Iterator[tuple[str, Lack | list[JoinValue]]]:
-        """Yield each source whose replay leaves the join incomplete, with the values that complete it.
+        """Yield each source whose replay leaves the join incomplete, with the missing values.
 
         `by_source` are the calls of one run at this socket, by the selected call that they followed
         from, or "".
@@ -61,7 +61,7 @@ class JoinSocket(NamedTuple):
     def _values(
         self, missing: set[str], by_source: Mapping[str, Sequence[Call]]
     ) -> list[JoinValue]:
-        """Return where the missing values are recorded; none unless no selected call has produced them."""
+        """Return where the missing values are recorded; none if a selected call produced them."""
         ran = [call for calls in by_source.values() for call in calls if call.started_at]
         plugs = {p.spec.argument: p for p in self.plugs if not leaves_network(p.spec)}
         others = {call.argument for call in by_source.get("", ())}
@@ -79,9 +79,9 @@ def join_sockets(
         inbound[target_place(plug.network, plug.spec)].append(plug)
     every = (JoinSocket(socket, inbound[socket.network, socket.name]) for socket in sockets)
     return {
-        (socket.network, socket.name): JoinSocket(socket, own)
-        for socket, own in every
+        (socket.network, socket.name): JoinSocket(socket, socket_plugs)
+        for socket, socket_plugs in every
         if socket.spec.join.field
         or socket.spec.wait_all
-        or any(plug.spec.argument or plug.spec.gather for plug in own)
+        or any(plug.spec.argument or plug.spec.gather for plug in socket_plugs)
     }

@@ -20,13 +20,13 @@ _RECENT = 900.0
 def sides(rollout: Rollout) -> list[Sides]:
     """Return what both versions of each processor have done."""
     evidence = evidence_of(rollout.evidence)
-    found = []
+    both_sides = []
     for name, previous in sorted(rollout.previous.items()):
         sockets = evidence.of_processor(name).values()
-        old = _side(previous, 100 - rollout.share, sum_of(own.old for own in sockets))
-        new = _side(rollout.version, rollout.share, sum_of(own.new for own in sockets))
-        found.append(Sides(name, rollout.state, old, new, round(progress(sockets), 2)))
-    return found
+        old = _side(previous, 100 - rollout.share, sum_of(socket.old for socket in sockets))
+        new = _side(rollout.version, rollout.share, sum_of(socket.new for socket in sockets))
+        both_sides.append(Sides(name, rollout.state, old, new, round(progress(sockets), 2)))
+    return both_sides
 
 
 def _side(version: int, share: float, totals: SideTotals) -> Side:
@@ -49,7 +49,9 @@ def remedy(rollout: Rollout) -> str:
     """Return what a person can do next; empty if there is nothing."""
     if rollout.state is RolloutState.UNDECIDED:
         return f"flowctl rollout promote {rollout.name}, or flowctl rollout abort {rollout.name}"
-    if rollout.state is RolloutState.WITHDRAWN and any(own.new.failed for own in sides(rollout)):
+    if rollout.state is RolloutState.WITHDRAWN and any(
+        processor.new.failed for processor in sides(rollout)
+    ):
         return (
             f"flowctl errors retry --ran-by {rollout.name} runs its failed calls on the old version"
         )
@@ -59,7 +61,10 @@ def remedy(rollout: Rollout) -> str:
 def needing_attention(
     newest_first: Iterable[Rollout], now: datetime
 ) -> Iterator[tuple[Rollout, float]]:
-    """Yield the undecided rollouts, and those that the scheduler has just withdrawn, with the seconds since then."""
+    """Yield the undecided rollouts, and those that the scheduler has just withdrawn.
+
+    Each has the seconds since then.
+    """
     networks = set()
     for rollout in newest_first:
         seconds = max(1.0, (now - (rollout.ended_at or rollout.deadline)).total_seconds())
@@ -76,8 +81,14 @@ def findings(rollout: Rollout) -> list[Finding]:
     """Return a finding for each processor of a rollout."""
     return [
         Finding(
-            "rollouts", Severity.NOTICE, sentence(rollout), remedy(rollout), kind="rollout",
-            name=rollout.name, network=rollout.network, processor=name,
+            "rollouts",
+            Severity.NOTICE,
+            sentence(rollout),
+            remedy(rollout),
+            kind="rollout",
+            name=rollout.name,
+            network=rollout.network,
+            processor=name,
         )
         for name in sorted(rollout.previous)
-    ]  # fmt: skip
+    ]

@@ -101,7 +101,9 @@ def next_due(
 def times_between(
     schedule: Schedule, anchor: datetime, start: datetime, end: datetime
 ) -> Iterator[datetime]:
-    """Yield the due times from `start` to `end`, both included; those of `every` are aligned to `anchor`.
+    """Yield the due times from `start` to `end`, both included.
+
+    Those of `every` are aligned to `anchor`.
 
     Raises:
         InvalidInput: the schedule is invalid.
@@ -127,7 +129,7 @@ def zone_of(schedule: Schedule) -> tzinfo:
 
 
 def due_text(schedule: Schedule, due: datetime) -> str:
-    """Return a due time as messages carry it: in the zone of the schedule, so that its date is right.
+    """Return a due time as messages carry it: in the schedule's zone, so its date is right.
 
     >>> due_text(Schedule(timezone="Europe/Berlin"), datetime(2026, 6, 30, 22, tzinfo=UTC))
     '2026-07-01T00:00:00+02:00'
@@ -140,7 +142,7 @@ def _until(schedule: Schedule, after: datetime, end: datetime) -> Iterator[datet
 
 
 def _previous(schedule: Schedule, end: datetime) -> datetime | None:
-    """Return the approximate last due time of a cron schedule up to `end`; None if there is none."""
+    """Return the approximate last due time of a cron schedule up to `end`, if there is one."""
     if not schedule.cron:
         return None
     due = next(_cron(schedule, end + _INSTANT, reverse=True), None)

@@ -40,10 +40,11 @@ def why_unplaced(
 
 def why_exceeded(agent: Agent, left: Amounts, needs: Reservation) -> str:
     """Return how much more than it offers is reserved on an agent by pinned deployments, if any."""
-    excess = [
-        *([f"{size(-left.memory)} of memory"] if needs.memory and left.memory < 0 else []),
-        *([plural(-left.gpus, "GPU")] if needs.gpu and left.gpus < 0 else []),
-    ]
+    excess = []
+    if needs.memory and left.memory < 0:
+        excess.append(f"{size(-left.memory)} of memory")
+    if needs.gpu and left.gpus < 0:
+        excess.append(plural(-left.gpus, "GPU"))
     text = " and ".join(excess)
     return f"pinned deployments reserve {text} more than agent {agent.name} offers" if text else ""
 
@@ -75,7 +76,10 @@ def _most(free: int, shown: str, name: str) -> str:
 
 
 def why_forbidden(agents: Iterable[Agent]) -> tuple[str, str]:
-    """Return which of these agents may not use the podman of their host, and the remedy; or two empty texts."""
+    """Return which of these agents may not use their host's podman, and the remedy.
+
+    Both texts are empty if there is no such agent.
+    """
     names = [agent.name for agent in agents if agent.resources.forbidden_engine]
     if not names:
         return "", ""

@@ -102,9 +102,9 @@ def _check_not_ready(processor: Processor, _socket: str) -> Finding | None:
 def _check_rate_limited(processor: Processor, socket: str) -> Finding | None:
     """Find the rate limit of a socket, or else of its processor; without a name, of any socket."""
     rates: dict[str, Rate] = {
-        socket_name(processor.name, own.name): own.rate
-        for own in processor.spec.sockets
-        if own.rate
+        socket_name(processor.name, spec.name): spec.rate
+        for spec in processor.spec.sockets
+        if spec.rate
     }
     name = socket if socket in rates else processor.name
     if not (socket or processor.spec.rate):

@@ -50,22 +50,25 @@ def other_keys(calls: Iterable[Call], selected: Collection[str]) -> list[str]:
 
 
 def other_calls(calls: Sequence[Call], selected: Collection[str]) -> list[str]:
-    """Return a phrase for the calls of a run that are not selected and have not ended, if there are any."""
+    """Return a phrase for the calls of a run that are neither selected nor ended, if any."""
     others = [call for call in calls if call.id not in selected]
     count = sum(map(may_run, others)) + unrecorded_outputs(calls, {call.id for call in others})
     return [f"{plural(count, 'other call')} of run {calls[0].run_id}"] if count else []
 
 
 def may_run(call: Call) -> bool:
-    """Return whether a call is open, or ended only until its socket returns or its purge is undone."""
+    """Return whether a call is open, or ended only until its socket or its message returns."""
     is_left = call.is_unrun and call.failure is not None and call.failure.type in (PURGED, REMOVED)
     return is_left or call.status not in TERMINAL
 
 
 def gathering_calls(calls: Sequence[Call], generators: Mapping[str, str]) -> dict[str, str]:
-    """Return the call of the generator for each call that got a whole list; `generators` has their sockets by plug."""
+    """Return the call of the generator for each call that got a whole list.
+
+    `generators` has the socket of the generator by plug.
+    """
     by_id = {str(call.id): call for call in calls}
-    found: dict[str, str] = {}
+    generator_calls: dict[str, str] = {}
     for call in calls:
         if call.plug not in generators or call.status in (CallStatus.WAITING, CallStatus.JOINED):
             continue
@@ -73,14 +76,16 @@ def gathering_calls(calls: Sequence[Call], generators: Mapping[str, str]) -> dic
         while ancestor and ancestor.socket != generators[call.plug]:
             ancestor = by_id.get(ancestor.parent)
         if ancestor:
-            found[call.id] = ancestor.id
-    return found
+            generator_calls[call.id] = ancestor.id
+    return generator_calls
 
 
 def descent(
     calls: Sequence[Call], joined: Mapping[str, str], gathering: Mapping[str, str]
 ) -> list[Link]:
-    """Return which calls result from which; `joined` has the call that received each value in a join.
+    """Return which calls result from which.
+
+    `joined` has the call that received each value in a join.
 
     The `gathering_calls` result from their generator, and not from the value that happened to
     arrive last. A retry also results from the parent of its failure, whose record may be deleted.
@@ -109,13 +114,13 @@ def reachable(ids: Iterable[str], neighbours: Mapping[str, Sequence[str]]) -> se
     >>> sorted(reachable(["b"], later_calls([("a", "b"), ("b", "c"), ("a", "d")])))
     ['b', 'c']
     """
-    found = set(ids)
-    unread = list(found)
+    reached = set(ids)
+    unread = list(reached)
     while unread:
-        new = set(neighbours.get(unread.pop(), ())) - found
-        found |= new
+        new = set(neighbours.get(unread.pop(), ())) - reached
+        reached |= new
         unread += new
-    return found
+    return reached
 
 
 def has_several_values(receivers: Iterable[tuple[Tag, str]]) -> bool:

@@ -1,4 +1,4 @@
-"""What follows when a message ends without a worker: it expired, was purged, or lost its consumer. Pure.
+"""What follows when a message ends without a worker: it expired, was purged or orphaned. Pure.
 
 The call fails or is cancelled as if a worker had ended it, so gathers, canvases and error plugs
 continue.
@@ -80,14 +80,14 @@ class UnrunCall(Struct, frozen=True, kw_only=True):
 
     @property
     def is_awaited(self) -> bool:
-        """Whether its end must be recorded: for users, or for a gather, canvas, sender or error plug."""
+        """Whether its end must be recorded: for users, a gather, canvas, sender or error plug."""
         message = self.message
         destination = self.destination
         is_needed = message.gathers or message.canvas or message.reply_to or destination.error_plugs
         return destination.track is not Track.NONE or bool(is_needed) or message.attempt > 1
 
     def ends(self, record: Call) -> bool:
-        """Return whether a recorded call waits for this message, and not for a later attempt or send."""
+        """Return whether a recorded call waits for this message, not a later attempt or send."""
         sent_at = self.message.sent_at
         # The record of a retry has the attempt that failed.
         awaited = record.attempt + 1 if record.status is CallStatus.RETRYING else record.attempt
@@ -97,7 +97,7 @@ class UnrunCall(Struct, frozen=True, kw_only=True):
         return not is_later and record.status not in (*TERMINAL, CallStatus.WAITING)
 
     def corrects(self, record: Call) -> bool:
-        """Return whether a call had lost its consumer, and its message is now gone for another reason."""
+        """Return whether a call had lost its consumer, and its message now ended otherwise."""
         was_orphaned = (
             record.is_unrun and record.failure is not None and record.failure.type == REMOVED
         )
@@ -107,7 +107,9 @@ class UnrunCall(Struct, frozen=True, kw_only=True):
 def outcome(
     unrun: UnrunCall, at: datetime, joined: Sequence[Slot] = ()
 ) -> tuple[Finished, Arrival | None]:
-    """Return what is committed for a call, and the absence that takes its place if a collector consumes its queue.
+    """Return what is committed for a call, and the absence that takes its place.
+
+    There is an absence only if a collector consumes the queue of the call.
 
     `joined` are its values if it has completed a join or gather.
     """
@@ -127,16 +129,24 @@ def outcome(
     # Nothing may consume the queue, and an absence would expire in it, too.
     arrivals = (_arrival(destination, sent) for sent in after.outgoing)
     arrival = next(filter(None, arrivals), None)
-    sent = [own for own in after.outgoing if not arrival or own.message.id != arrival.call.id]
+    sent = [
+        output for output in after.outgoing if not arrival or output.message.id != arrival.call.id
+    ]
     if failure.type == JOIN_TIMEOUT and (
         after.is_awaited or not _is_reported(destination, message, failure)
     ):
         sent.append(_dead_letter(destination, message, failure))
     event = Event(
-        id=0, at=at, kind="call", object=call.id, action="failed", note=f"{failure.type}: {failure.message}",
-        network=call.network, run_id=call.run_id,
-    )  # fmt: skip
-    is_gathered = any(own.queue == destination.queue for own in tickets.awaiting())
+        id=0,
+        at=at,
+        kind="call",
+        object=call.id,
+        action="failed",
+        note=f"{failure.type}: {failure.message}",
+        network=call.network,
+        run_id=call.run_id,
+    )
+    is_gathered = any(collector.queue == destination.queue for collector in tickets.awaiting())
     is_whole = message.content_type and not (is_absence or is_gathered or message.argument)
     return Finished(
         call=call,
@@ -171,18 +181,25 @@ def _tickets(unrun: UnrunCall, joined: Sequence[Slot]) -> Tickets:
     tickets = Tickets.of(collectors, destination.queue, unrun.message.gathers)
     if unrun.failure.type != JOIN_TIMEOUT:
         return tickets
-    return tickets.without(it.name for it in tickets.awaiting() if it.queue == destination.queue)
+    return tickets.without(
+        collector.name for collector in tickets.awaiting() if collector.queue == destination.queue
+    )
 
 
 def _aftermath(
     unrun: UnrunCall, tickets: Tickets, call: Call, given: Value, *, is_absence: bool
 ) -> Aftermath:
-    """Return what follows from the end of a call. Unless a user has cancelled it, its message may return."""
+    """Return what follows from the end of a call.
+
+    Unless a user has cancelled it, its message may return.
+    """
     message = unrun.message
     if is_absence and unrun.failure.type == BY_USER.type:  # with its run
         return Aftermath([], [], False)
     if is_absence:
-        carried = {name: branch(own, 0, 1, FAILED_HERE) for name, own in tickets.carried.items()}
+        carried = {
+            name: branch(ticket, 0, 1, FAILED_HERE) for name, ticket in tickets.carried.items()
+        }
         return Aftermath(
             tickets.holding(carried).pass_on(message, (), reason=reason_of(message)), [], False
         )
@@ -196,7 +213,9 @@ def _aftermath(
 def timed_out(
     value: ExpiredValue, destination: Destination, join: Join, needed: Sequence[str], at: datetime
 ) -> Finished:
-    """Return what is committed for a value after the timeout of its join; `needed` are the arguments of the join.
+    """Return what is committed for a value after the timeout of its join.
+
+    `needed` are the arguments of the join.
 
     It becomes a dead letter unless an error plug of its network takes it, within the failure.
     """
@@ -205,7 +224,10 @@ def timed_out(
     missing = [name for name in needed if name not in value.present]
     failure = Failure(
         type=JOIN_TIMEOUT,
-        message=f"no value for {' and '.join(missing) or 'another argument'} within {duration(join.timeout)}",
+        message=(
+            f"no value for {' and '.join(missing) or 'another argument'} within "
+            f"{duration(join.timeout)}"
+        ),
         details={"argument": argument, "missing": missing, "by": join.by, "value": value.field},
     )
     message = structs.replace(message, argument=argument)
@@ -213,19 +235,27 @@ def timed_out(
 
 
 def given_up(
-    letter: Message, call: Call, destination: Destination, socket: Socket, plugs: Sequence[Plug],
-    *, has_fired: bool, passed: int,
-) -> Aftermath:  # fmt: skip
+    letter: Message,
+    call: Call,
+    destination: Destination,
+    socket: Socket,
+    plugs: Sequence[Plug],
+    *,
+    has_fired: bool,
+    passed: int,
+) -> Aftermath:
     """Return what follows when a user deletes a failed call with its dead letter.
 
     It `has_fired` if it completed a join or gather, and its stream has `passed` on so many values.
     """
     tickets = Tickets.of(destination.collectors, destination.queue, letter.gathers)
     if has_fired or letter.reason.startswith(f"{JOIN_TIMEOUT}:"):
-        tickets = tickets.without(it.name for it in tickets.awaiting() if it.socket == socket.name)
+        tickets = tickets.without(
+            collector.name for collector in tickets.awaiting() if collector.socket == socket.name
+        )
     if passed or (socket.spec.stream and not call.is_unrun):
-        own = [plug for plug in plugs if plug.spec.source == socket.name]
-        results = [plug for plug in own if plug.spec.kind is PlugKind.RESULT]
+        outbound = [plug for plug in plugs if plug.spec.source == socket.name]
+        results = [plug for plug in outbound if plug.spec.kind is PlugKind.RESULT]
         tickets = Scatter(tickets, letter, socket.id, results).unfinished()
     reports = [Outgoing(queue=plug.queue, message=letter) for plug in destination.error_plugs]
     after = after_removal(tickets, letter, call, reports)
@@ -263,7 +293,7 @@ def _reports(
 
 
 def _arrival(destination: Destination, sent: Outgoing) -> Arrival | None:
-    """Return the arrival of an absence for the collector that consumes the same queue; else None."""
+    """Return the arrival of an absence for the collector that consumes the same queue, if any."""
     absence = sent.message
     if sent.queue != destination.queue or absence.content_type != ABSENT:
         return None
@@ -279,6 +309,11 @@ def _arrival(destination: Destination, sent: Outgoing) -> Arrival | None:
 
 def _call(destination: Destination, message: Message, status: CallStatus) -> Call:
     return call_of(
-        message, network=destination.network, socket=destination.socket, status=status,
-        worker="", agent="", outputs=0,
-    )  # fmt: skip
+        message,
+        network=destination.network,
+        socket=destination.socket,
+        status=status,
+        worker="",
+        agent="",
+        outputs=0,
+    )

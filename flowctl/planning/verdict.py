@@ -67,7 +67,10 @@ def _mean(*parts: list[float]) -> float:
 
 
 def _failure_gains(test: SequentialTests) -> _Gains:
-    """Score values that are 1 for a success: no additional failures are tolerated, and 2 % are refused."""
+    """Score values that are 1 for a success.
+
+    No additional failures are tolerated, and 2 % more are refused.
+    """
     old = _mean(test.old)
     new = _mean(test.new)
     both = _mean(test.old, test.new)
@@ -82,14 +85,17 @@ def _failure_gains(test: SequentialTests) -> _Gains:
 
 
 def _slow_call_gains(test: SequentialTests) -> _Gains:
-    """Score values that are 0 for an unusually slow call: 3 % more of them are tolerated, and 6 % refused."""
+    """Score values that are 0 for an unusually slow call.
+
+    3 % more of them are tolerated, and 6 % refused.
+    """
     old = _mean(test.old)
     new = _mean(test.new)
     return _staked(0.97 * old - new), _staked(new - 0.94 * old)
 
 
 def _duration_gains(test: SequentialTests) -> _Gains:
-    """Score durations: up to 1.5 times is tolerated, twice is refused, and a millisecond is noise."""
+    """Score durations: up to 1.5 times is tolerated, twice refused, and a millisecond is noise."""
     worse = good = 0
     for old in test.old:
         for new in test.new:
@@ -228,7 +234,7 @@ def decide(
             return Decision(Action.WAIT, doubt)
     calls = sum(socket.new.calls for socket in evidence.sockets.values())
     reason = f"as reliable and about as fast as the old version in {plural(calls, 'call')}"
-    if untried := sorted(name for name, own in evidence.sockets.items() if not own.new.calls):
+    if untried := sorted(name for name, socket in evidence.sockets.items() if not socket.new.calls):
         reason += f"; no call reached {first_of(untried)}"
     return Decision(Action.PROMOTE, reason)
 
@@ -247,12 +253,12 @@ def _faults(evidence: Evidence, running: Sequence[RunningCall], now: float) -> I
     for call in _overdue(evidence, running, *HUNG):
         # In an outage, calls of the old version are blocked as well.
         peers = (other for other in running if other.socket == call.socket and not other.is_new)
-        own = evidence.sockets.get(call.socket)
-        is_known = own and own.old.calls - own.old.failed >= _USUAL_CALLS
-        if own and is_known and all(other.seconds * HUNG[1] < call.seconds for other in peers):
+        of_call = evidence.sockets.get(call.socket)
+        is_known = of_call and of_call.old.calls - of_call.old.failed >= _USUAL_CALLS
+        if of_call and is_known and all(other.seconds * HUNG[1] < call.seconds for other in peers):
             yield (
                 f"{call.socket} hangs: a call has run for {duration(int(call.seconds))}, "
-                f"the longest of the old version took {duration(own.old.percentile(100))}"
+                f"the longest of the old version took {duration(of_call.old.percentile(100))}"
             )
 
 
@@ -276,8 +282,8 @@ def _overdue(
 ) -> Iterator[RunningCall]:
     for call in running:
         if call.is_new and call.seconds > seconds:
-            own = evidence.sockets.get(call.socket)
-            if call.seconds > factor * ((own and own.old.percentile(100)) or 0.0):
+            socket = evidence.sockets.get(call.socket)
+            if call.seconds > factor * ((socket and socket.old.percentile(100)) or 0.0):
                 yield call
 
 
@@ -296,15 +302,21 @@ def _difference(measure: str, old: SideTotals, new: SideTotals) -> str:
 
 def _doubt(processor: str, sockets: Mapping[str, SocketEvidence], now: float) -> str:
     """Return why a processor cannot be promoted yet; empty if it can."""
-    first = min((own.first_start for own in sockets.values() if own.first_start), default=0)
+    first = min(
+        (socket.first_start for socket in sockets.values() if socket.first_start), default=0
+    )
     if not first:
         return f"no call has ended on the new version of {processor}"
     if progress(sockets.values()) < 1:
-        if all(2 * own.new.failed > own.new.calls for own in sockets.values() if own.new.calls):
+        if all(
+            2 * socket.new.failed > socket.new.calls
+            for socket in sockets.values()
+            if socket.new.calls
+        ):
             return f"most calls of the new version of {processor} fail"
         return f"too few runs of {processor} to compare the versions"
-    for name, own in sockets.items():
-        if _is_suspicious(own) and progress([own]) < 1:
+    for name, socket in sockets.items():
+        if _is_suspicious(socket) and progress([socket]) < 1:
             return f"{name} may be worse, but has too few runs to be certain"
     if now - first / 1e6 < SHORTEST:
         return f"the new version of {processor} has run for less than {duration(SHORTEST)}"
@@ -322,9 +334,13 @@ def progress(sockets: Iterable[SocketEvidence]) -> float:
     """Return how much of the evidence for a promotion some sockets have together, from 0 to 1."""
     sockets = list(sockets)
     # A version that repairs a broken one has no durations to be compared with.
-    is_repair = 2 * sum(own.old.failed for own in sockets) > sum(own.old.calls for own in sockets)
+    is_repair = 2 * sum(socket.old.failed for socket in sockets) > sum(
+        socket.old.calls for socket in sockets
+    )
     least = min(
-        _log_odds(*(own.comparisons[name].good for own in sockets if name in own.comparisons))
+        _log_odds(
+            *(socket.comparisons[name].good for socket in sockets if name in socket.comparisons)
+        )
         for name in ((FIRST_ATTEMPTS, OUTCOMES) if is_repair else _MEASURES)
     )
     return min(1.0, max(0.0, least / log(PROMOTION_ODDS)))

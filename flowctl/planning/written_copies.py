@@ -10,13 +10,14 @@ from flowctl.portable.tasks.lasting_folder import FILES_VARIABLE
 from flowctl.text.formatting import plural
 
 _REMEDY = (
-    "other versions and hosts do not see these files, and the copy is kept until you move or delete "
+    "other versions and hosts do not see these files, "
+    "and the copy is kept until you move or delete "
     f"them; write to an absolute path, such as ${FILES_VARIABLE}"
 )
 
 
 def of_agent(agent: str, copies: Sequence[WrittenCopy]) -> Iterator[Finding]:
-    """Yield one finding for each network; `copies` are ordered by their last write, the latest first."""
+    """Yield one finding for each network; `copies` are ordered by last write, the latest first."""
     for network in dict.fromkeys(copy.network for copy in copies):
         latest, *earlier = (copy for copy in copies if copy.network == network)
         place = f"{agent}:{latest.folder}"

@@ -1,4 +1,4 @@
-"""What follows from the fields of `Call`: its columns, and the constructor for the call of a message."""
+"""What follows from the fields of `Call`: its columns, and its constructor from a message."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ CALL_COLUMNS = tuple(_column(name, _HINTS[name]) for name in Call.__struct_field
 
 
 def _constructor() -> Any:
-    """Generate `call_of`, as dataclasses do: it passes the fields by position, three times as fast."""
+    """Generate `call_of`, as dataclasses do; passing fields by position is three times as fast."""
     defaults = dict(zip(Call.__struct_fields__[::-1], Call.__struct_defaults__[::-1], strict=False))
     keywords = []
     values = []

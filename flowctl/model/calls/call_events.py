@@ -95,7 +95,7 @@ class Attempt(Struct, frozen=True, array_like=True):
 
     @property
     def has_run(self) -> bool:
-        """Whether it has a duration; a call that was cancelled or refused before its start has none."""
+        """Whether it has a duration; a call cancelled or refused before its start has none."""
         return self.duration > 0 or self.status == CallStatus.FINISHED
 
 

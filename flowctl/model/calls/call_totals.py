@@ -26,11 +26,11 @@ RANGES = (*map(str, BOUNDS), "+Inf")
 
 def totals_of(attempts: Iterable[Attempt]) -> Counter[str]:
     """Return what these attempts add to the totals of their processor or task."""
-    over = [attempt for attempt in attempts if attempt.finished]
-    found = Counter(attempt.status for attempt in over)
-    ran = [attempt for attempt in over if attempt.has_run]
+    ended = [attempt for attempt in attempts if attempt.finished]
+    totals = Counter(attempt.status for attempt in ended)
+    ran = [attempt for attempt in ended if attempt.has_run]
     durations = [attempt.duration for attempt in ran if attempt.status in OUTCOMES]
-    found.update(RANGES[bisect_left(BOUNDS, duration)] for duration in durations)
+    totals.update(RANGES[bisect_left(BOUNDS, duration)] for duration in durations)
     if durations:
-        found[MICROSECONDS] = round(sum(durations) * 1e6)
-    return found
+        totals[MICROSECONDS] = round(sum(durations) * 1e6)
+    return totals

@@ -64,7 +64,10 @@ class Call(Struct, frozen=True):
 
     @property
     def is_unrun(self) -> bool:
-        """Whether it ended without a worker: its message expired, was purged, or lost its consumer."""
+        """Whether it ended without a worker.
+
+        Its message expired, was purged, or lost its consumer.
+        """
         has_ended = self.status in (CallStatus.FAILED, CallStatus.CANCELLED)
         return has_ended and not self.worker and self.started_at is None
 
@@ -95,7 +98,10 @@ class Call(Struct, frozen=True):
 
     @property
     def is_relay(self) -> bool:
-        """Whether it has only passed on the outcome of a composition; if that went wrong, it counts as a call."""
+        """Whether it has only passed on the outcome of a composition.
+
+        If that went wrong, it counts as a call.
+        """
         if self.plug != RESULT_PLUG or self.replays:
             return False
         return self.status in (CallStatus.FINISHED, CallStatus.SUPERSEDED) or self.fails_with_step

@@ -47,7 +47,10 @@ DEEPEST = 200
 
 
 class CanvasKeys(Struct, frozen=True, kw_only=True):
-    """The keys of a processor that declare its canvas; a `ProcessorSpec` has it as one expression."""
+    """The keys of a processor that declare its canvas.
+
+    A `ProcessorSpec` has it as one expression.
+    """
 
     steps: Annotated[
         tuple[str, ...],
@@ -119,7 +122,10 @@ class Funnel(Struct, frozen=True, kw_only=True, tag_field="node", tag="funnel"):
 
 
 class Segment(Struct, frozen=True, kw_only=True, tag_field="node", tag="segment"):
-    """A list split into chunks of `size`, with one call per chunk; the result is the list of results."""
+    """A list split into chunks of `size`, with one call per chunk.
+
+    The result is the list of results.
+    """
 
     step: Node
     size: int
@@ -232,7 +238,10 @@ class Canvas(RunAttributes, frozen=True, kw_only=True):
     """See `Composed.values`."""
 
     def message(self, path: Path = ()) -> Message:
-        """Return a message for the call that represents the canvas, or a pattern in it: the parent of its steps."""
+        """Return a message for the call that represents the canvas, or a pattern in it.
+
+        That call is the parent of its steps.
+        """
         options = SendOptions(run_id=self.run_id, **run_attributes(self))
         return Message.first(place_id(self.id, path), NULL, options, reply_to=self.reply_to)
 

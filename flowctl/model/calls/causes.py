@@ -77,7 +77,7 @@ class SampleSize(Struct, frozen=True):
 
 
 class Explanation(Struct, frozen=True, kw_only=True):
-    """The comparison of the calls of a socket that raised one exception with its successful calls."""
+    """The comparison of a socket's calls that raised one exception with its successful calls."""
 
     network: str
     socket: str

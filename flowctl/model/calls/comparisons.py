@@ -124,7 +124,7 @@ class Example(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class CallGroup(Struct, frozen=True, kw_only=True):
-    """The calls that differ in one field, fail with one type of error, or were not tried for one reason."""
+    """The calls with one differing field, one type of error, or one reason for not being tried."""
 
     name: str
     calls: int

@@ -1,4 +1,7 @@
-"""Sends of a function that did not leave. They are events of its call, so a later attempt keeps them."""
+"""Sends of a function that did not leave.
+
+They are events of its call, so a later attempt keeps them.
+"""
 
 from __future__ import annotations
 
@@ -31,9 +34,15 @@ class DroppedSends(Struct, frozen=True, kw_only=True):
     def event(self, call: Call, at: datetime) -> Event:
         """Return the event that records them."""
         return Event(
-            id=0, at=at, kind="call", object=call.id, action=DROPPED_SENDS, note=str(self),
-            network=call.network, run_id=call.run_id,
-        )  # fmt: skip
+            id=0,
+            at=at,
+            kind="call",
+            object=call.id,
+            action=DROPPED_SENDS,
+            note=str(self),
+            network=call.network,
+            run_id=call.run_id,
+        )
 
 
 def read_dropped_sends(note: str) -> DroppedSends | None:

@@ -27,11 +27,11 @@ def seconds_left(delay: Delay, message: Message, now: datetime) -> float:
     """
     if not delay.until:
         return delay.duration
-    found = field_paths.find(delay.until, message, message.argument)
-    if found is None:
+    field = field_paths.find(delay.until, message, message.argument)
+    if field is None:
         raise Malformed(f"the plug delays until {delay.until}, but the value has no time there")
     try:
-        left = (read_time(found, delay.timezone) - now).total_seconds()
+        left = (read_time(field, delay.timezone) - now).total_seconds()
     except (ValueError, OverflowError, OSError):
         raise Malformed(f"invalid time at {delay.until}: expected {_FORMATS}") from None
     if left > LONGEST_DELAY:
@@ -51,8 +51,8 @@ def read_time(field: field_paths.Scalar, timezone: str = "UTC") -> datetime:
     if isinstance(field, str) and not _UNIX_TEXT.fullmatch(field := field.strip()):
         from zoneinfo import ZoneInfo  # its imports take time
 
-        found = _parse(field)
-        return found if found.tzinfo else found.replace(tzinfo=ZoneInfo(timezone))
+        moment = _parse(field)
+        return moment if moment.tzinfo else moment.replace(tzinfo=ZoneInfo(timezone))
     if (number := float(field)) < _SECONDS:
         raise ValueError(field)
     return datetime.fromtimestamp(number / 1000 if number >= _MILLISECONDS else number, UTC)

@@ -43,7 +43,7 @@ class Aftermath(NamedTuple):
 
     def for_retry(self, letter: Message) -> Message:
         """Return a dead letter whose outputs are late where nothing waits for them."""
-        late = {own.name: late_ticket(own, letter.id) for own in self.released}
+        late = {collector.name: late_ticket(collector, letter.id) for collector in self.released}
         gathers = tuple(late.get(entry.collector, entry) for entry in letter.gathers)
         return structs.replace(letter, gathers=gathers)
 
@@ -53,21 +53,30 @@ class Aftermath(NamedTuple):
         return len({sent.message.id for sent in self.outgoing} | {call.id for call in self.records})
 
     def events(self, call: Call) -> tuple[Event, ...]:
-        """Return the event by which a call is known to be awaited, before any other value has arrived."""
+        """Return the event that marks a call as awaited, before any other value has arrived."""
         if not (self.is_awaited and call.finished_at):
             return ()
         note = f"a gather or join waits for the retry of this call of {call.socket}"
         event = Event(
-            id=0, at=call.finished_at, kind=GATHER, object=call.id, action=AWAITED, note=note,
-            network=call.network, run_id=call.run_id,
-        )  # fmt: skip
+            id=0,
+            at=call.finished_at,
+            kind=GATHER,
+            object=call.id,
+            action=AWAITED,
+            note=note,
+            network=call.network,
+            run_id=call.run_id,
+        )
         return (event,)
 
 
 def after_failure(
     tickets: Tickets, message: Message, call: Call, reports: Sequence[Outgoing] = ()
 ) -> Aftermath:
-    """Return what follows from a call that a user can retry; `reports` are the messages for its error plugs."""
+    """Return what follows from a call that a user can retry.
+
+    `reports` are the messages for its error plugs.
+    """
     return _Decision(tickets, message, call, reports, is_final=False).aftermath()
 
 
@@ -79,12 +88,17 @@ def after_cancellation(tickets: Tickets, message: Message, call: Call) -> Afterm
 def after_removal(
     tickets: Tickets, message: Message, call: Call, reports: Sequence[Outgoing]
 ) -> Aftermath:
-    """Return what follows from a failed call that is given up: a cancellation for all that wait for its retry."""
+    """Return what follows from a failed call that is given up.
+
+    For all that wait for its retry, this is a cancellation.
+    """
     failure = _Decision(tickets, message, call, reports, is_final=False)
     kept = tickets.without(tickets.carried.keys() - failure.waiting)
     after = after_cancellation(kept, message, structs.replace(call, status=CallStatus.CANCELLED))
     noticed = {record.id for record in failure.aftermath().records}  # by `on_failure: fail`
-    return after._replace(outgoing=[own for own in after.outgoing if own.message.id not in noticed])
+    return after._replace(
+        outgoing=[sent for sent in after.outgoing if sent.message.id not in noticed]
+    )
 
 
 def notice_id(gather: str, ticket: Gather) -> CallId:
@@ -109,8 +123,14 @@ def noticed_failure(message: Message) -> Failure | None:
 
 class _Decision:
     def __init__(
-        self, tickets: Tickets, message: Message, call: Call, reports: Sequence[Outgoing], *, is_final: bool
-    ) -> None:  # fmt: skip
+        self,
+        tickets: Tickets,
+        message: Message,
+        call: Call,
+        reports: Sequence[Outgoing],
+        *,
+        is_final: bool,
+    ) -> None:
         self._tickets = tickets
         self._message = message
         self._call = call
@@ -119,10 +139,10 @@ class _Decision:
         self._collectors = collectors = tickets.collectors
         self._handled = {name for report in reports for name in collectors.reach(report.queue)}
         awaiting = tickets.awaiting()
-        self._gathers = [own.name for own in awaiting if own.generator]
-        self._open = [own for own in awaiting if own.name not in self._handled]
+        self._gathers = [collector.name for collector in awaiting if collector.generator]
+        self._open = [collector for collector in awaiting if collector.name not in self._handled]
         self._direct = self._find_direct()
-        self._concerned = [own for own in self._direct if own.generator]
+        self._concerned = [collector for collector in self._direct if collector.generator]
         self.waiting = self._waiting(self._concerned)
 
     def aftermath(self) -> Aftermath:
@@ -133,79 +153,93 @@ class _Decision:
             for name, ticket in self._tickets.carried.items()
             if name not in waiting
         }
-        omitting = [own for own in concerned if own.name not in waiting]
+        omitting = [collector for collector in concerned if collector.name not in waiting]
         absences = [
-            self._tickets.absence(self._message, own, "", self._reason(own))
-            for own in self._direct
-            if own.name not in waiting
+            self._tickets.absence(self._message, collector, "", self._reason(collector))
+            for collector in self._direct
+            if collector.name not in waiting
         ]
         outgoing = self._tickets.holding(given).pass_on(self._message, [*self._reports, *absences])
         outgoing += self._tickets.without(waiting).return_surplus(self._message)
-        records = [self._omission(own) for own in omitting]
+        records = [self._omission(collector) for collector in omitting]
         for gather in self._failing(waiting):
             outgoing.append(notice := self._notice(gather))
             records.append(self._record(notice.message, gather, CallStatus.QUEUED))
-        released = [own for own in self._tickets.awaiting() if own.name not in waiting]
+        released = [
+            collector for collector in self._tickets.awaiting() if collector.name not in waiting
+        ]
         return Aftermath(outgoing, records, bool(waiting) and not self._is_final, released)
 
     def _failing(self, waiting: set[str]) -> list[Collector]:
         """Return the gathers that fail with the call, or with an inner gather that does."""
-        names = {own.name for own in self._direct}
+        names = {collector.name for collector in self._direct}
         failing = []
-        for own in self._open:  # the nearest first
-            fails = own.generator and (self._is_final or own.on_failure is OnFailure.FAIL)
-            if fails and own.name in names and own.name in waiting:
-                failing.append(own)
-                names |= self._collectors.nearest(own.socket, self._gathers)
+        for collector in self._open:  # the nearest first
+            fails = collector.generator and (
+                self._is_final or collector.on_failure is OnFailure.FAIL
+            )
+            if fails and collector.name in names and collector.name in waiting:
+                failing.append(collector)
+                names |= self._collectors.nearest(collector.socket, self._gathers)
         return failing
 
     def _find_direct(self) -> list[Collector]:
         """Return the open collectors that the call reaches without passing a gather."""
         # A value in the queue of a gather is past all other plugs.
         gathers = [self._collectors.by_name[name] for name in self._gathers]
-        names = {own.name for own in gathers if own.socket == self._call.socket}
+        names = {collector.name for collector in gathers if collector.socket == self._call.socket}
         if self._open and not names:
             names = self._collectors.nearest(self._call.socket, self._gathers)
-        return [own for own in self._open if own.name in names]
+        return [collector for collector in self._open if collector.name in names]
 
     def _waiting(self, concerned: Sequence[Collector]) -> set[str]:
         """Return the collectors whose tickets the call keeps."""
-        waiting = {own.name for own in concerned if self._waits(own)}
+        waiting = {collector.name for collector in concerned if self._waits(collector)}
         if not self._is_final:
             waiting |= {
                 join.name
                 for join in self._direct
-                if not join.generator and self._behind(join).isdisjoint(self._gathers)
+                if not join.generator
+                and self._behind(join).isdisjoint(self._gathers)
                 and self._behind(join).isdisjoint(self._handled)
-            }  # fmt: skip
+            }
         # The values that one of them holds back have tickets for those behind it.
         while further := self._linked(waiting) - waiting:
             waiting |= further
         if self._is_final:  # a join is skipped, unless a gather before it never runs
-            gathers = [own for own in self._open if own.generator and own.name in waiting]
+            gathers = [
+                collector
+                for collector in self._open
+                if collector.generator and collector.name in waiting
+            ]
             waiting &= set(self._gathers).union(*map(self._behind, gathers))
         return waiting
 
     def _linked(self, names: set[str]) -> set[str]:
         """Return the open collectors before or behind these."""
         return {
-            own.name
-            for own in self._open
+            collector.name
+            for collector in self._open
             for other in self._open
             if other.name in names
-            and (own.name in self._behind(other) or other.name in self._behind(own))
+            and (collector.name in self._behind(other) or other.name in self._behind(collector))
         }
 
     def _behind(self, collector: Collector) -> set[str]:
+        """Return the collectors that the outputs of a collector can reach."""
         return set(self._collectors.reach(collector.queue)) - {collector.name}
 
     def _waits(self, gather: Collector) -> bool:
+        """Return whether a gather waits for the retry of the call instead of omitting its value."""
         if gather.on_failure is None:  # a stream that failed has not yielded all its values
             return self._tickets.carried[gather.name].call_id == self._message.id
         return gather.on_failure is not OnFailure.OMIT
 
     def _reason(self, collector: Collector) -> Reason:
-        """Return the reason of an absence. A join passes it on, and one that gets a substitute must not skip it."""
+        """Return the reason of an absence.
+
+        A join passes the absence on, and a join that gets a substitute must not skip it.
+        """
         substituted = self._behind(collector) & self._handled
         return Reason.NO_VALUE if substituted.difference(self._gathers) else Reason.FAILURE
 
@@ -216,12 +250,21 @@ class _Decision:
         failure = Failure(type=OMITTED, message=f"the gather omits a value: {self._cause()}")
         record = self._record(message, gather, CallStatus.CANCELLED)
         return structs.replace(
-            record, failure=failure, finished_at=self._call.finished_at, worker=self._call.worker, agent=self._call.agent
-        )  # fmt: skip
+            record,
+            failure=failure,
+            finished_at=self._call.finished_at,
+            worker=self._call.worker,
+            agent=self._call.agent,
+        )
 
     def _notice(self, gather: Collector) -> Outgoing:
+        """Return the message that lets a gather fail because the value of the call is missing."""
         call_id = notice_id(gather.name, self._tickets.carried[gather.name])
-        behind = [own for own in self._tickets.awaiting() if own.name in self._behind(gather)]
+        behind = [
+            collector
+            for collector in self._tickets.awaiting()
+            if collector.name in self._behind(gather)
+        ]
         remedy = (
             f"; flowctl cancel --run {self._call.run_id} ends the others" if self._is_final else ""
         )
@@ -230,7 +273,7 @@ class _Decision:
             notice_value(f"a value is missing: {self._cause()}{remedy}"),
             plug=gather.name,
             hops=self._message.hops,
-            gathers=tuple(late_ticket(own, call_id) for own in behind),
+            gathers=tuple(late_ticket(collector, call_id) for collector in behind),
         )
         return Outgoing(queue=gather.queue, message=message)
 
@@ -240,6 +283,11 @@ class _Decision:
 
     def _record(self, message: Message, gather: Collector, status: CallStatus) -> Call:
         return call_of(
-            message, network=self._call.network, socket=gather.socket, status=status,
-            worker="", agent="", outputs=0,
-        )  # fmt: skip
+            message,
+            network=self._call.network,
+            socket=gather.socket,
+            status=status,
+            worker="",
+            agent="",
+            outputs=0,
+        )

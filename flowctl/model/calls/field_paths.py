@@ -92,7 +92,7 @@ def parse(path: str) -> Steps:
 def find(
     path: str, value: Value, argument: str = "", *, parameters: Sequence[Argument] = ()
 ) -> Scalar | None:
-    """Return the text, number or boolean at a path; None for anything else, or if the value is not JSON.
+    """Return the text, number or boolean at a path; None for anything else, or without JSON.
 
     `parameters` are those of the task, and `argument` is the one that receives the value, by
     default the first. The name of a required argument is optional in the path, so that it does not
@@ -108,7 +108,7 @@ def find(
 def unread(
     path: str, value: Value, argument: str = "", *, parameters: Sequence[Argument] = ()
 ) -> list[StoredField]:
-    """Return the fields of stored values that must be read before the result of `find` is certain."""
+    """Return the fields of stored values that must be read before `find` is certain."""
     fields: list[StoredField] = []
     if MARK in value.body:
         _search(path, value, argument, parameters, fields)
@@ -119,23 +119,23 @@ def text_at(
     path: str, value: Value, argument: str = "", *, parameters: Sequence[Argument] = ()
 ) -> str:
     """Return the `canonical` text of what `find` returns; empty if the field is missing."""
-    found = _search(path, value, argument, parameters, [])
-    return "" if found is None else canonical(found)
+    field = _search(path, value, argument, parameters, [])
+    return "" if field is None else canonical(field)
 
 
 def read_field(content: bytes, steps: Steps) -> Scalar | StoredField | None:
     """Return a field in the content of a stored value, or its place if it is in a further one."""
     try:
-        found = _scalar(msgspec.Raw(content), steps)
+        field = _scalar(msgspec.Raw(content), steps)
     except _UNREADABLE:
         return None
-    return canonical(found) if isinstance(found, str) and len(found) > MAX_TEXT else found
+    return canonical(field) if isinstance(field, str) and len(field) > MAX_TEXT else field
 
 
 def with_fields(body: bytes, fields: Mapping[StoredField, Scalar | None]) -> bytes:
     """Return a body whose references contain these fields; the rest of its text is unchanged."""
-    for field, found in fields.items():
-        note = json.dumps({_note_name(field.steps): found}, separators=(",", ":"))[1:-1].encode()
+    for field, scalar in fields.items():
+        note = json.dumps({_note_name(field.steps): scalar}, separators=(",", ":"))[1:-1].encode()
         head = re.escape(MARK) + rb'\s*:\s*"%b"' % field.value_id.encode()
         parts = re.split(b"(%b)" % head, body)
         parts[1::2] = [part + b"," + note for part in parts[1::2]]
@@ -145,7 +145,7 @@ def with_fields(body: bytes, fields: Mapping[StoredField, Scalar | None]) -> byt
 
 def without_fields(body: bytes) -> bytes:
     """Return a body whose references contain no fields, which only `with_fields` may note."""
-    if not any(name.startswith(_NOTE) for found in references_in(body) for name in found):
+    if not any(name.startswith(_NOTE) for reference in references_in(body) for name in reference):
         return body
 
     def bare(reference: Reference) -> Reference:
@@ -179,14 +179,19 @@ def canonical(field: Scalar) -> str:
 
 
 def children(field: Any) -> Iterable[tuple[str | int, Any]]:
-    """Return the names or indexes in a decoded value, with their values; a reference to a large value has none."""
+    """Return the names or indexes in a decoded value, with their values.
+
+    A reference to a large value has none.
+    """
     if isinstance(field, dict):
         return () if KEY in field else field.items()
     return enumerate(field) if isinstance(field, list) else ()
 
 
 def walk(value: Any) -> Iterator[tuple[FieldPlace, Any]]:
-    """Yield a decoded value and all its fields, level by level: a caller that stops early has seen the outer ones.
+    """Yield a decoded value and all its fields, level by level.
+
+    A caller that stops early has therefore seen the outer ones.
 
     >>> [place for place, _ in walk({"items": [{"sku": "a"}], "id": 7})]
     [(), ('items',), ('id',), ('items', 0), ('items', 0, 'sku')]
@@ -196,16 +201,18 @@ def walk(value: Any) -> Iterator[tuple[FieldPlace, Any]]:
     while pending:
         place, parent = pending.popleft()
         for step, field in children(parent):
-            yield (found := (*place, step), field)
+            yield (field_place := (*place, step), field)
             if isinstance(field, dict | list):
-                pending.append((found, field))
+                pending.append((field_place, field))
 
 
 def path_text(place: FieldPlace, *, any_index: bool = False) -> str:
-    """Return the printable path of a field; with `any_index`, all items of a list have the same one.
+    """Return the printable path of a field; with `any_index`, all items of a list share one.
 
-    >>> path_text(("items", 0, "sku")), path_text(("items", 0, "a.b"), any_index=True), path_text(())
-    ('items[0].sku', 'items[]["a.b"]', '.')
+    >>> path_text(("items", 0, "sku")), path_text(("items", 0, "a.b"), any_index=True)
+    ('items[0].sku', 'items[]["a.b"]')
+    >>> path_text(())
+    '.'
     """
     parts = []
     for step in place:
@@ -236,11 +243,11 @@ def _search(
         else:
             return None
         for part, rest in places:
-            found = _scalar(part, rest)
-            if isinstance(found, StoredField):
-                stored.append(found)
-            elif found is not None:
-                return found
+            field = _scalar(part, rest)
+            if isinstance(field, StoredField):
+                stored.append(field)
+            elif field is not None:
+                return field
     except _UNREADABLE:
         return None
     return None
@@ -281,8 +288,9 @@ def _in_arguments(
     if len(main) == 1 and steps[:1] == (main[0],):  # as if it were sent alone
         yield body, (main[0], *steps)
     yield body, steps
-    for name in main if steps or len(main) == 1 else ():
-        yield body, (name, *steps)
+    if steps or len(main) == 1:
+        for name in main:
+            yield body, (name, *steps)
 
 
 def _required(parameters: Sequence[Argument]) -> list[str]:
@@ -327,7 +335,7 @@ def _index(step: str, length: int) -> int | None:
 
 
 def _in_reference(reference: dict[str, Any], steps: Steps) -> Scalar | StoredField | None:
-    """Return a field that a reference contains, or else its place if the stored value may have it."""
+    """Return a field that a reference contains, or its place if the stored value may have it."""
     if not (is_reference(reference) and reference[KEY]):
         return None
     if reference["type"] not in (("dict", "list") if steps else ("str",)):
@@ -339,8 +347,8 @@ def _in_reference(reference: dict[str, Any], steps: Steps) -> Scalar | StoredFie
             if (index := _index(steps[0], end - start)) is None:
                 return None
             steps = (str(start + index), *steps[1:])
-    found = reference.get(_note_name(steps), StoredField(reference[KEY], steps))
-    return found if isinstance(found, (str, int, float, StoredField)) else None
+    field = reference.get(_note_name(steps), StoredField(reference[KEY], steps))
+    return field if isinstance(field, (str, int, float, StoredField)) else None
 
 
 def _note_name(steps: Steps) -> str:
@@ -353,7 +361,10 @@ class _Absent:
 
 @lru_cache(maxsize=1024)
 def _field_reader(steps: Steps) -> Callable[[msgspec.Raw], Scalar | None] | None:
-    """Return a function that skips all other fields of nested objects; None if a step may be an index."""
+    """Return a function that reads one nested field and skips all others.
+
+    Return None if a step may be an index.
+    """
     if not steps or not all(_NAME.fullmatch(step) and not _INDEX.fullmatch(step) for step in steps):
         return None
     kind: Any = Scalar | None

@@ -13,7 +13,10 @@ from flowctl.model.calls.messages import Failure, Message
 
 
 class HoldReason(StrEnum):
-    """What a held call waits for. A call passes those of `debounce`, `limit` and `fair` in this order."""
+    """What a held call waits for.
+
+    A call passes those of `debounce`, `limit` and `fair` in this order.
+    """
 
     APPROVAL = "approval"  # a decision
     DEBOUNCE = "debounce"  # a time without a later value of its partition

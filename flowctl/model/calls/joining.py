@@ -40,7 +40,7 @@ def needs(arguments: Sequence[Argument]) -> tuple[str, ...]:
 
 
 def takes(arguments: Sequence[Argument]) -> tuple[str, ...]:
-    """Return the names of the keyword arguments; empty if any is accepted, or the function is unknown."""
+    """Return the names of the keyword arguments; empty if any is accepted, or if unknown."""
     if any(argument.kind == "VAR_KEYWORD" for argument in arguments):
         return ()
     return tuple(argument.name for argument in arguments if argument.kind in _NAMED)
@@ -49,27 +49,32 @@ def takes(arguments: Sequence[Argument]) -> tuple[str, ...]:
 def required_inputs(socket: Socket, plugs: Iterable[Plug]) -> tuple[str, ...]:
     """Return the arguments that a join of the socket needs, or the plugs if it waits for all."""
     if socket.spec.wait_all:
-        mine = [plug for plug in plugs if plug.network == socket.network]
-        return tuple(plug.name for plug in mine if plug.spec.target == socket.name)
+        in_network = [plug for plug in plugs if plug.network == socket.network]
+        return tuple(plug.name for plug in in_network if plug.spec.target == socket.name)
     arguments = socket.task.arguments if socket.task else ()
     return needs(arguments) or fed_arguments(socket, plugs)
 
 
 def fed_arguments(socket: Socket, plugs: Iterable[Plug]) -> tuple[str, ...]:
     """Return the arguments that plugs deliver."""
-    mine = (plug.spec for plug in plugs if plug.network == socket.network)
-    return tuple(sorted({spec.argument for spec in mine if spec.target == socket.name} - {""}))
+    specs = (plug.spec for plug in plugs if plug.network == socket.network)
+    return tuple(sorted({spec.argument for spec in specs if spec.target == socket.name} - {""}))
 
 
 def field_key(field: str) -> str:
-    """Return the key of a join by a field: a digest, since accounts with hidden payloads read keys."""
+    """Return the key of a join by a field.
+
+    It is a digest, since accounts with hidden payloads read keys.
+    """
     return FIELD_KEY + derived_id("join", field)
 
 
 def answered_argument(
     needed: Sequence[str], plugged: Collection[str], linked: Collection[str] = ()
 ) -> str:
-    """Return the argument that a value without one fills in a join by a field: the only one without a plug.
+    """Return the argument that a value without one fills in a join by a field.
+
+    That is the only argument without a plug.
 
     `plugged` are filled by plugs of the socket's network, and `linked` by those of others. If all
     have a plug, it is the only one that the socket's network does not fill.
@@ -141,7 +146,7 @@ class Arrival(Struct, frozen=True, kw_only=True):
 
 
 def collected(collector: Collector, ticket: Gather, slot: Slot, call: Call) -> Arrival:
-    """Return the arrival of a value with a ticket; the slot has the argument that it fills in a join."""
+    """Return the arrival of a value with a ticket; `slot` has its argument in a join."""
     if collector.generator:
         key = f"{ticket.collector}:{ticket.call_id}"
         slot = structs.replace(slot, key=key, argument=str(ticket.index))
@@ -160,13 +165,21 @@ def collected(collector: Collector, ticket: Gather, slot: Slot, call: Call) -> A
 def tickets_of_values(
     collectors: Collectors, socket: str, queue: str, slots: Sequence[Slot]
 ) -> tickets.Tickets:
-    """Return the tickets of a call at a socket, given the values of its join or gather and the queue of the last."""
-    own = [it for it in collectors.by_name.values() if it.socket == socket]
-    gather = next((it for it in own if it.generator and it.queue == queue), None)
-    ended = [gather.name] if gather else [it.name for it in own]
-    every = [tickets.Tickets.of(collectors, queue, slot.message.gathers) for slot in slots]
+    """Return the tickets of a call at a socket, given the values of its join or gather.
+
+    `queue` is the queue of the last value.
+    """
+    at_socket = [
+        collector for collector in collectors.by_name.values() if collector.socket == socket
+    ]
+    gather = next(
+        (collector for collector in at_socket if collector.generator and collector.queue == queue),
+        None,
+    )
+    ended = [gather.name] if gather else [collector.name for collector in at_socket]
+    of_values = [tickets.Tickets.of(collectors, queue, slot.message.gathers) for slot in slots]
     return tickets.unite(
-        [one.without(ended) for one in every], gather.generator_id if gather else ""
+        [of_value.without(ended) for of_value in of_values], gather.generator_id if gather else ""
     )
 
 

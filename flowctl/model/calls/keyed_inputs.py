@@ -1,4 +1,4 @@
-"""The fingerprints of messages with keys, and the report of one that is dropped although its input is new."""
+"""Fingerprints of messages with keys, and the report of a dropped one whose input is new."""
 
 from __future__ import annotations
 
@@ -35,7 +35,10 @@ def fingerprints_of(messages: Iterable[Message]) -> Fingerprints:
 
 
 def fingerprints_of_send(messages: Sequence[Message]) -> Fingerprints:
-    """Do the same for the messages of one send; the arguments of one call count together, as its first message."""
+    """Return the fingerprints of the messages of one send.
+
+    The arguments of one call count together, as its first message.
+    """
     if messages and messages[0].keyed and messages[0].together:
         return {messages[0].id: _of_arguments(messages)}
     return fingerprints_of(messages)
@@ -50,7 +53,10 @@ def has_other_arguments(first: Message, repeat: Message) -> bool:
 
 
 def fingerprint_of_canvas(program: Node, value: Value) -> Fingerprint:
-    """Return that of the input of a canvas and the arguments of its steps; the names of sockets may change."""
+    """Return the fingerprint of a canvas's input and of the arguments of its steps.
+
+    The names of sockets may change.
+    """
     steps = [node for _, node in nodes(program) if isinstance(node, Step)]
     arguments = [(text or "null").encode() for step in steps for text in (step.args, step.named)]
     return fingerprint(b"[%b]" % b",".join([as_json(value), *arguments]))
@@ -71,11 +77,17 @@ def other_arguments(ids: Iterable[str]) -> str:
 
 
 def reuse_event(call_id: str, network: str, at: datetime, run_id: str = "") -> Event:
-    """Return the event of a call whose key was sent again with other arguments; it quotes no input."""
+    """Return the event for a key that was sent again with other arguments; it quotes no input."""
     return Event(
-        id=0, at=at, kind="call", object=call_id, action="key reused",
-        note=other_arguments([call_id]), network=network, run_id=run_id,
-    )  # fmt: skip
+        id=0,
+        at=at,
+        kind="call",
+        object=call_id,
+        action="key reused",
+        note=other_arguments([call_id]),
+        network=network,
+        run_id=run_id,
+    )
 
 
 def _of_message(message: Message) -> Fingerprint:

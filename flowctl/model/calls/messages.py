@@ -39,7 +39,10 @@ _RANKS = {HIGH: 0, LOW: 2}
 
 
 def rank_of(priority: str) -> int:
-    """Return the position of a priority in `PRIORITIES`; lower ranks start first. Any other text is normal."""
+    """Return the position of a priority in `PRIORITIES`; lower ranks start first.
+
+    Any other text is normal.
+    """
     return _RANKS.get(priority, 1)
 
 
@@ -102,7 +105,10 @@ none for a fork.
 
 
 class Gather(Struct, frozen=True, array_like=True):
-    """Output `index` of the `total` that `call_id` sent from `socket`: a ticket (see `tickets`), or only a position."""
+    """Output `index` of the `total` that `call_id` sent from `socket`.
+
+    It is a ticket (see `tickets`), or only a position.
+    """
 
     socket: str
     """Empty in the ticket of a join."""
@@ -147,7 +153,7 @@ class SendOptions(RunAttributes, frozen=True, kw_only=True):
     tags: tuple[str, ...] = ()
 
     def with_tags(self, tags: object) -> SendOptions:
-        """Return these options with further tags as users give them: a mapping, or texts `NAME=VALUE`.
+        """Return these options with further tags, given as a mapping or texts `NAME=VALUE`.
 
         Raises:
             InvalidInput: one is invalid, or they are too many.
@@ -158,7 +164,9 @@ class SendOptions(RunAttributes, frozen=True, kw_only=True):
             raise InvalidInput(str(error)) from error
 
     def with_urgency(self, priority: object, expires: object) -> SendOptions:
-        """Return these options with a priority and a lifetime as users give them; "" and None for none.
+        """Return these options with a priority and a lifetime as users give them.
+
+        "" and None mean none.
 
         Raises:
             InvalidInput: one of them is invalid.
@@ -292,7 +300,10 @@ class Message(Value, frozen=True, kw_only=True):
         return structs.replace(message, **attributes) if attributes else message
 
     def reply(self, value: Value, headers: dict[str, str]) -> Message:
-        """Return the message for the `reply_to` address; it starts no call, so it only names call and trace."""
+        """Return the message for the `reply_to` address.
+
+        It starts no call, so it only names call and trace.
+        """
         return Message(
             value.body,
             value.content_type,
@@ -304,7 +315,7 @@ class Message(Value, frozen=True, kw_only=True):
 
 
 def _attribute_reader(names: Sequence[str]) -> Callable[[Message | RunAttributes], dict[str, Any]]:
-    """Return a function that reads attributes as keyword arguments; none if all have their defaults."""
+    """Return a function that reads attributes as keyword arguments; none if all are defaults."""
     get = attrgetter(*names)
     defaults = get(DEFAULT_OPTIONS)
 

@@ -45,7 +45,8 @@ class FieldDifference(NamedTuple):
 def differences(before: Outputs, after: Outputs) -> Iterator[FieldDifference]:
     """Yield the fields that differ. The order of keys does not count, that of lists does.
 
-    >>> [found.place[1:] for found in differences({"": {"a": 1, "b": [True]}}, {"": {"b": [1], "a": 1.0}})]
+    >>> before, after = {"": {"a": 1, "b": [True]}}, {"": {"b": [1], "a": 1.0}}
+    >>> [difference.place[1:] for difference in differences(before, after)]
     [('b', 0)]
     """
     pending: list[tuple[FieldPlace, Any, Any]] = [
@@ -65,7 +66,10 @@ def differences(before: Outputs, after: Outputs) -> Iterator[FieldDifference]:
 
 
 def _aspect(old: Any, new: Any) -> str:
-    """Return in what two values differ as a whole; empty if they are equal, or only their fields can differ."""
+    """Return in what two values differ as a whole.
+
+    It is empty if they are equal, or if only their fields can differ.
+    """
     if (kind := _type(old)) != _type(new):
         return _TYPE
     if kind == "list":
@@ -95,7 +99,7 @@ def changes(
     """Return one change of each kind; `noise` is what differs between two runs of the same code."""
     varying = {_cause(difference): difference.after for difference in noise}
     places = {place for place, aspect in varying if aspect}
-    found: tuple[dict[str, FieldChange], ...] = {}, {}
+    by_kind: tuple[dict[str, FieldChange], ...] = {}, {}
     for difference in differences(before, after):
         place = difference.place
         is_inside = any(place[:end] in places for end in range(1, len(place)))
@@ -107,11 +111,13 @@ def changes(
             difference.before,
             difference.after,
         )
-        known = found[varies].get(kind)
-        if (known.is_third and not is_third) if known else len(found[varies]) < _MOST_KINDS:
+        known = by_kind[varies].get(kind)
+        is_better = known is not None and known.is_third and not is_third
+        has_room = known is None and len(by_kind[varies]) < _MOST_KINDS
+        if is_better or has_room:
             change = _change(difference, hide(kind), varies, hide)
-            found[varies][kind] = replace(change, is_third=is_third)
-    return (*found[False].values(), *found[True].values())
+            by_kind[varies][kind] = replace(change, is_third=is_third)
+    return (*by_kind[False].values(), *by_kind[True].values())
 
 
 def _cause(difference: FieldDifference) -> tuple[FieldPlace, str]:

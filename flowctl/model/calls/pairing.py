@@ -22,7 +22,10 @@ class Pairing(NamedTuple):
 
 
 def pair(placed: Sequence[tuple[Position, Slot]], needs: Sequence[str]) -> list[Pairing]:
-    """Return the calls for the values and absences of a complete join, which are in the order of their tickets."""
+    """Return the calls for the values and absences of a complete join.
+
+    `placed` is in the order of their tickets.
+    """
     values: defaultdict[Position, list[Slot]] = defaultdict(list)
     absences = {reason: _Positions() for reason in Reason}
     for position, slot in placed:
@@ -31,21 +34,24 @@ def pair(placed: Sequence[tuple[Position, Slot]], needs: Sequence[str]) -> list[
         else:
             values[position].append(slot)
     outer = {prefix for position in values for prefix in _prefixes(position)[:-1]}
-    found: list[Pairing] = []
+    pairings: list[Pairing] = []
     for position in sorted(values.keys() - outer):
-        own = [slot for prefix in _prefixes(position) for slot in values.get(prefix, ())]
-        missing = [name for name in needs if all(slot.argument != name for slot in own)]
+        slots = [slot for prefix in _prefixes(position) for slot in values.get(prefix, ())]
+        missing = [name for name in needs if all(slot.argument != name for slot in slots)]
         is_ended = bool(missing) and absences[Reason.NO_VALUE].touch(position)
         if is_ended or absences[Reason.FAILURE].touch(position):
-            found.append(Pairing(own, runs=False))
+            pairings.append(Pairing(slots, runs=False))
         elif missing:
             place = f" at position {'.'.join(map(str, position))}" if position else ""
-            found.append(Pairing(own, False, f"no value for {' and '.join(missing)}{place}"))
+            pairings.append(Pairing(slots, False, f"no value for {' and '.join(missing)}{place}"))
         else:
-            found += _calls(own)
+            pairings += _calls(slots)
     # Values of outer positions that fill all arguments are paired at each inner position, but are
     # one call.
-    return list({(*map(id, own.values), own.runs, own.problem): own for own in found}.values())
+    distinct = {
+        (*map(id, pairing.values), pairing.runs, pairing.problem): pairing for pairing in pairings
+    }
+    return list(distinct.values())
 
 
 def _calls(values: list[Slot]) -> Iterator[Pairing]:
@@ -54,12 +60,12 @@ def _calls(values: list[Slot]) -> Iterator[Pairing]:
     for slot in values:
         by_argument[slot.argument].append(slot)
     count = max(map(len, by_argument.values()))
-    if any(len(some) not in (1, count) for some in by_argument.values()):
-        numbers = " and ".join(f"{len(some)} for {name}" for name, some in by_argument.items())
+    if any(len(slots) not in (1, count) for slots in by_argument.values()):
+        numbers = " and ".join(f"{len(slots)} for {name}" for name, slots in by_argument.items())
         yield Pairing(values, False, f"values cannot be paired: {numbers}")
         return
     for index in range(count):
-        yield Pairing([some[index % len(some)] for some in by_argument.values()])
+        yield Pairing([slots[index % len(slots)] for slots in by_argument.values()])
 
 
 def _prefixes(position: Position) -> list[Position]:

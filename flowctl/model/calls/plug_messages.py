@@ -57,7 +57,9 @@ def over_plug(plug: Plug, message: Message, now: datetime) -> Outgoing:
 def failure_document(
     failure: Failure, message: Message, socket: str, worker: str, given: Value | None = None
 ) -> Failure:
-    """Return a failure with its call, as it is recorded; listings read it, so it contains only a small input.
+    """Return a failure with its call, as it is recorded.
+
+    Listings read it, so it contains only a small input.
 
     `given` is the input of the function, by default the message.
     """

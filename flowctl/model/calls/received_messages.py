@@ -19,7 +19,7 @@ class ReceivedMessages(Struct, frozen=True, kw_only=True):
 
 
 class ReceivedReport(Struct, frozen=True, kw_only=True):
-    """The answer of a worker to a backup, after it has stored copies of the messages that it holds."""
+    """The answer of a worker to a backup, after it has stored copies of the messages it holds."""
 
     agent: str
     process: str

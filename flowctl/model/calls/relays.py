@@ -1,4 +1,4 @@
-"""The calls of a run as users see them: one line for each call, and one failure for each failed step.
+"""The calls of a run as users see them: a line for each call, a failure for each failed step.
 
 A composition leaves two kinds of records that are no work of their own. A *relay* brings its
 outcome back to the task that returned it (`Call.is_relay`). And the calls around a failed step fail
@@ -17,7 +17,7 @@ from flowctl.model.states import CallStatus
 
 
 def without_relays(calls: Sequence[Call]) -> list[Call]:
-    """Return the calls of a run without relays; what these have sent becomes an output of their tasks."""
+    """Return the calls of a run without relays; what these sent becomes outputs of their tasks."""
     relays = {str(call.id): call for call in calls if call.is_relay}
     outputs = {str(call.id): call.outputs for call in calls}
     for relay in relays.values():
@@ -37,14 +37,14 @@ def own_failures(calls: Sequence[Call]) -> list[Call]:
     If the record of that step was deleted, the outermost of them stands for it.
     """
     failed = [call for call in calls if call.status is CallStatus.FAILED]
-    if own := [call for call in failed if not call.fails_with_step]:
-        return own
+    if original := [call for call in failed if not call.fails_with_step]:
+        return original
     recorded = {str(call.id) for call in calls}
     return [call for call in failed if call.failed_step and call.failed_step not in recorded][:1]
 
 
 def steps_in(calls: Sequence[Call]) -> set[str]:
-    """Return the IDs of the steps of the compositions that tasks of a run have returned, and that have ended."""
+    """Return the IDs of the steps of the ended compositions that tasks of a run have returned."""
     tasks = {call.parent for call in calls if call.is_relay}
     steps: set[str] = {
         place_id(call.id, (index,))

@@ -45,7 +45,10 @@ class Reached:
 
 @dataclass
 class ReplayPlan:
-    """What a replay of the calls that a filter selects would do. Sockets are `network/processor.socket`."""
+    """What a replay of the calls that a filter selects would do.
+
+    Sockets are `network/processor.socket`.
+    """
 
     selected: int = 0
     runs: int = 0
@@ -66,5 +69,8 @@ def retry_id(call_id: str) -> CallId:
 
 
 def repeat_id(call_id: str) -> CallId:
-    """Return the ID of the call that repeats this one by a plan; however often it is sent, it runs once."""
+    """Return the ID of the call that repeats this one by a plan.
+
+    However often it is sent, it runs once.
+    """
     return CallId(descendant_id(call_id, "repeat", call_id))

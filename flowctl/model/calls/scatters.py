@@ -1,4 +1,4 @@
-"""Issues the tickets of generators and forks, for the messages of a call that has succeeded. Pure."""
+"""Issues the tickets of generators and forks, for the messages of a successful call. Pure."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ def send_once(tickets: Tickets, sender: Message, sent: Sequence[Outgoing]) -> li
 
 
 def forking_plugs(collectors: Collectors, socket_id: str, plugs: Sequence[Plug]) -> list[Plug]:
-    """Return those plugs of a generator that lead to a join for which each of its positions is a fork."""
+    """Return the plugs of a generator that lead to a join for which each position is a fork."""
     whole = collectors.joins_of_lists(collectors.gathers_of(socket_id))
     forked = collectors.forked_joins([plug.queue for plug in plugs])
     names = {join.name for join in forked if join not in whole}
@@ -36,7 +36,10 @@ class Scatter:
         *,
         is_directed: bool = False,
     ) -> None:
-        """`plugs` are those that it may use; if it `is_directed`, a value has chosen one of its `forking_plugs`."""
+        """`plugs` are those that it may use.
+
+        If it `is_directed`, a value has chosen one of its `forking_plugs`.
+        """
         collectors = tickets.collectors
         self._given = tickets
         self._sender = sender
@@ -57,7 +60,10 @@ class Scatter:
         return tickets.pass_on(self._sender, sent, str(index))
 
     def end(self, count: int) -> list[Outgoing]:
-        """Return the absences of a generator without values, or of a stream: their position tells their number."""
+        """Return the absences of a generator without values, or of a stream.
+
+        The position of an absence gives the number of values.
+        """
         if count:
             absences = self._at(count, count + 1).pass_on(self._sender, (), "end", Reason.SURPLUS)
         else:

@@ -1,4 +1,4 @@
-"""Tags of runs, such as `order=4711`: what is recorded for a message, and the selectors that find runs.
+"""Tags of runs, such as `order=4711`: the rows for a message, and selectors that find runs.
 
 Tags belong to the run, so later messages do not carry them. A message has the tags of its sender
 only until they are on record.

@@ -57,7 +57,7 @@ def is_lost(value: Value) -> bool:
 
 
 def is_gathered_value(message: Message) -> bool:
-    """Return whether a message was sent over a plug that gathers, and so is only one value of a list."""
+    """Return whether a message came over a plug that gathers, and so is one value of a list."""
     return bool(message.plug) and any(
         ticket.collector == message.plug for ticket in message.gathers
     )
@@ -90,7 +90,7 @@ def generator_mark(socket_id: str) -> str:
 
 
 def position_of(ticket: Gather) -> tuple[int, ...]:
-    """Return the positions in the generators that a message has passed since its ticket was issued."""
+    """Return the positions in the generators that a message passed after its ticket was issued."""
     return tuple(index for index, _, mark in ticket.branches if mark not in ("", FAILED_HERE))
 
 
@@ -111,8 +111,8 @@ def at_stream_end(outgoing: Outgoing, count: int) -> Outgoing:
         branches = tuple(
             (count, count + 1, step[2]) if step[0] == _LAST else step for step in ticket.branches
         )
-        own = {"index": count, "total": count + 1} if ticket.index == _LAST else {}
-        tickets.append(structs.replace(ticket, branches=branches, **own))
+        position = {"index": count, "total": count + 1} if ticket.index == _LAST else {}
+        tickets.append(structs.replace(ticket, branches=branches, **position))
     return structs.replace(
         outgoing, message=structs.replace(outgoing.message, gathers=tuple(tickets))
     )
@@ -159,10 +159,11 @@ class Tickets:
                 carried[name] = entry if entry.collector else structs.replace(entry, collector=name)
         # Those of 0.5.0, and of gathers that were added or renamed, name only their generator.
         adopted = []
-        for name in collectors.reach(queue) if others else ():
-            if name not in carried and (found := _find_scatter(others, collectors.by_name[name])):
-                carried[name] = structs.replace(found, collector=found.collector or name)
-                adopted.append(found)
+        reachable = collectors.reach(queue) if others else ()
+        for name in reachable:
+            if name not in carried and (scatter := _find_scatter(others, collectors.by_name[name])):
+                carried[name] = structs.replace(scatter, collector=scatter.collector or name)
+                adopted.append(scatter)
         scatters = tuple(entry for entry in others if entry not in adopted)
         unreachable = carried.keys() - collectors.reach(queue).keys()
         lost = frozenset(name for name in unreachable if collectors.by_name[name].generator)
@@ -200,7 +201,10 @@ class Tickets:
     def at_position(
         self, call_id: str, socket_id: str, index: int, total: int, mark: str
     ) -> Tickets:
-        """Return the tickets for one value of a generator: a part of each, and one for each of its gathers."""
+        """Return the tickets for one value of a generator.
+
+        These are a part of each ticket, and a new one for each of its gathers.
+        """
         carried = {
             name: branch(ticket, index, total, mark) for name, ticket in self.carried.items()
         }
@@ -230,7 +234,9 @@ class Tickets:
         for name, collector in self.collectors.by_name.items():
             if (ticket := self.carried.get(name)) is None:
                 continue
-            leading = [n for n, own in enumerate(messages) if self._carries(own, collector)]
+            leading = [
+                n for n, outgoing in enumerate(messages) if self._carries(outgoing, collector)
+            ]
             # With a plug, a message is a value, or an absence that a gather decides about.
             is_lost_here = name in self.lost and not any(messages[n].message.plug for n in leading)
             if is_lost_here and reason is not Reason.SURPLUS and not is_late(ticket):
@@ -260,7 +266,7 @@ class Tickets:
         if not is_absence or sent.queue == collector.queue:
             return True
         others = (self.collectors.by_name[name] for name in reached)
-        return not any(own.has_timeout and own.queue == sent.queue for own in others)
+        return not any(other.has_timeout and other.queue == sent.queue for other in others)
 
     def return_surplus(self, sender: Message, label: str = "") -> list[Outgoing]:
         """Return the absences for the tickets that no message of the call needs."""
@@ -310,7 +316,9 @@ def _find_scatter(entries: Sequence[Gather], gather: Collector) -> Gather | None
 
 
 def unite(every: Sequence[Tickets], ended_generator: str = "") -> Tickets:
-    """Return the tickets of a call that has these as its values; a gather names the ID of its generator.
+    """Return the tickets of a call that has these as its values.
+
+    For a gather, `ended_generator` is the ID of its generator.
 
     The parts of a ticket become whole again. Of the others, the call continues the one with the
     deepest position.
@@ -338,13 +346,13 @@ def _preference(ticket: Gather) -> tuple[object, ...]:
 
 def _without_position(ticket: Gather, mark: str) -> Gather:
     """Return a ticket whose branches since the generator with this mark are no positions."""
-    marks = [own for _, _, own in ticket.branches]
+    marks = [branch_mark for _, _, branch_mark in ticket.branches]
     if mark not in marks:
         return ticket
     start = len(marks) - 1 - marks[::-1].index(mark)
     plain = (
-        (index, total, own if own == FAILED_HERE else "")
-        for index, total, own in ticket.branches[start:]
+        (index, total, branch_mark if branch_mark == FAILED_HERE else "")
+        for index, total, branch_mark in ticket.branches[start:]
     )
     return structs.replace(ticket, branches=(*ticket.branches[:start], *plain))
 
@@ -362,10 +370,12 @@ def _merge(parts: Sequence[Gather]) -> list[Gather]:
         siblings: defaultdict[tuple[object, ...], list[Gather]] = defaultdict(list)
         for place, part in levels[depth].items():
             siblings[place[:-1]].append(part)
-        for place, some in siblings.items():
-            is_whole = len(some) >= min(part.branches[-1][1] for part in some)
-            if is_whole and some[0].branches[-1][2] in ("", FAILED_HERE):
-                levels[depth - 1][place] = structs.replace(some[0], branches=some[0].branches[:-1])
+        for place, group in siblings.items():
+            is_whole = len(group) >= min(part.branches[-1][1] for part in group)
+            if is_whole and group[0].branches[-1][2] in ("", FAILED_HERE):
+                levels[depth - 1][place] = structs.replace(
+                    group[0], branches=group[0].branches[:-1]
+                )
             elif place not in levels[depth - 1]:
-                left += some
+                left += group
     return [*levels[0].values(), *left]

@@ -97,7 +97,10 @@ class Wait(Struct, frozen=True, kw_only=True):
 
 
 def held_text(call: HeldCall, now: datetime, pause: str = "") -> str:
-    """Return why a call is held, in which partition, and since when; `pause` describes that of its socket."""
+    """Return why a call is held, in which partition, and since when.
+
+    `pause` describes the pause of its socket.
+    """
     partition = f" in partition {one_line(call.partition, 40)}" if call.partition else ""
     reasons = [] if pause and call.reason in FOR_A_TURN else [f"waits for {REASONS[call.reason]}"]
     if pause:

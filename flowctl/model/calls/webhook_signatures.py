@@ -1,4 +1,4 @@
-"""The signatures of GitHub, Stripe, Slack and Standard Webhooks. Names of headers are in lower case."""
+"""The signatures of GitHub, Stripe, Slack and Standard Webhooks. Header names are lower case."""
 
 from __future__ import annotations
 
@@ -32,7 +32,9 @@ class _Claim(NamedTuple):
 def verify(
     webhook: Webhook, secrets: Sequence[str], headers: Headers, body: bytes, now: float
 ) -> None:
-    """Check that one signature of a delivery was made with one of the secrets; `now` is a Unix time.
+    """Check that one signature of a delivery was made with one of the secrets.
+
+    `now` is a Unix time.
 
     Raises:
         InvalidSignature: it was not; the message quotes nothing of the request.
@@ -43,7 +45,7 @@ def verify(
     signed = claim.prefix.encode("latin-1", "replace") + body
     expected = [_signature(scheme, _key(scheme, secret), signed) for secret in secrets]
     given = [signature.encode(errors="replace") for signature in claim.signatures]
-    if not any(hmac.compare_digest(own, other) for own in expected for other in given):
+    if not any(hmac.compare_digest(valid, other) for valid in expected for other in given):
         raise InvalidSignature(
             "the signature does not match the secret",
             remedy="use the same secret on both sides, and no proxy that changes the body",
@@ -98,7 +100,7 @@ def _claim(scheme: Scheme, headers: Headers) -> _Claim:
 
 
 def _values(items: Sequence[str], label: str) -> list[str]:
-    """Return the items with a label; other versions of signatures are ignored, against downgrades."""
+    """Return the items with a label; other signature versions are ignored, against downgrades."""
     return [item.removeprefix(label) for item in map(str.strip, items) if item.startswith(label)]
 
 

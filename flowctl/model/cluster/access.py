@@ -92,7 +92,10 @@ class Account(Struct, frozen=True, kw_only=True):
 
     @property
     def reads_messages(self) -> bool:
-        """Whether it reads whole messages: whoever can send or move them needs no link to pass an approval."""
+        """Whether it reads whole messages.
+
+        Whoever can send or move them needs no link to pass an approval.
+        """
         return self.role in DAEMONS or bool(self.rights - {Right.READ, Right.APPROVE})
 
     def may(self, right: Right, network: str = "") -> bool:

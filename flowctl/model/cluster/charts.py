@@ -115,17 +115,17 @@ def bucket_of(seconds: float) -> int:
 def percentiles(durations: Mapping[int, int], ranks: Iterable[int]) -> list[float | None]:
     """Return the durations that these percentages of calls did not exceed; None without calls.
 
-    >>> found = percentiles({bucket_of(0.2): 98, bucket_of(3.0): 2}, (50, 98, 99))
-    >>> [round(seconds, 1) for seconds in found]
+    >>> durations = percentiles({bucket_of(0.2): 98, bucket_of(3.0): 2}, (50, 98, 99))
+    >>> [round(seconds, 1) for seconds in durations]
     [0.2, 0.2, 3.0]
     """
     buckets = iter(sorted(durations.items()))
     total = sum(durations.values())
-    found: list[float | None] = []
-    bucket = seen = 0
+    seconds: list[float | None] = []
+    bucket = counted = 0
     for rank in ranks:
-        while seen < ceil(total * rank / 100):
+        while counted < ceil(total * rank / 100):
             bucket, number = next(buckets)
-            seen += number
-        found.append(_GROWTH**bucket if total else None)
-    return found
+            counted += number
+        seconds.append(_GROWTH**bucket if total else None)
+    return seconds

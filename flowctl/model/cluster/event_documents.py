@@ -33,8 +33,8 @@ _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 
 def documents(mark: Mark, event: Event) -> Iterator[tuple[Mark, EventDocument]]:
     """Yield the documents of one event in order, each with its position for resuming."""
-    found = [*_documents_of(event)]
-    for number, document in enumerate(found, 1):
+    bare_documents = [*_documents_of(event)]
+    for number, document in enumerate(bare_documents, 1):
         place = mark._replace(nth=number)
         yield place, {"version": VERSION, "id": str(place), **document}
 
@@ -130,13 +130,14 @@ def is_on(document: EventDocument, channels: Sequence[str]) -> bool:
     """
     channel = str(document["channel"])
     return not channels or any(
-        fnmatchcase(channel, wide) for word in channels for wide in _wide(word)
+        fnmatchcase(channel, pattern) for name in channels for pattern in _channel_patterns(name)
     )
 
 
-def _wide(word: str) -> tuple[str, ...]:
-    if word in ("global", "*"):
+def _channel_patterns(name: str) -> tuple[str, ...]:
+    """Return the patterns of the channels that a name means."""
+    if name in ("global", "*"):
         return ("*",)
-    if word in CHANNELS:
-        return (word, f"*.{word}")
-    return (word,) if "." in word else (f"{word}.*",)
+    if name in CHANNELS:
+        return (name, f"*.{name}")
+    return (name,) if "." in name else (f"{name}.*",)

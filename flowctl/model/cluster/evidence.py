@@ -86,7 +86,7 @@ class Evidence(Struct):
 
     def of_processor(self, name: str) -> dict[str, SocketEvidence]:
         """Return the evidence of the sockets of a processor that were called."""
-        return {key: found for key, found in self.sockets.items() if key.startswith(f"{name}.")}
+        return {key: socket for key, socket in self.sockets.items() if key.startswith(f"{name}.")}
 
 
 def evidence_of(text: str) -> Evidence:

@@ -172,7 +172,10 @@ class CallReport(Struct, frozen=True, kw_only=True):
 
 
 class Worker(Record, frozen=True, kw_only=True):
-    """The process that serves one deployment. `name` is `<agent>.<network>.<processor>.worker.<n>`."""
+    """The process that serves one deployment.
+
+    `name` is `<agent>.<network>.<processor>.worker.<n>`.
+    """
 
     deployment: str
     agent: str
@@ -206,8 +209,8 @@ class Worker(Record, frozen=True, kw_only=True):
     @property
     def short_commit(self) -> str:
         """`commit` with abbreviated hashes."""
-        words = self.commit.split()
-        return " ".join(word[:19] if word.startswith("sha256:") else word[:12] for word in words)
+        hashes = self.commit.split()
+        return " ".join(part[:19] if part.startswith("sha256:") else part[:12] for part in hashes)
 
 
 class Lease(Struct, frozen=True, kw_only=True):

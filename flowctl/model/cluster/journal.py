@@ -54,8 +54,10 @@ class Difference(Struct, frozen=True, kw_only=True):
 
 def reversed_differences(changed: Iterable[Difference]) -> tuple[Difference, ...]:
     """Return what undoes these differences."""
-    found = tuple(changed)
-    names = {difference.formerly: difference.name for difference in found if difference.formerly}
+    originals = tuple(changed)
+    names = {
+        difference.formerly: difference.name for difference in originals if difference.formerly
+    }
     return tuple(
         structs.replace(
             difference,
@@ -63,7 +65,7 @@ def reversed_differences(changed: Iterable[Difference]) -> tuple[Difference, ...
             after=difference.before,
             formerly=names.get(difference.name, "") if difference.kind == "processor" else "",
         )
-        for difference in found
+        for difference in originals
     )
 
 

@@ -1,4 +1,7 @@
-"""The age of the oldest message of a queue, from its samples: reading the message would disturb RabbitMQ. Pure."""
+"""The age of the oldest message of a queue, from its samples. Pure.
+
+Reading the message would disturb RabbitMQ.
+"""
 
 from __future__ import annotations
 
@@ -41,10 +44,10 @@ def oldest_arrival(samples: Sequence[Sample]) -> Arrival | None:
 def _depths(samples: Sequence[Sample]) -> dict[datetime, float]:
     """Return the number of messages at each time at which it was sampled."""
     levels: dict[str, float] = {}
-    found = {}
+    depths = {}
     for sample in samples:
         if not sample.traffic:
             levels[sample.metric] = sample.value
             if "ready" in levels:
-                found[sample.at] = sum(levels.values())
-    return found
+                depths[sample.at] = sum(levels.values())
+    return depths

@@ -1,4 +1,4 @@
-"""Requests of commands to agents, workers and the scheduler, which pass through the state database."""
+"""Requests of commands to agents, workers and the scheduler, through the state database."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The gathers and joins of a network that wait for everything which descends from one call, and the ways to them."""
+"""The gathers and joins that wait for all descendants of one call, and the ways to them."""
 
 from __future__ import annotations
 
@@ -64,18 +64,27 @@ class Collectors(Struct, frozen=True):
 
     def gathers_of(self, generator_id: str) -> list[Collector]:
         """Return the gathers of a socket."""
-        return [own for own in self.by_name.values() if own.generator_id == generator_id]
+        return [
+            collector
+            for collector in self.by_name.values()
+            if collector.generator_id == generator_id
+        ]
 
     def forked_joins(self, queues: Sequence[str]) -> list[Collector]:
-        """Return the joins for which messages to these queues are a fork: only together they fill all arguments."""
-        found: defaultdict[str, list[frozenset[str]]] = defaultdict(list)
-        for queue in queues if len(queues) > 1 else ():
+        """Return the joins for which messages to these queues are a fork.
+
+        Only together do the messages fill all arguments of such a join.
+        """
+        if len(queues) <= 1:
+            return []
+        filled_by_join: defaultdict[str, list[frozenset[str]]] = defaultdict(list)
+        for queue in queues:
             for name, arguments in self.reach(queue).items():
                 if arguments:
-                    found[name].append(arguments)
+                    filled_by_join[name].append(arguments)
         return [
             self.by_name[name]
-            for name, filled in found.items()
+            for name, filled in filled_by_join.items()
             if frozenset().union(*filled) == self.by_name[name].arguments and len(set(filled)) > 1
         ]
 
@@ -84,25 +93,36 @@ class Collectors(Struct, frozen=True):
         return [self.by_name[name] for gather in gathers for name in gather.forked]
 
     def nearest(self, socket: str, gathers: Collection[str]) -> set[str]:
-        """Return the joins, and these gathers, that a socket can reach without passing one of the gathers."""
+        """Return the joins, and these gathers, that a socket reaches before any such gather."""
         closed = {self.by_name[name].queue: name for name in gathers}
         passed = _below(self.ways, socket, closed)
         queues = (way.queue for source in passed for way in self.ways.get(source, ()))
-        joins = (own for own in self.by_name.values() if not own.generator)
-        found = {closed[queue] for queue in queues if queue in closed}
-        return found | {join.name for join in joins if join.socket in passed}
+        joins = (collector for collector in self.by_name.values() if not collector.generator)
+        reached_gathers = {closed[queue] for queue in queues if queue in closed}
+        return reached_gathers | {join.name for join in joins if join.socket in passed}
 
     def around(self, socket: str, queue: str) -> list[Collector]:
-        """Return the collectors whose generator or fork lies before a socket with this queue; the outermost first."""
+        """Return the collectors whose generator or fork is before a socket with this queue.
+
+        The outermost is first.
+        """
         started: set[str] = set()
         for source, ways in self.ways.items():
             if source != socket and socket in _below(self.ways, source):
-                gathers = [own for own in self.by_name.values() if own.generator == source]
+                gathers = [
+                    collector
+                    for collector in self.by_name.values()
+                    if collector.generator == source
+                ]
                 joins = self.forked_joins([way.queue for way in ways])
-                started |= {own.name for own in gathers + joins + self.joins_of_lists(gathers)}
-        found = [own for own in self.by_name.values() if own.name in started]
+                started |= {
+                    collector.name for collector in gathers + joins + self.joins_of_lists(gathers)
+                }
+        enclosing = [collector for collector in self.by_name.values() if collector.name in started]
         return [
-            own for own in reversed(found) if own.name in self.reach(queue) and own.queue != queue
+            collector
+            for collector in reversed(enclosing)
+            if collector.name in self.reach(queue) and collector.queue != queue
         ]
 
 
@@ -114,7 +134,10 @@ def find_collectors(
     sockets: Mapping[str, tuple[str, SocketSpec]],
     canvases: Iterable[Way] = (),
 ) -> Collectors:
-    """Return the collectors among the plugs of a network; `sockets` has the ID and the spec of each by its name."""
+    """Return the collectors among the plugs of a network.
+
+    `sockets` has the ID and the spec of each socket by its name.
+    """
     plugs = [
         plug
         for plug in plugs
@@ -135,12 +158,20 @@ def find_collectors(
             for queue in _queues_before(plug, incoming, collector):
                 known = by_queue[queue].get(collector.name, frozenset())
                 by_queue[queue][collector.name] = known | {argument} - {""}
-    ways = {source: tuple(some) for source, some in outgoing.items()}
+    ways = {source: tuple(from_source) for source, from_source in outgoing.items()}
     # The sort is stable: a gather into an argument stays before the join of the same socket.
-    ordered = sorted((own for own, _ in ends), key=lambda own: -len(_below(ways, own.socket)))
-    found = Collectors({own.name: own for own in ordered}, dict(by_queue), ways)
-    by_name = {own.name: structs.replace(own, forked=_forked_before(found, own)) for own in ordered}
-    return structs.replace(found, by_name=by_name)
+    ordered = sorted(
+        (collector for collector, _ in ends),
+        key=lambda collector: -len(_below(ways, collector.socket)),
+    )
+    collectors = Collectors(
+        {collector.name: collector for collector in ordered}, dict(by_queue), ways
+    )
+    by_name = {
+        collector.name: structs.replace(collector, forked=_forked_before(collectors, collector))
+        for collector in ordered
+    }
+    return structs.replace(collectors, by_name=by_name)
 
 
 def _forked_before(collectors: Collectors, gather: Collector) -> tuple[str, ...]:
@@ -165,7 +196,7 @@ def _way(plug: Plug) -> Way:
 
 
 def _gathers(plugs: Sequence[Plug], sockets: Mapping[str, tuple[str, SocketSpec]]) -> list[_End]:
-    found: list[_End] = []
+    ends: list[_End] = []
     for plug in plugs:
         if (generator := plug.spec.gather) in sockets:
             collector = Collector(
@@ -176,8 +207,8 @@ def _gathers(plugs: Sequence[Plug], sockets: Mapping[str, tuple[str, SocketSpec]
                 generator_id=sockets[generator][0],
                 on_failure=plug.spec.on_failure,
             )
-            found.append((collector, [(plug, "")]))
-    return found
+            ends.append((collector, [(plug, "")]))
+    return ends
 
 
 def _joins(plugs: Sequence[Plug], sockets: Mapping[str, tuple[str, SocketSpec]]) -> list[_End]:
@@ -187,11 +218,11 @@ def _joins(plugs: Sequence[Plug], sockets: Mapping[str, tuple[str, SocketSpec]])
         if spec and spec.join.follows_forks and (spec.wait_all or plug.spec.argument):
             argument = plug.name if spec.wait_all else plug.spec.argument
             inlets[plug.spec.target].append((plug, argument))
-    found: list[_End] = []
-    for socket, some in inlets.items():
-        arguments = frozenset(argument for _, argument in some)
+    ends: list[_End] = []
+    for socket, join_inlets in inlets.items():
+        arguments = frozenset(argument for _, argument in join_inlets)
         if len(arguments) > 1:
-            queue = queue_of(some[0][0].network, SocketName(socket))
+            queue = queue_of(join_inlets[0][0].network, SocketName(socket))
             socket_id, spec = sockets[socket]
             join = Collector(
                 name=socket_id,
@@ -200,21 +231,21 @@ def _joins(plugs: Sequence[Plug], sockets: Mapping[str, tuple[str, SocketSpec]])
                 arguments=arguments,
                 has_timeout=bool(spec.join.timeout),
             )
-            found.append((join, some))
-    return found
+            ends.append((join, join_inlets))
+    return ends
 
 
 def _queues_before(
     plug: Plug, incoming: Mapping[str, Sequence[Way]], collector: Collector
 ) -> set[str]:
-    """Return the queues from which messages reach a plug without passing the generator or the join again."""
+    """Return the queues whose messages reach a plug without passing the generator or join again."""
     queues: set[str] = {plug.queue}
-    seen = {collector.generator or collector.socket}
+    visited = {collector.generator or collector.socket}
     waiting: list[str] = [plug.spec.source]
     while waiting:
-        if (socket := waiting.pop()) in seen:
+        if (socket := waiting.pop()) in visited:
             continue
-        seen.add(socket)
+        visited.add(socket)
         queues.add(queue_of(plug.network, SocketName(socket)))
         for way in incoming.get(socket, ()):
             queues.add(way.queue)
@@ -226,10 +257,12 @@ def _below(
     ways: Mapping[str, Sequence[Way]], socket: str, closed: Collection[str] = ()
 ) -> set[str]:
     """Return a socket and all that its outputs can reach without passing the `closed` queues."""
-    found = {socket}
+    reached = {socket}
     waiting = [socket]
     while waiting:
-        new = {way.target for way in ways.get(waiting.pop(), ()) if way.queue not in closed} - found
-        found |= new
+        new = {
+            way.target for way in ways.get(waiting.pop(), ()) if way.queue not in closed
+        } - reached
+        reached |= new
         waiting += new
-    return found
+    return reached

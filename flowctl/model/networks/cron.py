@@ -22,7 +22,9 @@ _RANGE = re.compile(r"(\w{1,3})-(\w{1,3})(?:/(0?[1-9]\d?))?", re.ASCII)
 
 
 def standard_cron(expression: str) -> str:
-    """Return an expression without nicknames, `?`, `+` and backward ranges; invalid parts are unchanged.
+    """Return an expression without nicknames, `?`, `+` and backward ranges.
+
+    Invalid parts are unchanged.
 
     >>> standard_cron("@daily"), standard_cron("0 22-2/2 ? * FRI-MON")
     ('0 0 * * *', '0 22,0,2 * * 5,6,0,1')
@@ -53,16 +55,16 @@ def _field(text: str, position: int) -> str:
 
 def _term(term: str, position: int) -> str:
     """Return a backward range as the list of its values, and any other term unchanged."""
-    found = _RANGE.fullmatch(term)
-    if found is None:
+    match = _RANGE.fullmatch(term)
+    if match is None:
         return term
-    start = _number(found[1], position)
-    end = _number(found[2], position)
+    start = _number(match[1], position)
+    end = _number(match[2], position)
     if start is None or end is None or start <= end:
         return term
     cycle = _CYCLES[position]
     values = [*range(start, cycle.stop), *range(cycle.start, end + 1)]
-    return ",".join(map(str, values[:: int(found[3] or 1)]))
+    return ",".join(map(str, values[:: int(match[3] or 1)]))
 
 
 def _number(word: str, position: int) -> int | None:

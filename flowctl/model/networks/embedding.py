@@ -42,7 +42,7 @@ def declared_spec(spec: NetworkSpec) -> NetworkSpec:
     outer = [plug for processor in spec.processors for plug in processor.wiring]
     # A plug that only gathers the values of a copy has no end at one.
     gathering = {plug_name(plug) for plug in outer if plug.gather}
-    own = [
+    inner = [
         plug
         for plug in spec.plugs
         if copies.isdisjoint((processor_of(plug.source), processor_of(plug.target)))
@@ -55,7 +55,7 @@ def declared_spec(spec: NetworkSpec) -> NetworkSpec:
             for processor in spec.processors
             if not processor.original
         ),
-        plugs=tuple(sorted((*own, *outer), key=plug_name)),
+        plugs=tuple(sorted((*inner, *outer), key=plug_name)),
     )
 
 
@@ -73,7 +73,7 @@ def copies_of(processors: Iterable[Processor], user: Processor) -> list[Processo
 def with_totals(
     processors: Sequence[Processor], among: Sequence[Processor] = ()
 ) -> list[Processor]:
-    """Return processors; one that stands for a network has the status and concurrency of its copies.
+    """Return processors; one that stands for a network has its copies' status and concurrency.
 
     The copies are searched `among` these processors, by default the same.
     """
@@ -86,8 +86,8 @@ def with_totals(
 
 
 def _total(user: Processor, copies: Sequence[Processor]) -> Processor:
-    found = {copy.status for copy in copies}
-    status = next((status for status in _WORST_FIRST if status in found), user.status)
+    statuses = {copy.status for copy in copies}
+    status = next((status for status in _WORST_FIRST if status in statuses), user.status)
     errors = (f"{copy.name}: {copy.error}" for copy in copies if copy.error)
     return structs.replace(
         user,

@@ -320,7 +320,8 @@ class ProcessorSpec(Struct, frozen=True, kw_only=True):
     calls_per_executor: Annotated[
         int,
         RecipeKey(
-            "Calls that share one process and slot: async functions in an event loop, others in threads.",
+            "Calls that share one process and slot: async functions in an event loop, "
+            "others in threads.",
             least=1,
             most=100_000,
         ),
@@ -383,7 +384,8 @@ class ProcessorSpec(Struct, frozen=True, kw_only=True):
     canary: Annotated[
         Canary | None,
         RecipeKey(
-            "Let `apply` run new code beside the old for a share of the runs, and keep it only if it is as good.",
+            "Let `apply` run new code beside the old for a share of the runs, "
+            "and keep it only if it is as good.",
             default="new code gets all runs at once",
         ),
     ] = None
@@ -402,13 +404,19 @@ class ProcessorSpec(Struct, frozen=True, kw_only=True):
 
     def secrets(self) -> frozenset[str]:
         """Return the names of the secrets that its environment variables and its container use."""
-        names = {item.secret for item in self.env.values() if isinstance(item, SecretReference)}
+        names = {
+            variable.secret
+            for variable in self.env.values()
+            if isinstance(variable, SecretReference)
+        }
         names |= {file.secret for file in self.env_file}
         return frozenset(names | {self.container.credentials} - {""})
 
     def all_secrets(self) -> frozenset[str]:
         """Return its `secrets` and those of its webhooks, which only the HTTP API needs."""
-        return self.secrets().union(*(own.webhook.secrets() for own in self.sockets if own.webhook))
+        return self.secrets().union(
+            *(socket.webhook.secrets() for socket in self.sockets if socket.webhook)
+        )
 
     @property
     def interpreter(self) -> str:
@@ -448,7 +456,10 @@ class DeploymentSpec(Struct, frozen=True, kw_only=True):
 
 
 class NetworkSpec(Struct, frozen=True, kw_only=True):
-    """A recipe. All tuples are sorted by name (plugs by derived name), except comments and pages."""
+    """A recipe.
+
+    All tuples are sorted by name (plugs by derived name), except comments and pages.
+    """
 
     name: str
     processors: tuple[ProcessorSpec, ...] = ()
@@ -581,7 +592,7 @@ class Socket(Record, frozen=True, kw_only=True):
         return self.key_scope or self.queue
 
     def default_priority(self, inbound: Plug | None) -> str:
-        """Return the priority of messages that have none, in its queue or that of one of its plugs."""
+        """Return the priority of messages that have none, in its queue or that of a plug to it."""
         return (inbound.spec.priority if inbound else "") or self.spec.priority
 
 

@@ -169,7 +169,7 @@ class Fairness(Struct, frozen=True, kw_only=True):
 
 
 class Debounce(Struct, frozen=True, kw_only=True):
-    """Of the calls with the same value of a field that follow each other closely, only the last runs."""
+    """Of the calls with the same value of a field that follow closely, only the last runs."""
 
     by: Annotated[
         str,

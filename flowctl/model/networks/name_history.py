@@ -57,8 +57,10 @@ NO_NAMES = SocketNames()
 def covers(whole: str, name: str) -> bool:
     """Return whether a name is `whole` itself, its dead letters, or inside it.
 
-    >>> covers("shop.", "shop.price.total"), covers("shop.a.b", "shop.a.b.dead"), covers("shop.a.b", "shop.a.bc")
-    (True, True, False)
+    >>> covers("shop.", "shop.price.total"), covers("shop.a.b", "shop.a.b.dead")
+    (True, True)
+    >>> covers("shop.a.b", "shop.a.bc")
+    False
     """
     if whole.endswith("."):
         return name.startswith(whole)
@@ -81,13 +83,13 @@ class NameHistory:
 
         A name means its object also after a renaming, until another object takes it.
         """
-        found = name
+        current = name
         for change in self.changes:
             if change.new:
-                found = _replaced(found, change.old, change.new)
+                current = _replaced(current, change.old, change.new)
             elif covers(change.old, name) and (at is None or change.at < at):
-                found = name
-        return found
+                current = name
+        return current
 
     def meanings(self, name: QueueName) -> list[QueueName]:
         """Return the present names of all objects that have had a name, the latest first."""
@@ -97,7 +99,10 @@ class NameHistory:
         return list(dict.fromkeys(self.present(name, at) for at in [None, *reversed(taken)]))
 
     def former(self, names: Iterable[QueueName]) -> dict[QueueName, tuple[QueueName, datetime]]:
-        """Return the names that still mean one of these objects, each with the present name and the time of its change."""
+        """Return the former names that still mean one of these objects.
+
+        Each has the present name and the time of its change.
+        """
         present = set(names)
         return {
             old: (name, at)
@@ -107,20 +112,22 @@ class NameHistory:
         }
 
     def spans(self, name: QueueName) -> list[Span]:
-        """Return the names and periods under which the calls of a network, processor or socket are recorded.
+        """Return the names and periods under which the calls of an object are recorded.
+
+        The object is a network, a processor or a socket.
 
         Those of a processor include the earlier calls of tasks that moved into it.
         """
         if self.present(name) != name:  # a former name selects the calls that have it
             return [Span(name)]
-        found = [span for old in self._earlier(name) for span in self._periods(old, name)]
+        former_spans = [span for old in self._earlier(name) for span in self._periods(old, name)]
         return [
             *self._periods(name, name),
-            *(span for span in found if not covers(name, span.name)),
+            *(span for span in former_spans if not covers(name, span.name)),
         ]
 
     def _periods(self, old: QueueName, name: QueueName) -> list[Span]:
-        """Return the periods in which `old` meant the object that is now `name`, or one inside it."""
+        """Return the periods in which `old` meant the object now called `name`, or one in it."""
         taken = {change.at for change in self.changes if not change.new and covers(change.old, old)}
         return [
             Span(old, since, until)
@@ -129,19 +136,21 @@ class NameHistory:
         ]
 
     def _earlier(self, name: QueueName) -> dict[QueueName, datetime]:
-        """Return the names that an object or its parts may have had, each with the time of its last change."""
-        found: dict[QueueName, datetime] = {}
+        """Return the names that an object or its parts may have had, with when each ended."""
+        changed_at: dict[QueueName, datetime] = {}
         for change in reversed(self.renamings):
-            for later in (name, *found):
+            for later in (name, *changed_at):
                 if covers(change.new, later):
-                    found.setdefault(_replaced(later, change.new, change.old), change.at)
+                    changed_at.setdefault(_replaced(later, change.new, change.old), change.at)
                 elif covers(later, change.new) and not covers(later, change.old):
-                    found.setdefault(change.old, change.at)
-        found.pop(name, None)
-        return found
+                    changed_at.setdefault(change.old, change.at)
+        changed_at.pop(name, None)
+        return changed_at
 
     def key_scope(self, name: QueueName) -> str:
-        """Return the text from which the IDs of calls with keys are derived: the first name of the object.
+        """Return the text from which the IDs of calls with keys are derived.
+
+        That is the first name of the object.
 
         If another object had that name before, a number distinguishes the two.
         """

@@ -42,7 +42,9 @@ def plug_name(plug: PlugSpec) -> str:
 
 
 def target_in_name(plug: str) -> SocketName:
-    """Return the target in the derived name of a plug, for when both are removed; of a copy only the end.
+    """Return the target in the derived name of a plug, for when both are removed.
+
+    Of a copy, only the end of the name is returned.
 
     >>> target_in_name("parse.rows-error-add.pair.left")
     'add.pair'
@@ -72,18 +74,21 @@ def target_place(network: str, plug: PlugSpec) -> tuple[str, SocketName]:
 
 
 def named_target(plug: PlugSpec) -> str:
-    """Return the target in the name of a plug: after a renaming of the target this is the former one.
+    """Return the target in the name of a plug; if the target was renamed, its former name.
 
-    >>> named_target(PlugSpec(source="parse.rows", target="cost.total", name="parse.rows-price.total"))
+    >>> plug = PlugSpec(source="parse.rows", target="cost.total", name="parse.rows-price.total")
+    >>> named_target(plug)
     'price.total'
     >>> named_target(PlugSpec(source="parse.rows", target="cost.total", name="fee"))
     'cost.total'
-    >>> named_target(PlugSpec(source="a.b", target="bills/cost.total", name="a.b-billing.price.total"))
+    >>> plug = PlugSpec(source="a.b", target="bills/cost.total", name="a.b-billing.price.total")
+    >>> named_target(plug)
     'billing/price.total'
 
     The name may also contain a former name of the source (see `kept_name`):
 
-    >>> named_target(PlugSpec(source="read.rows", target="cost.total", name="parse.rows-price.total"))
+    >>> plug = PlugSpec(source="read.rows", target="cost.total", name="parse.rows-price.total")
+    >>> named_target(plug)
     'price.total'
     """
     socket = short_name_of(plug.source)
@@ -96,7 +101,7 @@ def named_target(plug: PlugSpec) -> str:
 
 
 def kept_name(plug: PlugSpec, renamed: PlugSpec, *, is_argument: bool = False) -> str:
-    """Return the explicit name of a plug after its ends were renamed; empty if it is the derived one.
+    """Return the explicit name of a plug after its ends were renamed; empty if it is derived.
 
     Functions send by the name of the target, so the former target stays in it. The source follows,
     except if the plug gathers, or the target waits for all its plugs: values that wait are matched
@@ -127,7 +132,7 @@ def plug_queue(network: str, plug: PlugSpec) -> QueueName:
 
 
 def with_queue(plugs: Iterable[Plug]) -> list[Plug]:
-    """Return the plugs that have a queue; those of a network into another one use that of the socket."""
+    """Return the plugs that have a queue; those into another network use that of the socket."""
     return [plug for plug in plugs if plug.spec.target.replace("/", ".") != plug.queue]
 
 

@@ -27,7 +27,8 @@ class ProcessorType(StrEnum):
 
 
 TYPE_HELP = (
-    "task: run functions; router, gate: select where values go; approval: wait for a person; schema: validate values; "
+    "task: run functions; router, gate: select where values go; approval: wait for a person; "
+    "schema: validate values; "
     "data: send objects; pipeline, parallel, funnel, segment: call other sockets."
 )
 

@@ -41,8 +41,8 @@ class Pin(Struct, frozen=True, kw_only=True, omit_defaults=True):
     @property
     def kind(self) -> str:
         """The kind of its object."""
-        found = next((field for field in OBJECTS if getattr(self, field)), "network")
-        return "agent" if found == "host" else found
+        object_field = next((field for field in OBJECTS if getattr(self, field)), "network")
+        return "agent" if object_field == "host" else object_field
 
     def address(self, network: str) -> str:
         """Return the address of its object."""
@@ -57,6 +57,10 @@ class Page(Struct, frozen=True, kw_only=True):
 
 
 def changed_pins(pages: Iterable[Page], change: Callable[[Pin], Pin | None]) -> tuple[Page, ...]:
-    """Return pages with each pin replaced, or removed for None; pages that become empty are removed."""
-    found = (structs.replace(p, charts=tuple(filter(None, map(change, p.charts)))) for p in pages)
-    return tuple(page for page in found if page.charts)
+    """Return pages with each pin replaced, or removed for None; empty pages are removed."""
+    changed = []
+    for page in pages:
+        charts = tuple(filter(None, map(change, page.charts)))
+        if charts:
+            changed.append(structs.replace(page, charts=charts))
+    return tuple(changed)

@@ -10,7 +10,10 @@ from flowctl.model.declarations import CommandOption, RecipeKey
 
 
 class Reservation(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """What each executor of a processor reserves; placement counts it, nothing limits the code to it."""
+    """What each executor of a processor reserves.
+
+    Placement counts it, nothing limits the code to it.
+    """
 
     memory: Annotated[
         int,

@@ -73,20 +73,20 @@ def entries(snapshot: str, read: ReadBlobs) -> dict[str, StoredFile]:
     Raises:
         InvalidInput: it is damaged, has too many entries, or a name would leave its folder.
     """
-    found: dict[str, StoredFile] = {}
+    by_path: dict[str, StoredFile] = {}
     level = {"": snapshot}
     while level:
         blobs = read(set(level.values()))
         below = {}
         for prefix, digest in level.items():
             for name, entry in folder_entries(blobs[digest]).items():
-                found[prefix + name] = entry
+                by_path[prefix + name] = entry
                 if entry.kind == "folder":
                     below[f"{prefix}{name}/"] = entry.digest
-            if len(found) > 10 * MAX_FILES:
+            if len(by_path) > 10 * MAX_FILES:
                 raise InvalidInput(f"snapshot {snapshot[:12]} has too many files")
         level = below
-    return found
+    return by_path
 
 
 def folder_entries(content: bytes) -> dict[str, StoredFile]:
@@ -96,23 +96,27 @@ def folder_entries(content: bytes) -> dict[str, StoredFile]:
         InvalidInput: it is damaged, or a name would leave the folder.
     """
     try:
-        found = decoding.decode(content, dict[str, StoredFile])
+        by_name = decoding.decode(content, dict[str, StoredFile])
     except msgspec.MsgspecError as error:
         raise InvalidInput(f"a folder of the snapshot is damaged: {error}") from error
-    for name in found:
+    for name in by_name:
         if name in ("", ".", "..") or "/" in name or "\0" in name:
             raise InvalidInput(f"the snapshot contains the invalid name {name!a}")
-    return found
+    return by_name
 
 
 def changed_files(old: Mapping[str, StoredFile], new: Mapping[str, StoredFile]) -> list[str]:
     """Return the paths of the files that differ, with a remark on those that are new or removed."""
     before, after = (
-        {path: entry for path, entry in found.items() if entry.kind != "folder"}
-        for found in (old, new)
+        {path: entry for path, entry in files.items() if entry.kind != "folder"}
+        for files in (old, new)
     )
-    return [
-        path + (" (new)" if path not in before else " (removed)" if path not in after else "")
-        for path in sorted(before.keys() | after.keys())
-        if before.get(path) != after.get(path)
-    ]
+    changed = []
+    for path in sorted(before.keys() | after.keys()):
+        if path not in before:
+            changed.append(f"{path} (new)")
+        elif path not in after:
+            changed.append(f"{path} (removed)")
+        elif before[path] != after[path]:
+            changed.append(path)
+    return changed

@@ -64,7 +64,7 @@ class Source(Struct, frozen=True, kw_only=True):
 
     @property
     def application(self) -> str:
-        """Its `celery` or `django`; with one, sockets have the names of its tasks instead of functions."""
+        """Its `celery` or `django`; with one, sockets name its tasks instead of functions."""
         return self.celery or self.django
 
     @property

@@ -16,25 +16,40 @@ def topology_of(spec: NetworkSpec, at: datetime) -> Topology:
     record: dict[str, Any] = {"id": "", "receipt": "", "created_at": at, "updated_at": at}
     processors = [
         Processor(
-            **record, network=spec.name, name=processor.name, spec=processor, generation=0, restarts=0,
-            requested_status=Desired.RUNNING, status=ProcessorStatus.READY,
+            **record,
+            network=spec.name,
+            name=processor.name,
+            spec=processor,
+            generation=0,
+            restarts=0,
+            requested_status=Desired.RUNNING,
+            status=ProcessorStatus.READY,
         )
         for processor in spec.processors
-    ]  # fmt: skip
+    ]
     sockets = [
         Socket(
-            **record, network=spec.name, name=socket_name(owner.name, socket.name), processor=owner.name, spec=socket,
-            timed_at=at, queue=socket_queue(spec.name, owner.name, socket.name),
+            **record,
+            network=spec.name,
+            name=socket_name(owner.name, socket.name),
+            processor=owner.name,
+            spec=socket,
+            timed_at=at,
+            queue=socket_queue(spec.name, owner.name, socket.name),
         )
         for owner in spec.processors
         for socket in owner.sockets
-    ]  # fmt: skip
+    ]
     plugs = [
         Plug(
-            **record, network=spec.name, name=plug_name(plug), spec=plug, queue=plug_queue(spec.name, plug)
+            **record,
+            network=spec.name,
+            name=plug_name(plug),
+            spec=plug,
+            queue=plug_queue(spec.name, plug),
         )
         for plug in spec.plugs
-    ]  # fmt: skip
+    ]
     return Topology(
         network=Network(**record, name=spec.name, strategy=spec.strategy, revision=0),
         processors=tuple(processors),

@@ -14,15 +14,20 @@ def waiting_cycle(
     streams: Collection[str] = (),
     limits: Mapping[str, str] | None = None,
 ) -> bool:
-    """Return whether the target of a plug can wait for the processor of its source, which would be a deadlock.
+    """Return whether the target of a plug can wait for the processor of its source: a deadlock.
 
     A processor waits for the targets of its plugs with a `max_length`, and of those of the sockets
     `streams`. It also waits for the processors with which it shares places; `limits` has the name
     of each socket's limit.
 
-    >>> plugs = [PlugSpec(source="a.read", target="b.split"), PlugSpec(source="b.split", target="a.save")]
-    >>> waiting_cycle(plugs, plugs[0], {"a.read"}), waiting_cycle(plugs, plugs[0], {"a.read", "b.split"})
-    (False, True)
+    >>> plugs = [
+    ...     PlugSpec(source="a.read", target="b.split"),
+    ...     PlugSpec(source="b.split", target="a.save"),
+    ... ]
+    >>> waiting_cycle(plugs, plugs[0], {"a.read"})
+    False
+    >>> waiting_cycle(plugs, plugs[0], {"a.read", "b.split"})
+    True
     >>> waiting_cycle(plugs, plugs[0], {"a.read"}, {"a.read": "api", "b.split": "api"})
     True
     """
@@ -47,11 +52,11 @@ def waiting_cycle(
 
 def _below(plugs: Sequence[PlugSpec], socket: str) -> set[str]:
     """Return a socket and all sockets that its values can reach."""
-    found = {socket}
+    reached = {socket}
     waiting = [socket]
     while waiting:
         here = waiting.pop()
-        new = {plug.target for plug in plugs if plug.source == here} - found
-        found |= new
+        new = {plug.target for plug in plugs if plug.source == here} - reached
+        reached |= new
         waiting += new
-    return found
+    return reached

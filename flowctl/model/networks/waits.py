@@ -1,4 +1,4 @@
-"""The steps at which a run waits without a process: the delay of a plug, and the join of a socket."""
+"""The steps at which a run waits without a process: a plug's delay, and a socket's join."""
 
 from __future__ import annotations
 
@@ -36,7 +36,8 @@ class Join(Struct, frozen=True, kw_only=True):
     field: Annotated[
         str,
         RecipeKey(
-            "Combine only values of the same run (run), or values of any run that are equal at this path,"
+            "Combine only values of the same run (run), "
+            "or values of any run that are equal at this path,"
             " such as order_id; a field named run is .run.",
             "run_or_field",
             name="by",
@@ -46,7 +47,8 @@ class Join(Struct, frozen=True, kw_only=True):
     timeout: Annotated[
         float,
         RecipeKey(
-            "Time after which waiting values fail, and go over the error plugs or to the dead letters.",
+            "Time after which waiting values fail, "
+            "and go over the error plugs or to the dead letters.",
             default="no limit",
         ),
         CommandOption(
@@ -86,7 +88,10 @@ class Join(Struct, frozen=True, kw_only=True):
 
     @property
     def text(self) -> str:
-        """The rule in words: `values of one call`, `zip`, `latest by run`, `zip by order_id, timeout 3d`."""
+        """The rule in words.
+
+        Examples: `values of one call`, `zip`, `latest by run`, `zip by order_id, timeout 3d`.
+        """
         return self.json_text if self.has_rule else self._with_timeout("values of one call")
 
     @property

@@ -72,7 +72,10 @@ class Family:
 
 @dataclass(eq=False, kw_only=True)
 class Thresholds(Family):
-    """Lower and upper bounds of a number, a date, a length or the time; of a list, any item may meet one."""
+    """Lower and upper bounds of a number, a date, a length or the time.
+
+    Of a list, any item may meet a bound.
+    """
 
     about: CallCondition
     """Its `test` is the beginning of theirs."""
@@ -83,15 +86,15 @@ class Thresholds(Family):
         """Return bounds at about `cuts` of the values of failed calls, in both directions."""
         values = [value for value, call in self.ordered if failed >> call & 1]
         bounds = {*values[:: max(1, len(values) // cuts)], *values[-1:]}
-        found = []
+        candidates = []
         for test, ordered in (("<=", self.ordered), (">=", self.ordered[::-1])):
             calls = 0
             for (value, call), (following, _) in pairwise(ordered):
                 calls |= 1 << call
                 if value != following and value in bounds:
                     condition = replace(self.about, test=self.about.test + test, value=value)
-                    found.append(Candidate(condition, calls, self))
-        return found
+                    candidates.append(Candidate(condition, calls, self))
+        return candidates
 
     def rounded(self, bound: CallCondition, among: int) -> CallCondition:
         """Return the bound with the shortest number that selects the same of these calls."""
@@ -125,16 +128,16 @@ def _roundest(low: float, high: float) -> float:
 
 def as_set(calls: Iterable[int]) -> int:
     """Return the set of the calls with these numbers."""
-    found = 0
+    bits = 0
     for call in calls:
-        found |= 1 << call
-    return found
+        bits |= 1 << call
+    return bits
 
 
 def _values(
     about: CallCondition, pairs: Iterable[tuple[Any, int]], failed: int
 ) -> Iterator[Family]:
-    """Yield the family of the values that several calls share, and that of the values that never succeed."""
+    """Yield two families: the values that several calls share, and those that never succeed."""
     groups = defaultdict[tuple[bool, Any], list[int]](list)
     for value, call in pairs:
         groups[value is True or value is False, value].append(call)  # True equals 1
@@ -143,7 +146,11 @@ def _values(
         listed = [(replace(about, value=_shown(value)), as_set(calls)) for value, calls in shared]
         yield Family(len(listed), listed)
     if 2 < len(groups) <= 8 * _MOST_LISTED:
-        bad = {key: calls for key, some in groups.items() if not (calls := as_set(some)) & ~failed}
+        bad = {
+            key: calls
+            for key, members in groups.items()
+            if not (calls := as_set(members)) & ~failed
+        }
         if 2 <= len(bad) <= _MOST_LISTED:
             values = sorted((_shown(value) for _, value in bad), key=str)
             calls = as_set(call for key in bad for call in groups[key])
@@ -163,28 +170,30 @@ def _thresholds(about: CallCondition, pairs: list[tuple[Any, int]]) -> Iterator[
 def circumstances(calls: Sequence[SampledCall], failed: int) -> list[Family]:
     """Return the families about version, host and time."""
     numbered = [*enumerate(calls)]
-    found = [
+    families = [
         *_values(CallCondition("version", "", "="), ((c.version, n) for n, c in numbered), failed),
         *_values(CallCondition("host", "", "="), ((c.agent, n) for n, c in numbered), failed),
         *_thresholds(CallCondition("time", "", ""), [(c.at.timestamp(), n) for n, c in numbered]),
     ]
-    for family in found:  # calls of older workers have no version, and those that never ran no host
-        family.listed = [(about, some) for about, some in family.listed if about.value]
-    return found
+    for (
+        family
+    ) in families:  # calls of older workers have no version, and those that never ran no host
+        family.listed = [(about, members) for about, members in family.listed if about.value]
+    return families
 
 
 def decoded_inputs(values: Sequence[Value | None]) -> list[Any]:
     """Return inputs as Python values; a single argument has the same form however it was sent."""
-    found = [_decoded(value) for value in values]
+    inputs = [_decoded(value) for value in values]
     named = [n for n, value in enumerate(values) if value and value.content_type == ARGUMENTS]
-    named = [n for n in named if isinstance(found[n], dict)]
+    named = [n for n in named if isinstance(inputs[n], dict)]
     for n in named:  # `$celery` and `$django` are no arguments
-        found[n] = {name: item for name, item in found[n].items() if name[:1] != "$"}
+        inputs[n] = {name: argument for name, argument in inputs[n].items() if name[:1] != "$"}
     has_plain = any(value and value.content_type != ARGUMENTS for value in values)
-    if has_plain and len({name for n in named for name in found[n]}) == 1:
+    if has_plain and len({name for n in named for name in inputs[n]}) == 1:
         for n in named:
-            found[n] = next(iter(found[n].values()), None)
-    return found
+            inputs[n] = next(iter(inputs[n].values()), None)
+    return inputs
 
 
 def _decoded(value: Value | None) -> Any:
@@ -208,12 +217,14 @@ class InputFields:
         """The calls with more than `MOST_FIELDS` fields."""
         for call, value in enumerate(inputs):
             fields = walk(value)
-            for place, found in islice(fields, MOST_FIELDS):
+            for place, content in islice(fields, MOST_FIELDS):
                 path = tuple([step if type(step) is str else 0 for step in place])
-                self._fields[path].append((found, call))
+                self._fields[path].append((content, call))
             if next(fields, None):
                 self.cut.add(call)
-        common = [path for path, found in self._fields.items() if len(found) >= LEAST_CALLS]
+        common = [
+            path for path, occurrences in self._fields.items() if len(occurrences) >= LEAST_CALLS
+        ]
         self._paths = sorted(common, key=lambda path: (-len(self._fields[path]), len(path)))
         self.left_out = len(self._paths[MOST_PATHS:])
 
@@ -224,41 +235,44 @@ class InputFields:
 
     def _of_field(self, path: FieldPlace, failed: int) -> Iterator[Family]:
         name = path_text(path, any_index=True)
-        found = self._fields[path]
+        occurrences = self._fields[path]
         about = CallCondition("input", name, "=")
-        scalars = [pair for pair in found if isinstance(pair[0], str | int | float)]
+        scalars = [pair for pair in occurrences if isinstance(pair[0], str | int | float)]
         yield from _values(about, scalars, failed)
-        texts = [pair for pair in found if type(pair[0]) is str]
+        texts = [pair for pair in occurrences if type(pair[0]) is str]
         domains = [(match[1].lower(), n) for text, n in texts if (match := _DOMAIN.match(text))]
         yield from _values(replace(about, test="domain ="), domains, failed)
         yield from self._forms(about, path)
         if _IDENTIFIER.search(name):  # their order and their length only repeat the time
             return
-        numbers = [pair for pair in found if type(pair[0]) in (int, float)]
+        numbers = [pair for pair in occurrences if type(pair[0]) in (int, float)]
         numbers += [(float(text), call) for text, call in texts if _NUMBER.fullmatch(text)]
         yield from _thresholds(replace(about, test=""), numbers)
         dates = [(match[0], call) for text, call in texts if (match := _DATE.match(text))]
         yield from _thresholds(replace(about, test="date "), dates)
-        lengths = [(size, call) for value, call in found if (size := _length(value)) is not None]
+        lengths = [
+            (size, call) for value, call in occurrences if (size := _length(value)) is not None
+        ]
         yield from _thresholds(replace(about, test="length "), lengths)
 
     def _forms(self, about: CallCondition, path: FieldPlace) -> Iterator[Family]:
         """Yield the family about the presence and the type of a field."""
-        found = self._fields[path]
+        occurrences = self._fields[path]
         types = defaultdict[str, list[int]](list)
-        for value, call in found:
+        for value, call in occurrences:
             types[_type(value)].append(call)
             if type(value) is str and not value.isascii():
                 types["text with non-ASCII characters"].append(call)
         listed = [(replace(about, test="is", value=name), as_set(types[name])) for name in types]
-        listed *= len(listed) > 1
+        if len(listed) <= 1:
+            listed = []
         if path and isinstance(path[-1], str):
             objects = Counter(
                 call for value, call in self._fields[path[:-1]] if type(value) is dict
             )
-            lacking = (objects - Counter(call for _, call in found)).keys() - self.cut
+            lacking = (objects - Counter(call for _, call in occurrences)).keys() - self.cut
             if lacking:
-                present = replace(about, test="present"), as_set(call for _, call in found)
+                present = replace(about, test="present"), as_set(call for _, call in occurrences)
                 listed = [(replace(about, test="missing"), as_set(lacking)), present, *listed]
         if listed:
             yield Family(len(listed), listed)

@@ -1,4 +1,4 @@
-"""Compares a sample of failed calls with one of successful calls, and names what it could not see."""
+"""Compares samples of failed and of successful calls, and names what it could not see."""
 
 from __future__ import annotations
 
@@ -36,7 +36,10 @@ class CauseReport(NamedTuple):
 def compare(
     failed: CallSample, successful: CallSample, error: str = "", *, has_inputs: bool = True
 ) -> CauseReport:
-    """Return what failed calls have in common; without `has_inputs`, only by version, host and time."""
+    """Return what failed calls have in common.
+
+    Without `has_inputs`, only version, host and time are compared.
+    """
     good = _without_replays(successful.calls)
     all_bad = _without_replays(failed.calls)
     bad, resent = _without_resent(all_bad, good)
@@ -44,15 +47,15 @@ def compare(
     bad_set = (1 << len(bad)) - 1
     fields = InputFields(candidates.decoded_inputs([c.input for c in calls]) if has_inputs else [])
     families = [*fields.families(bad_set), *candidates.circumstances(calls, bad_set)]
-    found = [*CauseSearch(families, bad_set, [call.run_id for call in calls]).causes(error)]
-    if not found and has_inputs and resent and (same := _same_input(all_bad, resent)):
-        found = [same]
+    selections = [*CauseSearch(families, bad_set, [call.run_id for call in calls]).causes(error)]
+    if not selections and has_inputs and resent and (same := _same_input(all_bad, resent)):
+        selections = [same]
         bad = all_bad
         bad_set = (1 << len(all_bad)) - 1
         resent = None
     sides = _side(failed, bad), _side(successful, good)
-    causes = tuple(_cause(item, bad_set, *sides) for item in found)
-    typical = [call for n, call in enumerate(bad) if found and found[0].calls >> n & 1]
+    causes = tuple(_cause(selection, bad_set, *sides) for selection in selections)
+    typical = [call for n, call in enumerate(bad) if selections and selections[0].calls >> n & 1]
     notes = [
         *_sample_notes(*sides),
         *_repeat_notes(len(failed.calls) - len(bad), resent, bad),
@@ -81,7 +84,10 @@ def _without_replays(calls: Sequence[SampledCall]) -> list[SampledCall]:
 def _without_resent(
     bad: list[SampledCall], good: Sequence[SampledCall]
 ) -> tuple[list[SampledCall], Value | None]:
-    """Keep one failed call of each input if inputs are otherwise unique; also return the most repeated input."""
+    """Keep one failed call of each input if inputs are otherwise unique.
+
+    Also return the most repeated input.
+    """
     inputs = [call.input for call in good if call.input]
     successful = set(inputs)
     if len(inputs) < LEAST_CALLS or len(successful) < _UNIQUE * len(inputs):
@@ -111,12 +117,12 @@ def _side(sample: CallSample, compared: Sequence[SampledCall]) -> SampleSize:
     return SampleSize(len(compared), sample.total, sample.is_estimate, is_sample)
 
 
-def _cause(found: FoundCause, bad_set: int, *sides: SampleSize) -> Cause:
+def _cause(selection: FoundCause, bad_set: int, *sides: SampleSize) -> Cause:
     cause = Cause(
-        conditions=tuple(map(_with_time, found.conditions)),
-        failed=(found.calls & bad_set).bit_count(),
-        successful=(found.calls & ~bad_set).bit_count(),
-        alike=tuple(map(_with_time, found.alike)),
+        conditions=tuple(map(_with_time, selection.conditions)),
+        failed=(selection.calls & bad_set).bit_count(),
+        successful=(selection.calls & ~bad_set).bit_count(),
+        alike=tuple(map(_with_time, selection.alike)),
     )
     return replace(cause, sentence=cause_text(cause, *sides))
 
@@ -132,7 +138,8 @@ def _no_cause(bad: int, good: int, *, has_inputs: bool) -> str:
         return "no successful call to compare with"
     if bad < LEAST_CALLS:
         return f"too few to compare: {plural(bad, 'different failed call')}"
-    return f"nothing stands out in {'input, ' * has_inputs}version, host or time"
+    compared = "input, version, host or time" if has_inputs else "version, host or time"
+    return f"nothing stands out in {compared}"
 
 
 def _smallest(calls: Sequence[SampledCall]) -> str:
@@ -146,7 +153,9 @@ def _sample_notes(failed: SampleSize, successful: SampleSize) -> Iterator[str]:
         if side.is_sample:
             yield f"compared a random sample of {side.compared:,} of {count_text(side, outcome)}"
         if side.is_estimate and side.compared < 100:
-            yield f"few {outcome} calls were found among so many records; a shorter period finds more"
+            yield (
+                f"few {outcome} calls were found among so many records; a shorter period finds more"
+            )
 
 
 def _repeat_notes(repeats: int, resent: Value | None, bad: Sequence[SampledCall]) -> Iterator[str]:
@@ -155,7 +164,10 @@ def _repeat_notes(repeats: int, resent: Value | None, bad: Sequence[SampledCall]
         most = f", most often {text}" if text else ""
         yield f"not counted: {plural(repeats, 'repeat')} of a failed call or its input{most}"
     if 2 * (runs := len({call.run_id for call in bad})) < len(bad):
-        yield f"the failed calls belong to {plural(runs, 'run')}; a field that is the same in a run counts once"
+        yield (
+            f"the failed calls belong to {plural(runs, 'run')}; "
+            "a field that is the same in a run counts once"
+        )
 
 
 def _blind_spots(
@@ -168,8 +180,14 @@ def _blind_spots(
     if large := sum(full_size(c.input.body) != len(c.input.body) for c in calls if c.input):
         yield f"{plural(large, 'call')} with large values, of which only the size was compared"
     if fields.cut:
-        yield f"only the first {candidates.MOST_FIELDS} fields of {plural(len(fields.cut), 'input')} were read"
+        yield (
+            f"only the first {candidates.MOST_FIELDS} fields of "
+            f"{plural(len(fields.cut), 'input')} were read"
+        )
     if fields.left_out:
-        yield f"not compared: {plural(fields.left_out, 'field')} beyond the {candidates.MOST_PATHS} most frequent"
+        yield (
+            f"not compared: {plural(fields.left_out, 'field')} beyond the "
+            f"{candidates.MOST_PATHS} most frequent"
+        )
     if unknown := sum(not call.version for call in calls if call.agent):
         yield f"{plural(unknown, 'call')} without a recorded version"

@@ -42,7 +42,7 @@ Combination = tuple[Candidate, ...]
 
 
 class FoundCause(NamedTuple):
-    """Conditions, the set of the calls that meet them, and other conditions for nearly the same set."""
+    """Conditions, the set of calls that meet them, and other conditions for nearly that set."""
 
     conditions: tuple[CallCondition, ...]
     calls: int
@@ -50,7 +50,7 @@ class FoundCause(NamedTuple):
 
 
 class CauseSearch:
-    """The search among calls of which those in the set `failed` failed; `runs` has the run of each."""
+    """The search among calls; `failed` is the set of failed ones, and `runs` has each one's run."""
 
     def __init__(self, families: Sequence[Family], failed: int, runs: Sequence[str]) -> None:
         self._families = families
@@ -66,7 +66,10 @@ class CauseSearch:
         self._runs = [as_set(calls) for calls in members.values() if len(calls) > 1]
 
     def causes(self, error: str = "") -> Iterator[FoundCause]:
-        """Yield the causes, the clearest first; the message of an `error` decides between equal conditions."""
+        """Yield the causes, the clearest first.
+
+        The message of an `error` decides between equal conditions.
+        """
         for _ in range(MOST_CAUSES):
             failed = self._failed & self._open
             if failed.bit_count() < self._least:
@@ -91,7 +94,7 @@ class CauseSearch:
         best_score = _NEEDED
         beam = [best]
         for _ in range(MOST_CONDITIONS):
-            extended = [found for start in beam for found in self._extensions(start, pool)]
+            extended = [extension for start in beam for extension in self._extensions(start, pool)]
             extended.sort(key=itemgetter(0), reverse=True)
             by_calls: dict[int, Combination] = {}
             for score, parts in extended:
@@ -125,7 +128,7 @@ class CauseSearch:
         return reduce(and_, (part.calls for part in parts if part is not without), self._open)
 
     def _surprise(self, calls: int, among: int, least: float = LEAST_CALLS) -> float:
-        """Return -log p of so many failures in a part of some calls; -inf if they are too few to matter."""
+        """Return -log p of so many failures in a part of some calls; -inf if they are too few."""
         a = (calls & self._failed).bit_count()
         failed = (among & self._failed).bit_count()
         b = calls.bit_count() - a
@@ -151,7 +154,7 @@ class CauseSearch:
         return True
 
     def _independent(self, meeting: int, among: int) -> int:
-        """Keep one failed and one successful call of each run if a condition never differs within a run.
+        """Keep one failed and one successful call per run if a condition never differs in a run.
 
         The calls of a run inherit such a field, and often share their fate: they are one
         observation.
@@ -175,7 +178,10 @@ class CauseSearch:
         return parts
 
     def _named_by(self, error: str, parts: Combination, pool: Sequence[Candidate]) -> Combination:
-        """Return a condition for the same calls whose value or field is a word of the error; else `parts`."""
+        """Return a condition for the same calls whose value or field is a word of the error.
+
+        If there is none, return `parts`.
+        """
         calls = self._select(parts)
         words = set(re.findall(r"[\w@-]+", error))
         for other in pool:
@@ -191,19 +197,21 @@ class CauseSearch:
         return part.condition
 
     def _alike(self, parts: Combination, pool: Sequence[Candidate]) -> tuple[CallCondition, ...]:
-        """Return conditions about other things that select nearly the same failed and successful calls."""
+        """Return conditions on other things that select nearly the same calls of both outcomes."""
         calls = self._select(parts)
         failed = self._failed
-        seen = {(part.condition.subject, part.condition.field) for part in parts}
-        found: list[CallCondition] = []
-        for other in sorted(pool, key=lambda item: (item.calls & self._open ^ calls).bit_count()):
+        subjects = {(part.condition.subject, part.condition.field) for part in parts}
+        alike: list[CallCondition] = []
+        for other in sorted(
+            pool, key=lambda candidate: (candidate.calls & self._open ^ calls).bit_count()
+        ):
             differing = other.calls & self._open ^ calls
             is_near = differing.bit_count() <= (1 - _ALIKE) * calls.bit_count()
-            if not is_near or len(found) == _MOST_ALIKE:
+            if not is_near or len(alike) == _MOST_ALIKE:
                 break
             about = other.condition.subject, other.condition.field
             lost = (differing & failed).bit_count()
-            if about not in seen and lost <= (1 - _ALIKE) * (calls & failed).bit_count():
-                seen.add(about)
-                found.append(self._rounded(other, self._open))
-        return tuple(found)
+            if about not in subjects and lost <= (1 - _ALIKE) * (calls & failed).bit_count():
+                subjects.add(about)
+                alike.append(self._rounded(other, self._open))
+        return tuple(alike)

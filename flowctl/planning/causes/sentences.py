@@ -16,20 +16,25 @@ _WORD = lazy_compile(r"(?!(?:true|false|null)\Z)[^\W\d][\w.@/-]{0,59}")
 
 def cause_text(cause: Cause, failed: SampleSize, successful: SampleSize) -> str:
     """Return a sentence such as `all 214 have country=CH; 2% of the others do`."""
-    some = "all" if cause.failed == failed.compared else f"{cause.failed:,} of"
-    calls = f"{some} {failed.compared:,}{' sampled' * failed.is_sample}"
+    quantity = "all" if cause.failed == failed.compared else f"{cause.failed:,} of"
+    sampled = " sampled" if failed.is_sample else ""
+    calls = f"{quantity} {failed.compared:,}{sampled}"
     return _comparison(calls, cause, successful)
 
 
 def uncounted_cause_text(cause: Cause, failed: SampleSize, successful: SampleSize) -> str:
-    """Return a sentence such as `all have country=CH; 2% of the others do`, to show beside a newer count."""
-    some = "all" if cause.failed == failed.compared else _share(cause.failed, failed.compared)
-    return _comparison(f"{some} sampled" if failed.is_sample else some, cause, successful)
+    """Return a sentence such as `all have country=CH; 2% of the others do`.
+
+    It is shown beside a newer count.
+    """
+    quantity = "all" if cause.failed == failed.compared else _share(cause.failed, failed.compared)
+    return _comparison(f"{quantity} sampled" if failed.is_sample else quantity, cause, successful)
 
 
 def _comparison(calls: str, cause: Cause, successful: SampleSize) -> str:
     verb = "do" if any(part.subject == "input" for part in cause.conditions) else "did"
-    others = f"{_share(cause.successful, successful.compared)} of the {'sampled ' * successful.is_sample}"
+    sampled = "sampled " if successful.is_sample else ""
+    others = f"{_share(cause.successful, successful.compared)} of the {sampled}"
     return f"{calls} {conditions_text(cause.conditions)}; {others}others {verb}"
 
 
@@ -41,9 +46,12 @@ def _share(part: int, whole: int) -> str:
 
 def conditions_text(conditions: Sequence[CallCondition]) -> str:
     """Return what calls that meet all conditions do, such as `have country=CH and total > 100`."""
-    ordered = sorted(conditions, key=lambda one: (_ORDER[one.subject], one.field, "<" in one.test))
-    parts = [_phrase(one) for one in ordered if one.subject != "time"]
-    if times := [one for one in ordered if one.subject == "time"]:
+    ordered = sorted(
+        conditions,
+        key=lambda condition: (_ORDER[condition.subject], condition.field, "<" in condition.test),
+    )
+    parts = [_phrase(condition) for condition in ordered if condition.subject != "time"]
+    if times := [condition for condition in ordered if condition.subject == "time"]:
         parts.append(("arrived", _period(times)))
     phrases = []
     before = ""
@@ -54,7 +62,7 @@ def conditions_text(conditions: Sequence[CallCondition]) -> str:
 
 
 def _period(bounds: Sequence[CallCondition]) -> str:
-    first, last = (clock_time(one.value, "seconds") for one in (bounds[0], bounds[-1]))
+    first, last = (clock_time(bound.value, "seconds") for bound in (bounds[0], bounds[-1]))
     if bounds[0].test != bounds[-1].test:
         between = f"between {first} and {last.removeprefix(first[:11])}"
         return f"at {first}" if first == last else between

@@ -1,1 +1,1 @@
-"""Moves executors between agents while they serve: to balance the load, and to empty drained agents."""
+"""Moves executors between agents while they serve, to balance load and empty drained agents."""

@@ -76,7 +76,10 @@ class Balance:
         return move
 
     def _choose(self, name: str) -> _Choice | None:
-        """Return the best move from an agent. If its emptiest target is busy, a processor waits for that one."""
+        """Return the best move from an agent.
+
+        If the emptiest target of a processor is busy, the processor waits for that one.
+        """
         choices = [
             _Choice(source, agent)
             for source in self._candidates[name]
@@ -89,7 +92,7 @@ class Balance:
         return min(possible, key=self._rank, default=None)
 
     def _target(self, source: Deployment) -> str:
-        """Return the emptiest agent that may receive an executor of a deployment; empty if there is none."""
+        """Return the emptiest agent that may receive an executor of a deployment; else empty."""
         spec = self._layout.processor(source).spec
         capacity = self._layout.capacity
         failed = frozenset(self._targets.failures(owner_of(source)))
@@ -109,7 +112,7 @@ class Balance:
         return -lead, has_long_call, bool(worker and worker.busy), key
 
     def _size(self, choice: _Choice) -> int:
-        """Return how many executors move together: so many that no other move has to bring one back."""
+        """Return how many executors move together, so that no other move must bring one back."""
         source, agent = choice
         spec = self._layout.processor(source).spec
         present = self._layout.executors_on(owner_of(source), agent)
@@ -122,7 +125,7 @@ class Balance:
         return 1
 
     def _share(self, name: str, more: int = 0) -> tuple[float, float]:
-        """Return the part of the slots that all executors use, and the movable ones, with so many more."""
+        """Return the parts of the slots that all and the movable executors use, plus `more`."""
         slots = self._slots[name]
         return (self._all[name] + more) / slots, (self._movable[name] + more) / slots
 

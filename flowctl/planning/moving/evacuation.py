@@ -1,4 +1,4 @@
-"""Chooses the moves that empty the agents of `agent drain --move`, each by the strategy of its network."""
+"""Chooses the moves that empty the agents of `agent drain --move`, by each network's strategy."""
 
 from __future__ import annotations
 
@@ -59,7 +59,7 @@ class Evacuation:
         return key in self._moves or (key in self._layout.ending and is_serial(spec))
 
     def _place(self, source: Deployment) -> Mapping[str, int]:
-        """Return the executors of a deployment by their new agent; if there is none, record the reason."""
+        """Return a deployment's executors by their new agent; if there is none, record why."""
         hosts = () if source.pinned else self._hosts(source)
         if not any(host.room for host in hosts):
             self.staying.append((source, self._why_no_room(source)))
@@ -81,9 +81,11 @@ class Evacuation:
     def _hosts(self, source: Deployment) -> tuple[Host, ...]:
         key = owner_of(source)
         layout = self._layout
-        own = {item.agent: layout.executors(item) for item in layout.active[key]}
+        executors = {
+            deployment.agent: layout.executors(deployment) for deployment in layout.active[key]
+        }
         usable = self._targets.open - self._targets.failures(key).keys()
-        hosts = layout.capacity.hosts(layout.processor(source).spec, own)
+        hosts = layout.capacity.hosts(layout.processor(source).spec, executors)
         return tuple(host for host in hosts if host.name in usable)
 
     def _why_no_room(self, source: Deployment) -> str:

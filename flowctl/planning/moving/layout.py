@@ -25,7 +25,9 @@ class Layout:
 
     def __init__(self, fleet: Fleet) -> None:
         self.fleet = fleet
-        self.processors = {(item.network, item.name): item for item in fleet.processors}
+        self.processors = {
+            (processor.network, processor.name): processor for processor in fleet.processors
+        }
         self.agents = {agent.name: agent for agent in fleet.agents}
         self.active: dict[Key, list[Deployment]] = defaultdict(list)
         """The deployments of each processor that are not retired."""
@@ -45,18 +47,23 @@ class Layout:
     @cached_property
     def capacity(self) -> FreeCapacity:
         """What the agents have free; moves that are planned take from it."""
-        needs = {key: item.spec.resources for key, item in self.processors.items()}
-        sharing = {key: item.spec.calls_per_executor for key, item in self.processors.items()}
+        needs = {key: processor.spec.resources for key, processor in self.processors.items()}
+        sharing = {
+            key: processor.spec.calls_per_executor for key, processor in self.processors.items()
+        }
         return FreeCapacity(self.fleet.agents, self.fleet.deployments, needs, sharing)
 
     @cached_property
     def names(self) -> set[Key]:
         """The keys of all deployments."""
-        return {(item.network, item.name) for item in self.fleet.deployments}
+        return {(deployment.network, deployment.name) for deployment in self.fleet.deployments}
 
     @cached_property
     def _workers(self) -> dict[tuple[str, str, str], Worker]:
-        return {(item.agent, item.network, item.deployment): item for item in self.fleet.workers}
+        return {
+            (worker.agent, worker.network, worker.deployment): worker
+            for worker in self.fleet.workers
+        }
 
     def processor(self, deployment: Deployment) -> Processor:
         """Return the processor of an active deployment."""
@@ -68,7 +75,9 @@ class Layout:
 
     def find(self, key: Key, name: str) -> Deployment | None:
         """Return the active deployment of a processor with this name."""
-        return next((item for item in self.active[key] if item.name == name), None)
+        return next(
+            (deployment for deployment in self.active[key] if deployment.name == name), None
+        )
 
     def executors(self, deployment: Deployment) -> int:
         """Return the desired number of executors of a deployment."""
@@ -76,10 +85,14 @@ class Layout:
 
     def executors_on(self, key: Key, agent: str) -> int:
         """Return the desired number of executors of a processor on an agent."""
-        return sum(self.executors(item) for item in self.active[key] if item.agent == agent)
+        return sum(
+            self.executors(deployment)
+            for deployment in self.active[key]
+            if deployment.agent == agent
+        )
 
     def ready_executors(self, deployment: Deployment) -> int:
-        """Return the number of executors of a deployment that have loaded the code and can reach the servers."""
+        """Return how many executors of a deployment have loaded the code and reach the servers."""
         worker = self.worker(deployment)
         return worker.executors if worker and worker.status in _WORKING else 0
 

@@ -12,7 +12,7 @@ _FILE_VARIABLES = frozenset({"SQLITE_FILE", "CSV_FILE", "JSONL_FILE"})
 
 
 def networks_with_files(agent: Agent) -> set[str]:
-    """Return the networks whose tasks have written into a lasting folder or a checkout on the host of an agent."""
+    """Return the networks whose tasks wrote into a lasting folder or a checkout of an agent."""
     written = {copy.network for copy in agent.resources.written_copies}
     return written.union(agent.resources.networks_with_files)
 
@@ -33,7 +33,10 @@ def movable_on(layout: Layout, agent: Agent) -> list[Deployment]:
 
 
 def _may_have_written(layout: Layout, deployment: Deployment, agent: Agent) -> bool:
-    """Return whether a deployment has a checkout that its agent has not yet found unchanged, as after a restart."""
+    """Return whether a deployment has a checkout that its agent has not yet found unchanged.
+
+    That is so after a restart.
+    """
     is_unchanged = deployment.network in agent.resources.networks_with_unchanged_copies
     return layout.processor(deployment).spec.source.has_checkout and not is_unchanged
 

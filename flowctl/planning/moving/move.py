@@ -82,7 +82,10 @@ def _arrival(layout: Layout, processor: Processor, agent: str, concurrency: int)
 
 
 def find_target(layout: Layout, move: Move) -> Deployment | None:
-    """Return the deployment that receives the executors; None if the move is over, or something else has changed it."""
+    """Return the deployment that receives the executors.
+
+    Return None if the move is over, or if something else has changed it.
+    """
     processor = layout.processors.get(move.key)
     if processor is None or goal_of(processor) != move.goal:
         return None
@@ -123,7 +126,10 @@ def reduce(deployment: Deployment, concurrency: int) -> PlacementStep:
 
 
 def resume_standbys(layout: Layout, changing: Set[Key]) -> Iterator[Resume]:
-    """Yield the steps for standbys whose predecessor has ended, except those of the processors in `changing`."""
+    """Yield the steps for standbys whose predecessor has ended.
+
+    Those of the processors in `changing` are left out.
+    """
     for deployments in layout.on_agent.values():
         for deployment in deployments:
             if deployment.requested_status is not Desired.PAUSED:

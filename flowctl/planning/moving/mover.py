@@ -41,7 +41,10 @@ class MovingPlan(Struct, frozen=True, kw_only=True):
 
 
 class Mover:
-    """Plans for one leader. Agents and processors must be unchanged for `delay` seconds before they are balanced."""
+    """Plans for one leader.
+
+    Agents and processors must be unchanged for `delay` seconds before they are balanced.
+    """
 
     def __init__(
         self, delay: float, usual: UsualPlanner = plan, extension: CallStrategy = without_extensions
@@ -56,7 +59,10 @@ class Mover:
         self._reported: set[tuple[str, ...]] = set()
 
     def plan(self, fleet: Fleet, now: float, cut_off: Set[str] = frozenset()) -> MovingPlan:
-        """Return the next steps; `cut_off` are the agents that lose their work because they cannot do it."""
+        """Return the next steps.
+
+        `cut_off` are the agents that lose their work because they cannot do it.
+        """
         layout = Layout(fleet)
         self._targets.update(layout, now, stalled=stalled_agents(fleet), cut_off=cut_off)
         self._follow_goals(layout, now)
@@ -79,7 +85,7 @@ class Mover:
             self._goals[key] = known if known and known[0] == goal else (goal, now)
 
     def _plan_usual(self, layout: Layout) -> PlacementPlan:
-        """Return the plan that leaves the surplus of moves alone; a move that it would change is given up."""
+        """Return the plan that keeps the surplus of moves; give up moves that it would change."""
         for key, move in list(self.moves.items()):
             if one.find_target(layout, move) is None:
                 del self.moves[key]
@@ -111,7 +117,7 @@ class Mover:
     def _continue(
         self, layout: Layout, now: float, staying: list[tuple[Deployment, str]]
     ) -> Iterator[PlacementStep]:
-        """Yield the steps that finish or undo moves, and add the sources of failed ones to `staying`."""
+        """Yield the steps that finish or undo moves; add sources of failed ones to `staying`."""
         for move in list(self.moves.values()):
             target = one.find_target(layout, move)
             assert target is not None
@@ -144,13 +150,13 @@ class Mover:
         self, layout: Layout, staying: list[tuple[Deployment, str]]
     ) -> list[tuple[Deployment, str]]:
         """Return those that were not reported since the last request to their agent."""
-        found: dict[tuple[str, ...], tuple[Deployment, str]] = {
-            (layout.agents[item.agent].receipt, item.id, reason): (item, reason)
-            for item, reason in staying
+        current: dict[tuple[str, ...], tuple[Deployment, str]] = {
+            (layout.agents[deployment.agent].receipt, deployment.id, reason): (deployment, reason)
+            for deployment, reason in staying
         }
         before = self._reported
-        self._reported = set(found)
-        return [entry for identity, entry in found.items() if identity not in before]
+        self._reported = set(current)
+        return [entry for identity, entry in current.items() if identity not in before]
 
     def _is_steady(self, layout: Layout, key: Key, now: float) -> bool:
         """Return whether a processor serves as desired, and nothing else changes it."""
@@ -158,9 +164,11 @@ class Mover:
         deployments = layout.active[key]
         if processor.rollout or key in layout.ending or now - self._goals[key][1] < self._delay:
             return False
-        if sum(item.concurrency for item in deployments) != target_concurrency(processor):
+        if sum(deployment.concurrency for deployment in deployments) != target_concurrency(
+            processor
+        ):
             return False
         return all(
-            item.status is DeploymentStatus.RUNNING and layout.is_ready(item)
-            for item in deployments
+            deployment.status is DeploymentStatus.RUNNING and layout.is_ready(deployment)
+            for deployment in deployments
         )

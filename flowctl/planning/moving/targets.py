@@ -55,7 +55,10 @@ class Targets:
         """The agents that accept work and can do it."""
 
     def update(self, layout: Layout, now: float, *, stalled: Set[str], cut_off: Set[str]) -> None:
-        """Record the state of all agents; `cut_off` are those that lose their work because they cannot do it."""
+        """Record the state of all agents.
+
+        `cut_off` are those that lose their work because they cannot do it.
+        """
         self._now = now
         self._histories = {name: self._histories.get(name) or _History() for name in layout.agents}
         self.open = {
@@ -85,7 +88,10 @@ class Targets:
         history.is_away = True
 
     def _forget_failures(self, layout: Layout) -> None:
-        """Forget those of other versions, and those on agents that have ended: they may return repaired."""
+        """Forget the failures of other versions, and those on agents that have ended.
+
+        Such agents may return repaired.
+        """
         self._failures = {
             key: {
                 name: failure
@@ -120,7 +126,7 @@ class Targets:
         return {name: last.reason for name, last in known.items() if self._now < last.until}
 
     def trusted(self) -> set[str]:
-        """Return the agents that have been open for long enough to receive executors for balance."""
+        """Return the agents that have been open long enough to receive executors for balance."""
         return {name for name in self.open if self._is_trusted(self._histories[name])}
 
     def _is_trusted(self, history: _History) -> bool:
