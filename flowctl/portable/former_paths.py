@@ -13,7 +13,9 @@ from types import ModuleType
 _MODULES = {
     "applications": "discovery",
     "converters": "conversion record_types scalar_types",
-    "formats": "appending charsets json_values pandas_tables references tables value_files value_formats",
+    "formats": (
+        "appending charsets json_values pandas_tables references tables value_files value_formats"
+    ),
     "http_requests": "http_client http_exchange",
     "smtp": "mail",
     "sql": "sql_rows",
@@ -28,7 +30,10 @@ PRESENT = {
 
 
 class _FormerPaths:
-    """Finds a module by its former path. Both paths lead to one module, so that its state is shared."""
+    """Finds a module by its former path.
+
+    Both paths lead to one module, so that its state is shared.
+    """
 
     @classmethod
     def find_spec(cls, name: str, *_: object) -> ModuleSpec | None:

@@ -1,4 +1,4 @@
-"""Imports an application on the Python of its project, and reports its tasks and what the import used.
+"""Imports an application on its project's Python; reports its tasks and what the import used.
 
 It runs in a separate process, which `services/sources/probes.py` starts.
 """
@@ -39,7 +39,8 @@ def main(framework: str, target: str, project: str, report_file: str) -> NoRetur
     """Write the fields of `probes.Report` to a file, and end the process."""
     named = filter(None, [*os.environ.get("PYTHONPATH", "").split(os.pathsep), site.USER_SITE])
     added = [path for path in map(os.path.abspath, named) if path in sys.path]
-    installed, environ = [*sys.path], dict(os.environ)
+    installed = [*sys.path]
+    environ = dict(os.environ)
     sys.path[:0] = [os.getcwd(), *filter(os.path.isdir, [os.path.abspath("src")])]
     sys.argv[:] = [target]
     variables, opened, imported = _watch_variables(), _watch_files(), _watch_imports()
@@ -77,7 +78,7 @@ def main(framework: str, target: str, project: str, report_file: str) -> NoRetur
 
 
 def _opened_files(opened: set[str]) -> list[str]:
-    """Return the real paths of the files that were read, and the links by which files and modules were reached."""
+    """Return the real paths of the files that were read, and the links to files and modules."""
     here = [os.getcwd()]
 
     def is_link(file: str) -> bool:
@@ -116,7 +117,10 @@ def _failure(error: BaseException) -> dict[str, Any]:
 
 
 def _watch_variables() -> set[str]:
-    """Return the set that gets the name of each variable that is looked up; copying all does not count."""
+    """Return the set that gets the name of each variable that is looked up.
+
+    Copying all variables does not count.
+    """
     names: set[str] = set()
     listed: dict[int, str] = {}
     environ: Any = type(os.environ)
@@ -151,7 +155,7 @@ def _watch_files() -> set[str]:
 
 
 def _watch_imports() -> set[str]:
-    """Return the set that gets the modules that the project imports; what libraries try does not count."""
+    """Return the set that gets the modules that the project, not a library, imports."""
     names: set[str] = set()
     original = builtins.__import__
     folder = os.path.join(os.getcwd(), "")
@@ -178,13 +182,16 @@ def _distributions(imported: set[str]) -> Iterator[str]:
 
 
 def _versions() -> dict[str, str]:
-    """Return the versions of the installed packages; of several copies, the first on the import path is in use."""
+    """Return the versions of the installed packages.
+
+    Of several copies, the first on the import path is in use.
+    """
     packages = (package.metadata for package in reversed(list(metadata.distributions())))
-    return {str(item["Name"]): str(item["Version"]) for item in packages if "Name" in item}
+    return {str(fields["Name"]): str(fields["Version"]) for fields in packages if "Name" in fields}
 
 
 def _configuration(opened: set[str]) -> list[str]:
-    """Return the files that were read, and are neither code nor part of a package or of the system."""
+    """Return the files that were read, except code and files of packages or of the system."""
     temporary = os.environ.get(FILES_VARIABLE, "/dev")
     skipped = (*_OF_SYSTEM, os.path.join(temporary, ""), STANDARD_LIBRARY)
     files = {os.path.abspath(file) for file in [*opened] if os.path.isfile(file)}
@@ -198,11 +205,14 @@ def _configuration(opened: set[str]) -> list[str]:
 
 
 def _own_import_path(import_path: list[str]) -> list[str]:
-    """Return the import path without packages, and with the folders that editable installations find otherwise."""
+    """Return the import path without packages.
+
+    It includes the folders that editable installations find in other ways.
+    """
     tops = (file for name, file in _module_files().items() if "." not in name)
     folders = {os.path.dirname(re.sub(r"/__init__\.py$", "", file)) for file in tops}
-    found = [*import_path, *sorted(folders - {*map(os.path.abspath, sys.path)})]
-    return [folder for folder in map(os.path.realpath, found) if "-packages" not in folder]
+    candidates = [*import_path, *sorted(folders - {*map(os.path.abspath, sys.path)})]
+    return [folder for folder in map(os.path.realpath, candidates) if "-packages" not in folder]
 
 
 def _added_code(import_path: list[str]) -> list[str]:
@@ -215,30 +225,33 @@ def _added_code(import_path: list[str]) -> list[str]:
 
 
 def _outer_code(import_path: list[str]) -> list[str]:
-    """Return the places of installed packages, and of other imported ones outside of this folder."""
+    """Return the places of installed packages, and of other imported ones outside this folder."""
     known = [STANDARD_LIBRARY, os.getcwd()]
-    found = {
+    places = {
         folder
         for folder in map(os.path.abspath, filter(os.path.isdir, import_path))
         if folder.endswith("-packages") or not _is_within(folder, known)
     }
     for name, file in {**dict(_editable_files()), **_module_files()}.items():
         is_top = "." not in name and name not in _OF_FLOWCTL
-        if is_top and os.path.isfile(file) and not _is_within(file, [*known, *found]):
-            found.add(os.path.dirname(file) if file.endswith("/__init__.py") else file)
-    return sorted(found)
+        if is_top and os.path.isfile(file) and not _is_within(file, [*known, *places]):
+            places.add(os.path.dirname(file) if file.endswith("/__init__.py") else file)
+    return sorted(places)
 
 
 def _editable_files() -> Iterator[tuple[str, str]]:
-    """Yield the top modules of editable installations with their files; tasks may import them only when they run."""
+    """Yield the top modules of editable installations with their files.
+
+    Tasks may import them only when they run.
+    """
     for package in metadata.distributions():
         if not re.search(r'"editable":\s*true', package.read_text("direct_url.json") or ""):
             continue
         usual = re.sub(r"\W", "_", str(package.metadata["Name"])).lower()
         for name in (package.read_text("top_level.txt") or usual).split():
-            found = find_spec(name) if name.isidentifier() and name not in sys.modules else None
-            if found and found.origin:
-                yield name, found.origin
+            spec = find_spec(name) if name.isidentifier() and name not in sys.modules else None
+            if spec and spec.origin:
+                yield name, spec.origin
 
 
 def _module_files() -> dict[str, str]:

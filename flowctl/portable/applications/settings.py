@@ -34,7 +34,7 @@ _MOST_VALUES = 200_000
 
 
 def setting_fields(project: str) -> dict[str, Any]:
-    """Return the fields of the report with the values of the settings, and with the paths among them."""
+    """Return the fields of the report with the settings' values, and the paths among them."""
     values: set[tuple[str, str]] = set()
     paths: dict[str, str] = {}
     modules = {
@@ -42,9 +42,9 @@ def setting_fields(project: str) -> dict[str, Any]:
     }
     for name, value in _settings(modules):
         inner = _plain_values(name, value, modules, _DEPTH, {})
-        for inner_name, item in islice(inner, _MOST_LISTED):
-            values.add((inner_name, repr(item)))
-            if path := _path_of(inner_name, item):
+        for inner_name, inner_value in islice(inner, _MOST_LISTED):
+            values.add((inner_name, repr(inner_value)))
+            if path := _path_of(inner_name, inner_value):
                 paths.setdefault(inner_name, os.path.realpath(path))
         if rest := repr(list(islice(inner, _MOST_VALUES)))[1:-1]:
             portable = rest.replace(project, "").encode(errors="replace")
@@ -53,7 +53,7 @@ def setting_fields(project: str) -> dict[str, Any]:
 
 
 def _settings(modules: dict[str, Any]) -> Iterator[tuple[str, Any]]:
-    """Yield Django's settings, and then the constants and configurations in the modules of the project."""
+    """Yield Django's settings, then the constants and configurations in the project's modules."""
     django = getattr(sys.modules.get("django.conf"), "settings", None)
     if django is not None and django.configured:
         names = sorted(filter(str.isupper, dir(django)), key=lambda name: name != "MEDIA_ROOT")
@@ -74,7 +74,10 @@ def _is_in(module: Any, project: str) -> bool:
 
 
 def _attributes(value: Any, modules: Collection[str]) -> list[tuple[str, Any]]:
-    """Return the settings in a Celery or Flask application, in a class of the project or its object, or in a record."""
+    """Return the settings that a value contains.
+
+    The value is a Celery or Flask application, a class of the project or its object, or a record.
+    """
     # Only `type` is safe with any object: `isinstance` would evaluate a lazy one.
     kind = value if issubclass(type(value), type) else type(value)
     bases = {base.__name__ for base in type(value).__mro__}
@@ -106,9 +109,9 @@ def _plain_values(
         seen[id(value)] = name, value  # kept, so that no other object gets its ID
         if len(parts) > _MOST_LISTED:
             yield f"{name}.length", len(parts)
-        for key, item in parts:
+        for key, part in parts:
             if label := _label(key):
-                yield from _plain_values(f"{name}.{label}", item, modules, depth - 1, seen)
+                yield from _plain_values(f"{name}.{label}", part, modules, depth - 1, seen)
 
 
 def _text_of(value: Any) -> str | None:
@@ -142,7 +145,7 @@ def _parts(value: Any, modules: Collection[str]) -> list[tuple[Any, Any]]:
 
 
 def _label(key: Any) -> str:
-    """Return the text for a key of a dictionary or an item of a set; empty if it has no stable one."""
+    """Return the text for a dictionary key or a set item; empty if it has no stable one."""
     kind = type(key)
     if kind in _PLAIN or issubclass(kind, (PurePath, Enum)):
         return str(key) or "''"

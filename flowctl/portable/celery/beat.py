@@ -60,37 +60,44 @@ def scheduler_class(app: Any) -> Any:
 
 
 def has_scheduler(app: Any) -> bool:
-    """Return whether `beat_scheduler` names a scheduler that has other entries than `beat_schedule`."""
+    """Return whether `beat_scheduler` names a scheduler with other entries than `beat_schedule`."""
     chosen = scheduler_class(app)
     return chosen is not beat.Scheduler and not issubclass(chosen, beat.PersistentScheduler)
 
 
 def other_backend(app: Any) -> str:
-    """Return the address of the result backend, if it is one that executors keep instead of flowctl's."""
+    """Return the address of the result backend, if executors keep it instead of flowctl's."""
     url = str(app.backend_cls or app.conf.result_backend or "")
     return "" if url.startswith(("flowctl", "rpc", "disabled")) else url
 
 
 def entries(app: Any) -> dict[str, Any]:
     """Return the entries that `celery beat` would run, by name."""
-    found = dict(app.conf.beat_schedule)
+    declared = dict(app.conf.beat_schedule)
     url = other_backend(app) if app.conf.result_expires else ""
     if url and not backends.by_url(url, app.loader)[0].supports_autoexpire:
         cleanup = {"task": _CLEANUP, "schedule": crontab(0, 4), "options": {"expires": 43200}}
-        found.setdefault(_CLEANUP, cleanup)
+        declared.setdefault(_CLEANUP, cleanup)
     return {
-        name: beat.ScheduleEntry(**dict(entry, name=name, app=app)) for name, entry in found.items()
+        name: beat.ScheduleEntry(**dict(entry, name=name, app=app))
+        for name, entry in declared.items()
     }
 
 
 def check_interval(app: Any, checked: Iterable[Any]) -> float:
-    """Return the seconds between the calls that check these entries; no interval of theirs is shorter."""
+    """Return the seconds between the calls that check these entries.
+
+    No interval of theirs is shorter.
+    """
     intervals = [entry.schedule.seconds for entry in checked if type(entry.schedule) is schedule]
     return interval(app, max(1.0, min([CHECK_EVERY, *intervals])))
 
 
 class Records(NamedTuple):
-    """Where the task keeps its state: in its network, because the application's result backend may be shared, and expires."""
+    """Where the task keeps its state: in its network.
+
+    The application's result backend may be shared, and its records expire.
+    """
 
     backend: Any
     since: datetime
@@ -155,10 +162,10 @@ class _Entries:
         stored = self._records.read(self._key)
         if stored is None:  # 0.5.0 used the backend of the application
             stored = _stored(self._app.backend, self._key) or {}
-        found = {name: _Times(*times) for name, times in stored.items()}
+        times_by_name = {name: _Times(*times) for name, times in stored.items()}
         return {
             name: times
-            for name, times in found.items()
+            for name, times in times_by_name.items()
             if datetime.fromisoformat(times.next_check) >= self._records.since
         }
 
@@ -208,11 +215,11 @@ class _Entries:
 
 def _check_entries(app: Any, records: Records, names: list[str]) -> list[str]:
     """Send those of these entries that are due, and return their names."""
-    some = _Entries(app, records, names)
-    _take_turn(some.tick, check_interval(app, some.checked))
-    if some.errors:
-        raise some.errors[0]
-    return some.sent
+    due_entries = _Entries(app, records, names)
+    _take_turn(due_entries.tick, check_interval(app, due_entries.checked))
+    if due_entries.errors:
+        raise due_entries.errors[0]
+    return due_entries.sent
 
 
 def _take_turn(tick: Callable[[], float | None], seconds: float) -> None:
@@ -229,7 +236,10 @@ def _take_turn(tick: Callable[[], float | None], seconds: float) -> None:
 
 
 def _run_scheduler(app: Any, records: Records) -> None:
-    """Give the application's scheduler a turn. One that raises is replaced, as `celery beat` would be."""
+    """Give the application's scheduler a turn.
+
+    One that raises is replaced, as `celery beat` would be.
+    """
     if not _claim_turn(records):
         close(app)  # its entries lack what the other one has sent
     if app in _schedulers:

@@ -29,7 +29,10 @@ _replies: dict[str, list[Any]] = {}
 
 
 class _Declared:
-    """The answer to a declaration. It counts only when its numbers are read, since sends declare their queues."""
+    """The answer to a declaration.
+
+    It counts messages only when its numbers are read, since sends declare their queues.
+    """
 
     def __init__(self, queue: str, count: Callable[[str], tuple[int, int] | None]) -> None:
         self.queue = queue
@@ -77,7 +80,7 @@ class Channel(virtual.Channel, ABC):  # type: ignore[misc]
 
     @abstractmethod
     def count(self, queue: str) -> tuple[int, int] | None:
-        """Return the numbers of waiting tasks and of consumers; None if the queue is not applied."""
+        """Return the numbers of waiting tasks and consumers; None if the queue is not applied."""
 
     def queue_declare(self, queue: str = "", passive: bool = False, **_: Any) -> Any:
         """Return the name of a queue, and the numbers of its waiting tasks and its consumers.
@@ -141,23 +144,27 @@ class Channel(virtual.Channel, ABC):  # type: ignore[misc]
         return self._known[app, task]
 
     def _queue(self, app: Any, exchange: str, routing_key: str) -> str:
-        """Return the queue that is bound to an exchange; Celery's workers would have declared the bindings."""
-        found = {
+        """Return the queue that is bound to an exchange.
+
+        Celery's workers would have declared the bindings.
+        """
+        queues = {
             queue
             for queue, name, kind, key in self._bindings(app)
             if name == exchange and matches(kind, key, routing_key)
         }
-        if self.typeof(exchange).type == "fanout" or len(found) > 1:
+        if self.typeof(exchange).type == "fanout" or len(queues) > 1:
             raise ValueError(
                 f'cannot broadcast a task over the exchange "{exchange}": in flowctl it runs once; '
                 "send it to one queue"
             )
-        if not found:
+        if not queues:
             raise ValueError(
-                f'no queue is bound to the exchange "{exchange}" with the routing key "{routing_key}"; '
+                f'no queue is bound to the exchange "{exchange}" with the routing key '
+                f'"{routing_key}"; '
                 "add one to task_queues"
             )
-        return found.pop()
+        return queues.pop()
 
     def _bindings(self, app: Any) -> Iterator[tuple[str, str, str, str]]:
         for queue in list(app.amqp.queues.values()):
@@ -183,8 +190,8 @@ class Channel(virtual.Channel, ABC):  # type: ignore[misc]
         declared = self.declared_queues()
         names: list[str] = []
         for processor in processors:
-            own = [queue for queue in declared if name_of(queue) == processor["name"]]
-            names += own or [processor["name"]]
+            queue_names = [queue for queue in declared if name_of(queue) == processor["name"]]
+            names += queue_names or [processor["name"]]
         return [{"name": name, "routing_key": name} for name in names]
 
     def _reply(self, ticket: str, worker: str, reply: Any) -> Any:
@@ -201,7 +208,8 @@ class Channel(virtual.Channel, ABC):  # type: ignore[misc]
         """
         if not (queue.endswith(_CONTROL) and _REPLIES in queue):
             raise RuntimeError(
-                f'cannot consume "{queue}": flowctl\'s workers run the tasks; use `flowctl apply --celery` '
+                f'cannot consume "{queue}": flowctl\'s workers run the tasks; '
+                "use `flowctl apply --celery` "
                 "instead of `celery worker`, and `flowctl ui` instead of Celery's events"
             )
         return super().basic_consume(queue, *others, **named)
@@ -229,8 +237,8 @@ def matches(kind: str, binding: str, routing_key: str) -> bool:
     """
     if kind != "topic":
         return kind == "fanout" or binding == routing_key
-    words = {"*": r"\.[^.]*", "#": r"(?:\.[^.]*)*"}
-    pattern = "".join(words.get(word) or re.escape(f".{word}") for word in binding.split("."))
+    wildcards = {"*": r"\.[^.]*", "#": r"(?:\.[^.]*)*"}
+    pattern = "".join(wildcards.get(word) or re.escape(f".{word}") for word in binding.split("."))
     return bool(re.fullmatch(pattern, f".{routing_key}"))
 
 

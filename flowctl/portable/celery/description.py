@@ -55,10 +55,10 @@ def describe(target: str) -> dict[str, Any]:
     entries: list[dict[str, Any]] = []
     warnings += _schedules_and_differences(app, tasks, processors, entries)
     is_named = app.main and app.main != "__main__"
-    own = name_of(app.main if is_named else target.replace(":", ".").partition(".")[0])
+    derived_name = name_of(app.main if is_named else target.replace(":", ".").partition(".")[0])
     chosen = (conf.broker_transport_options or {}).get("network")
     return {
-        "network": str(chosen or own),
+        "network": str(chosen or derived_name),
         "is_chosen": bool(chosen),
         "default": name_of(conf.task_default_queue),
         "concurrency": 1 if conf.worker_pool == "solo" else int(conf.worker_concurrency or 0),
@@ -89,7 +89,7 @@ def _load(target: str) -> Any:
 def _schedules_and_differences(
     app: Any, tasks: list[Any], processors: dict[str, Any], entries: list[dict[str, Any]]
 ) -> list[str]:
-    """Add the entries of beat and their processors, and return what works differently in flowctl."""
+    """Add the entries of beat and their processors; return what works differently in flowctl."""
     # They import Celery, whose absence `load` has to report.
     from flowctl.portable.celery import beat, differences, schedules
 
@@ -111,14 +111,15 @@ def _schedules_and_differences(
 
 
 def _queue(app: Any, task: Any, warnings: list[str], entry: Any = None) -> str:
-    """Return the queue of a task that is sent without arguments and options, or by an entry of beat."""
+    """Return the queue of a task sent without arguments and options, or by an entry of beat."""
     args, kwargs, given = (entry.args, entry.kwargs, entry.options) if entry else ((), {}, {})
     try:
         options = dict(task._get_exec_options(), **given)  # noqa: SLF001
         route = app.amqp.router.route(options, task.name, args, kwargs, task)
     except Exception as error:  # a router may depend on the arguments
         warnings.append(
-            f"the route of {task.name} is not known before it is sent ({error!r}): it has its socket "
+            f"the route of {task.name} is not known before it is sent ({error!r}): "
+            "it has its socket "
             f"in the default queue, and runs in {OTHER_TASKS} of any other"
         )
         return str(app.conf.task_default_queue)
@@ -141,10 +142,10 @@ def _is_built_in(task: Any) -> bool:
 
 def _collisions(texts: Iterable[str]) -> dict[str, list[str]]:
     """Return the texts that have the same name in flowctl, by that name."""
-    found = defaultdict(list)
+    texts_by_name = defaultdict(list)
     for text in dict.fromkeys(texts):
-        found[name_of(text)].append(text)
-    return {name: same for name, same in found.items() if len(same) > 1}
+        texts_by_name[name_of(text)].append(text)
+    return {name: same for name, same in texts_by_name.items() if len(same) > 1}
 
 
 def _pool(conf: Any) -> dict[str, Any]:

@@ -62,11 +62,14 @@ _IN_CODE = {
 
 
 def differences(app: Any, tasks: Sequence[Any]) -> list[str]:
-    """Return one sentence for each effect, with everything in the application that has it; `Harmless` ones last."""
-    found: dict[str, list[str]] = {}
+    """Return one sentence for each effect, with everything in the application that has it.
+
+    `Harmless` ones are last.
+    """
+    names_by_effect: dict[str, list[str]] = {}
     uses = (*_settings(app), *_task_options(app, tasks), *_signals(app))
     for name, effect in uses:
-        found.setdefault(effect, []).append(name)
+        names_by_effect.setdefault(effect, []).append(name)
     for feature, names in (
         *_extensions(app),
         *_schedulers(app),
@@ -76,9 +79,11 @@ def differences(app: Any, tasks: Sequence[Any]) -> list[str]:
         *_code(),
     ):
         if names:
-            found.setdefault(FEATURES[feature], []).append(f"{feature} ({_some(names)})")
-    found.pop(SAME, None)
-    sentences = [_sentence(names, effect) for effect, names in found.items()]
+            names_by_effect.setdefault(FEATURES[feature], []).append(
+                f"{feature} ({_first_names(names)})"
+            )
+    names_by_effect.pop(SAME, None)
+    sentences = [_sentence(names, effect) for effect, names in names_by_effect.items()]
     return sorted(sentences, key=lambda sentence: isinstance(sentence, Harmless))
 
 
@@ -87,10 +92,10 @@ def _sentence(names: Sequence[str], effect: str) -> str:
     return Harmless(text) if isinstance(effect, Harmless) else text
 
 
-def _some(names: Sequence[str]) -> str:
+def _first_names(names: Sequence[str]) -> str:
     """Return the first names of a list.
 
-    >>> _some("abcde")
+    >>> _first_names("abcde")
     'a, b, c and 2 more'
     """
     more = f" and {len(names) - _MOST_NAMES} more" if len(names) > _MOST_NAMES else ""
@@ -98,7 +103,7 @@ def _some(names: Sequence[str]) -> str:
 
 
 def _settings(app: Any) -> Iterator[tuple[str, str]]:
-    """Yield the settings that differ from Celery's defaults, in whichever spelling they were set."""
+    """Yield the settings that differ from Celery's defaults, in any spelling."""
     conf = app.conf
     prefix = f"{app.namespace}_".lower() if app.namespace else ""
     given = (str(key).lower() for key in conf)
@@ -115,19 +120,17 @@ def _settings(app: Any) -> Iterator[tuple[str, str]]:
 
 
 def _task_options(app: Any, tasks: Sequence[Any]) -> Iterator[tuple[str, str]]:
-    """Yield the options that tasks set themselves; those that they inherit are reported as settings."""
+    """Yield the options that tasks set themselves; inherited ones are reported as settings."""
     inherited = {option: app.conf.get(setting) for option, setting in Task.from_config}
-    for option in (
-        "acks_on_failure",
-        "acks_on_timeout",
-    ):  # Celery 5.7 derives them if they are unset
+    # Celery 5.7 derives them if they are unset.
+    for option in ("acks_on_failure", "acks_on_timeout"):
         if option in inherited and inherited[option] is None:
             inherited[option] = inherited["acks_on_failure_or_timeout"] is not False
     for options, effect in support.TASK_OPTIONS.items():
         for option in options.split():
             usual = inherited.get(option, getattr(Task, option, None))
             if names := [task.name for task in tasks if getattr(task, option, usual) != usual]:
-                yield f"{option} ({_some(names)})", effect
+                yield f"{option} ({_first_names(names)})", effect
 
 
 def _signals(app: Any) -> Iterator[tuple[str, str]]:
@@ -138,7 +141,7 @@ def _signals(app: Any) -> Iterator[tuple[str, str]]:
 
 
 def _extensions(app: Any) -> Iterator[tuple[str, list[str]]]:
-    steps = (step for some in app.steps.values() for step in some)
+    steps = (step for group in app.steps.values() for step in group)
     yield "bootsteps", sorted(getattr(step, "__name__", str(step)) for step in steps)
     yield "remote control commands", [name for name, f in Panel.data.items() if is_foreign(f)]
     settings: Any = getattr(sys.modules.get("django.conf"), "settings", None)
@@ -203,20 +206,23 @@ def _results(app: Any) -> Iterator[tuple[str, list[str]]]:
 
 
 def other_applications(app: Any) -> list[str]:
-    """Return a warning if the process has further applications, whose tasks do not go to flowctl."""
+    """Return a warning if the process has further applications whose tasks bypass flowctl."""
     others = [other for other in _state._get_active_apps() if other is not app]  # noqa: SLF001
     # Celery makes the application "default" itself.
     names = {str(other.main) for other in others if not uses_flowctl(other)} - {"default"}
     feature = "another application"
-    return [f"{feature} ({_some(sorted(names))}): {FEATURES[feature]}"] if names else []
+    return [f"{feature} ({_first_names(sorted(names))}): {FEATURES[feature]}"] if names else []
 
 
 def _code() -> Iterator[tuple[str, list[str]]]:
     """Yield what only the code of the project shows, with its files."""
-    found: dict[str, list[str]] = {feature: [] for feature in _IN_CODE}
+    files_by_feature: dict[str, list[str]] = {feature: [] for feature in _IN_CODE}
     for file in python_files():
         with suppress(OSError), open(file, "rb") as stream:
             code = stream.read()
-            for feature, pattern in _IN_CODE.items() if b"celery" in code.lower() else ():
-                found[feature] += [relpath(file)] if pattern.search(code) else []
-    yield from found.items()
+            if b"celery" not in code.lower():
+                continue
+            for feature, pattern in _IN_CODE.items():
+                if pattern.search(code):
+                    files_by_feature[feature].append(relpath(file))
+    yield from files_by_feature.items()

@@ -8,7 +8,10 @@ from typing import Any
 
 def has_handlers(signal: Any) -> bool:
     """Return whether the application or one of its libraries handles a signal."""
-    handlers = (item() if isinstance(item, weakref.ref) else item for _, item in signal.receivers)
+    handlers = (
+        receiver() if isinstance(receiver, weakref.ref) else receiver
+        for _, receiver in signal.receivers
+    )
     return any(handler and is_foreign(handler) for handler in handlers)
 
 

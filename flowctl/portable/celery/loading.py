@@ -7,7 +7,9 @@ from typing import Any
 
 
 def load(target: str, prepare: Callable[[Any], None] = lambda _app: None) -> Any:
-    """Return the application that `celery -A target` finds; `prepare` gets it before its tasks are imported.
+    """Return the application that `celery -A target` finds.
+
+    `prepare` gets it before its tasks are imported.
 
     Raises:
         LookupError: Celery is missing or too old, or the target is not an application.

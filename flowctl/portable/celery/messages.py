@@ -1,4 +1,4 @@
-"""The input of the call of a Celery task: its arguments by name, and the rest of Celery's message. Pure.
+"""The input of a Celery task's call: arguments by name, and the rest of the message. Pure.
 
 `add.delay(1, y=2)` becomes `{"x": 1, "y": 2, "$celery": {"task": "shop.add", "id": "…", "args":
 ["x"]}}`. Positional arguments without a known name are the list `*args`. The entry `$celery` has:
@@ -58,7 +58,7 @@ def pack_arguments(
     entry: dict[str, Any],
     key: str = CELERY,
 ) -> dict[str, Any]:
-    """Return the input of a call; `parameters` are the names of the task's positional ones, if known.
+    """Return the input of a call; `parameters` names the task's positional ones, if known.
 
     >>> pack_arguments([1, 2], {"z": 3}, ["x"], {})
     {'x': 1, '*args': [2], 'z': 3, '$celery': {'args': ['x']}}

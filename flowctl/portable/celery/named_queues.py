@@ -19,7 +19,9 @@ def named_queues() -> Iterator[str]:
     """Yield the names in the code below the working directory, and in Django's settings."""
     settings = getattr(sys.modules.get("django.conf"), "settings", None)
     settings = settings if settings and settings.configured else None
-    found = [getattr(settings, name) for name in dir(settings) if _QUEUE_SETTING.fullmatch(name)]
+    candidates = [
+        getattr(settings, name) for name in dir(settings) if _QUEUE_SETTING.fullmatch(name)
+    ]
     loaded = {
         names.get("__file__"): names
         for names in (getattr(module, "__dict__", {}) for module in [*sys.modules.values()])
@@ -27,8 +29,10 @@ def named_queues() -> Iterator[str]:
     for file in python_files():
         with suppress(OSError, SyntaxError, ValueError, RecursionError), open(file, "rb") as stream:
             if _MAY_SEND.search(code := stream.read()):
-                found += _queues_in(ast.parse(code), {"settings": settings, **loaded.get(file, {})})
-    return (queue for queue in found if queue and isinstance(queue, str))
+                candidates += _queues_in(
+                    ast.parse(code), {"settings": settings, **loaded.get(file, {})}
+                )
+    return (queue for queue in candidates if queue and isinstance(queue, str))
 
 
 def python_files() -> Iterator[str]:
@@ -46,13 +50,16 @@ def _queues_in(module: ast.Module, names: dict[str, Any]) -> Iterator[object]:
         if isinstance(statement, ast.Assign) and isinstance(statement.targets[0], ast.Name):
             names.setdefault(statement.targets[0].id, _value(statement.value, names))
     for call in ast.walk(module):
-        if isinstance(call, ast.Call):
-            function = getattr(call.func, "attr", None) or getattr(call.func, "id", "")
-            for keyword in call.keywords if _SENDING.fullmatch(str(function)) else ():
-                if keyword.arg == "queue":
-                    choices = keyword.value
-                    both = [choices.body, choices.orelse] if isinstance(choices, ast.IfExp) else []
-                    yield from (_value(node, names) for node in both or [choices])
+        if not isinstance(call, ast.Call):
+            continue
+        function = getattr(call.func, "attr", None) or getattr(call.func, "id", "")
+        if not _SENDING.fullmatch(str(function)):
+            continue
+        for keyword in call.keywords:
+            if keyword.arg == "queue":
+                choices = keyword.value
+                both = [choices.body, choices.orelse] if isinstance(choices, ast.IfExp) else []
+                yield from (_value(node, names) for node in both or [choices])
 
 
 def _value(node: ast.expr, names: dict[str, Any]) -> object:

@@ -23,7 +23,7 @@ _UUID = re.compile(r"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 
 @lru_cache(maxsize=4096)
 def name_of(text: str) -> str:
-    """Return the name of the network of an application, the processor of a queue or the socket of a task.
+    """Return the name of an application's network, a queue's processor or a task's socket.
 
     >>> name_of("shop.tasks.add"), name_of("high-priority"), name_of("2fa")
     ('shop-tasks-add', 'high-priority', 'x-2fa')
@@ -48,7 +48,9 @@ def socket_of(queue: str, task: str) -> str:
 
 
 def receiver_of(socket: str, sockets: Container[str]) -> str:
-    """Return the one of `sockets` that receives a task: its own, or that for other tasks; else an empty text.
+    """Return the one of `sockets` that receives a task; empty if there is none.
+
+    That is the socket of the task, or else the one for other tasks.
 
     >>> receiver_of("mail.shop-add", {"celery.shop-add", "mail.other-tasks"})
     'mail.other-tasks'
@@ -60,7 +62,9 @@ def receiver_of(socket: str, sockets: Container[str]) -> str:
 
 
 def call_id_of(task_id: object) -> str:
-    """Return the ID under which the state of a task is read: the digits of a UUID, or one derived from any other text.
+    """Return the ID under which the state of a task is read.
+
+    That is the digits of a UUID, or an ID derived from any other text.
 
     >>> call_id_of("d9078da5-9915-40a0-bfa1-392c7bde42ed")
     'd9078da5991540a0bfa1392c7bde42ed'
@@ -70,7 +74,9 @@ def call_id_of(task_id: object) -> str:
 
 
 def own_call_id(network: str, task_id: str) -> str:
-    """Return the ID that one call of a task may have; each network has its own for a text that is no UUID.
+    """Return the ID that one call of a task may have.
+
+    For a text that is no UUID, each network has a separate one.
 
     >>> own_call_id("shop", "daily") in (own_call_id("mail", "daily"), call_id_of("daily"))
     False

@@ -18,18 +18,24 @@ def uses_flowctl(app: Any) -> bool:
 
 def overriding_url(app: Any) -> str:
     """Return an error message if a URL replaces flowctl's transport; else an empty text."""
-    for setting in _URL_SETTINGS if uses_flowctl(app) else ():
+    if not uses_flowctl(app):
+        return ""
+    for setting in _URL_SETTINGS:
         if scheme := scheme_with_transport(getattr(app.conf, setting)):
             name = _written_name(app, setting)
             return (
-                f'{name} begins with "{scheme}://", which overrides broker_transport, so tasks go to '
+                f'{name} begins with "{scheme}://", which overrides broker_transport, '
+                "so tasks go to "
                 f"that broker instead of flowctl: remove {name}"
             )
     return ""
 
 
 def _written_name(app: Any, setting: str) -> str:
-    """Return the name of a setting as the user wrote it: a variable, or with the namespace of Django's settings."""
+    """Return the name of a setting as the user wrote it.
+
+    That may be a variable, or a name with the namespace of Django's settings.
+    """
     variable = f"CELERY_{setting.upper()}"
     if os.environ.get(variable):
         return variable
@@ -39,7 +45,9 @@ def _written_name(app: Any, setting: str) -> str:
 
 
 def scheme_with_transport(urls: Any) -> str:
-    """Return the scheme of the first URL if it has a plus sign: kombu then ignores the transport that it is given.
+    """Return the scheme of the first URL if it has a plus sign.
+
+    kombu then ignores the transport that it is given.
 
     >>> scheme_with_transport(["redis+socket:///run/redis"]), scheme_with_transport("amqp://a+b@c")
     ('redis+socket', '')
@@ -50,7 +58,7 @@ def scheme_with_transport(urls: Any) -> str:
 
 
 def watched(send: Callable[..., Any]) -> Callable[..., Any]:
-    """Wrap `send_task_message` of an application, so that it logs each task that it gives to another broker."""
+    """Wrap an application's `send_task_message` to log each task that goes to another broker."""
     if send.__module__ == __name__:
         return send
 

@@ -10,5 +10,8 @@ SHARING = ("thread", *GREEN)
 
 
 def pool_of(conf: Any) -> str:
-    """Return the kind of `worker_pool`, which is an alias, a path or a class: solo, prefork or one of `SHARING`."""
+    """Return the kind of `worker_pool`: solo, prefork or one of `SHARING`.
+
+    The setting is an alias, a path or a class.
+    """
     return next((kind for kind in ("solo", *SHARING) if kind in str(conf.worker_pool)), "prefork")

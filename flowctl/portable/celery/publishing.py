@@ -18,7 +18,8 @@ from flowctl.portable.tasks.durations import to_delay
 
 JSON = "application/json"
 _PROPERTIES = ("app_id", "message_id", "timestamp", "type", "user_id")
-_IDS, _TEXT = ("id", "root_id", "parent_id", "group"), (str, type(None))
+_IDS = ("id", "root_id", "parent_id", "group")
+_TEXT = (str, type(None))
 REDIS_OPTIONS = ("priority_steps", "queue_order_strategy")
 _SHORT = 4096
 """Characters of a body whose `argsrepr` is omitted if it follows from the arguments."""
@@ -57,7 +58,11 @@ def parameters_of(task: Any) -> tuple[str, ...]:
         parameters = inspect.signature(task.run).parameters.values()
     except (TypeError, ValueError, NameError):
         return ()
-    return tuple(item.name for item in parameters if item.kind <= item.POSITIONAL_OR_KEYWORD)
+    return tuple(
+        parameter.name
+        for parameter in parameters
+        if parameter.kind <= parameter.POSITIONAL_OR_KEYWORD
+    )
 
 
 def priority_in(app: Any, number: Any) -> str:
@@ -74,7 +79,7 @@ def time_of(text: str, app: Any) -> datetime:
 
 
 def to_protocol_2(message: dict[str, Any]) -> None:
-    """Decompress a message that this process has made, and convert it from protocol 1 if it is a task."""
+    """Decompress a message that this process has made; convert a task from protocol 1."""
     headers = message["headers"]
     if method := headers.pop("compression", None):
         message["body"] = compression.decompress(message["body"], method)
@@ -144,7 +149,10 @@ _decode = json.JSONDecoder(parse_constant=_refuse_constant).decode
 
 
 def _strict_json(body: str | bytes) -> Any:
-    """Return the value of a JSON text; None if a call would change it: NaN, half a surrogate, a reference."""
+    """Return the value of a JSON text; None if a call would change it.
+
+    It would change NaN, half a surrogate, or a reference.
+    """
     try:
         text = body if isinstance(body, str) else body.decode()
         value = _decode(text)

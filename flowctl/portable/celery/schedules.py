@@ -45,16 +45,17 @@ def add_schedules(app: Any, sockets_of: SocketsOf, add_entry: AddEntry) -> list[
             reasons.setdefault(reason, []).append(name)
         else:
             add_entry(entry, _keys_of(app, entry))
-    names = sorted(name for some in reasons.values() for name in some)
+    names = sorted(name for entry_names in reasons.values() for name in entry_names)
     every = beat.check_interval(app, [entries[name] for name in names])
     if names:
         sockets_of(beat.PROCESSOR)[beat.SOCKET] = _beat_socket(every, names)
     return [
         Harmless(
-            f"beat_schedule {', '.join(some)} ({reason}): sent by the application's code in {place}, "
+            f"beat_schedule {', '.join(entry_names)} ({reason}): "
+            f"sent by the application's code in {place}, "
             f"up to {every:g} s late, and not listed as schedules"
         )
-        for reason, some in reasons.items()
+        for reason, entry_names in reasons.items()
     ]
 
 
@@ -121,7 +122,7 @@ def _keys_of(app: Any, entry: Any) -> dict[str, Any]:
 
 
 def times_of(times: Any) -> dict[str, Any] | None:
-    """Return the keys of a socket for a schedule of Celery; None if only its code knows the times."""
+    """Return the keys of a socket for a Celery schedule; None if only its code knows the times."""
     if type(times) is schedule and not (times.relative or times.nowfun) and times.seconds > 0:
         return {"every": times.seconds}
     if type(times) is not crontab or times.nowfun:
@@ -139,7 +140,10 @@ def _cron(times: Any) -> str:
     day = _field(times.day_of_month, 1, 31)
     month = _field(times.month_of_year, 1, 12)
     weekday = _field(times.day_of_week, 0, 6, False)
-    weekday = "*" if weekday == "0-6" else weekday if day == "*" else f"+{weekday}"
+    if weekday == "0-6":
+        weekday = "*"
+    elif day != "*":
+        weekday = f"+{weekday}"
     return f"{minute} {hour} {day} {month} {weekday}"
 
 

@@ -57,12 +57,16 @@ def exception_of(kind: str, message: str) -> Any:
 
 
 class _Pace:
-    """When to read again: after a fifth of the time since the last news, so short tasks are not delayed."""
+    """When to read again: after a fifth of the time since the last change of a state.
+
+    So short tasks are not delayed.
+    """
 
     def __init__(self, timeout: float | None, interval: float) -> None:
         self.now = self.changed = time.monotonic()
         self._end = self.now + timeout if timeout else float("inf")
-        self._interval, self._due = interval, self.now + max(interval, _LONGEST_PAUSE)
+        self._interval = interval
+        self._due = self.now + max(interval, _LONGEST_PAUSE)
 
     def begin_round(self) -> bool:
         """Return whether the interval or the timeout has passed."""
@@ -117,9 +121,14 @@ class RecordBackend(BaseBackend):  # type: ignore[misc]
     # States
 
     def _store_result(
-        self, task_id: str, result: Any, state: str, traceback: Any = None, request: Any = None,
+        self,
+        task_id: str,
+        result: Any,
+        state: str,
+        traceback: Any = None,
+        request: Any = None,
         **_options: Any,
-    ) -> None:  # fmt: skip
+    ) -> None:
         self._store_meta(task_id, state, self._get_result_meta(result, state, traceback, request))
 
     def _store_meta(self, task_id: str, state: str, meta: Meta) -> None:
@@ -128,7 +137,7 @@ class RecordBackend(BaseBackend):  # type: ignore[misc]
         self.write(self.entry(call_id_of(task_id), state, meta))
 
     def _replaces_outcome(self, _task_id: str, state: str) -> bool:
-        """Return whether a state that is stored now prevails over an earlier outcome of the task's own call."""
+        """Return whether a state stored now prevails over an earlier outcome of the task's call."""
         return state in states.READY_STATES
 
     def _forget(self, task_id: str) -> None:
@@ -142,8 +151,8 @@ class RecordBackend(BaseBackend):  # type: ignore[misc]
     def _metas(self, task_ids: Iterable[str]) -> dict[str, Meta]:
         """Return the states of those tasks that are not pending."""
         ids = {call_id_of(task_id): task_id for task_id in task_ids}
-        found = ((ids[record.id], self._meta(record)) for record in self.read(list(ids)))
-        return {task_id: {**meta, "task_id": task_id} for task_id, meta in found if meta}
+        metas = ((ids[record.id], self._meta(record)) for record in self.read(list(ids)))
+        return {task_id: {**meta, "task_id": task_id} for task_id, meta in metas if meta}
 
     def _meta(self, record: TaskRecord) -> Meta | None:
         if record.state == FORGOTTEN:
@@ -202,10 +211,15 @@ class RecordBackend(BaseBackend):  # type: ignore[misc]
         yield from ((g.id, g.results) for g in result.results if isinstance(g, ResultSet))
 
     def get_many(
-        self, task_ids: Iterable[str], timeout: float | None = None, interval: float | None = None,
-        on_message: Callable[[Meta], object] | None = None, on_interval: Any = None,
-        max_iterations: int | None = None, **_options: Any,
-    ) -> Iterator[tuple[str, Meta]]:  # fmt: skip
+        self,
+        task_ids: Iterable[str],
+        timeout: float | None = None,
+        interval: float | None = None,
+        on_message: Callable[[Meta], object] | None = None,
+        on_interval: Any = None,
+        max_iterations: int | None = None,
+        **_options: Any,
+    ) -> Iterator[tuple[str, Meta]]:
         """Yield the states of tasks as they become ready; `on_message` also gets the others."""
         waiting: dict[str, object] = dict.fromkeys(task_ids)
         pace = _Pace(timeout, interval or 0.5)
@@ -237,8 +251,8 @@ class RecordBackend(BaseBackend):  # type: ignore[misc]
                 meta = metas[task_id]
                 if meta["status"] in states.READY_STATES:
                     del waiting[task_id]
-                elif waiting[task_id] != (seen := (meta["status"], repr(meta["result"]))):
-                    waiting[task_id] = seen
+                elif waiting[task_id] != (state := (meta["status"], repr(meta["result"]))):
+                    waiting[task_id] = state
                 else:
                     continue
                 has_news = True

@@ -1,4 +1,4 @@
-"""What each setting and feature of Celery does in flowctl: the tables of `plan` and of the reference. Pure.
+"""What each Celery setting and feature does in flowctl, for `plan` and the reference. Pure.
 
 Each key is a list of names, in which `*` stands for any text; the first match counts. Each value is
 the effect here with what to do, or `SAME`. An effect counts as dangerous unless it is marked as
@@ -47,7 +47,8 @@ SETTINGS = {
     "task_annotations task_eager_propagates task_store_eager_result task_routes task_queues "
     "task_default_queue task_default_exchange task_default_exchange_type task_default_routing_key "
     "task_create_missing_queues task_default_rate_limit task_inherit_parent_priority "
-    "task_ignore_result task_store_errors_even_if_ignored task_track_started task_serializer task_protocol "
+    "task_ignore_result task_store_errors_even_if_ignored task_track_started "
+    "task_serializer task_protocol "
     "task_remote_tracebacks task_soft_time_limit task_time_limit task_repr_maxlevels "
     "task_allow_error_cb_on_chord_header task_publish_retry task_publish_retry_policy": SAME,
     "task_default_priority task_queue_max_priority": (
@@ -65,7 +66,8 @@ SETTINGS = {
     "task_send_sent_event worker_send_task_events event_*": Harmless(_EVENTS),
     "broker_pool_limit broker_pool_acquire_timeout": SAME,
     "broker_transport_options": Harmless(
-        "only `network` has an effect, and `priority_steps` or `queue_order_strategy`, with which low "
+        "only `network` has an effect, and `priority_steps` or `queue_order_strategy`, "
+        "with which low "
         "numbers come first as in Redis; remove the other options"
     ),
     "broker_*": Harmless(
@@ -81,31 +83,39 @@ SETTINGS = {
         "a crontab that is over 30 s late is skipped, whatever the deadline; "
         "set `catchup: once` of its socket to run it"
     ),
-    "beat_schedule_filename beat_sync_every beat_enable_remote_control beat_remote_control_*": Harmless(
-        "no effect: flowctl's scheduler keeps the last runs in its database; remove it"
-    ),
+    (
+        "beat_schedule_filename beat_sync_every beat_enable_remote_control beat_remote_control_*"
+    ): Harmless("no effect: flowctl's scheduler keeps the last runs in its database; remove it"),
     "worker_concurrency worker_disable_rate_limits worker_hijack_root_logger "
     "worker_log_format worker_log_datefmt worker_task_log_*": SAME,
     "worker_pool": Harmless(
-        "executors replace the pool; with threads, gevent or eventlet, each runs worker_concurrency "
+        "executors replace the pool; with threads, gevent or eventlet, "
+        "each runs worker_concurrency "
         "tasks at once: in greenlets if the application patches itself, else in threads"
     ),
     "worker_autoscaler": Harmless("no effect; set `scale` of the processors"),
     "worker_max_tasks_per_child worker_max_memory_per_child": Harmless(
-        "executors are replaced as in Celery, but each new one imports the application, which takes "
+        "executors are replaced as in Celery, but each new one imports the application, "
+        "which takes "
         "longer than a fork"
     ),
     "worker_prefetch_multiplier worker_disable_prefetch worker_eta_task_limit "
     "worker_enable_prefetch_count_reduction": Harmless(
-        "no effect: workers prefetch by the duration of the calls, and delayed calls wait in the database"
+        "no effect: workers prefetch by the duration of the calls, "
+        "and delayed calls wait in the database"
     ),
     "worker_soft_shutdown_timeout worker_enable_soft_shutdown_on_idle": Harmless(
         "no effect: a stopping worker finishes its calls; limit that with `agentd --drain-timeout`"
     ),
-    "worker_deduplicate_successful_tasks worker_cancel_long_running_tasks_on_connection_loss": Harmless(
-        "no effect: a call that has ended is never run again, and a running one continues; remove it"
+    (
+        "worker_deduplicate_successful_tasks worker_cancel_long_running_tasks_on_connection_loss"
+    ): Harmless(
+        "no effect: a call that has ended is never run again, and a running one continues; "
+        "remove it"
     ),
-    "worker_direct": "no effect: workers have no queues; route to a queue, and set `host` of its processor",
+    "worker_direct": (
+        "no effect: workers have no queues; route to a queue, and set `host` of its processor"
+    ),
     "worker_state_db": Harmless(
         "no effect: revocations are stored in flowctl's database; remove it"
     ),
@@ -124,13 +134,18 @@ TASK_OPTIONS = {
     "acks_on_failure_or_timeout acks_on_failure acks_on_timeout": _FAILED,
     "reject_on_worker_lost retry_on_worker_lost": _KILLED,
     "rate_limit": (
-        "it counts for each worker of the task's processor, and not for calls that are sent to another "
+        "it counts for each worker of the task's processor, "
+        "and not for calls that are sent to another "
         "queue; set `rate` of the socket for a limit over all hosts"
     ),
     "priority": SETTINGS["task_default_priority task_queue_max_priority"],
     "compression": _COMPRESSED,
-    "Request": f"{_NO_WORKER}; move the code of the class into on_failure and after_return of the task",
-    "Strategy": f"{_NO_WORKER}, so each message is one call; for celery-batches, use `batch` of a socket",
+    "Request": (
+        f"{_NO_WORKER}; move the code of the class into on_failure and after_return of the task"
+    ),
+    "Strategy": (
+        f"{_NO_WORKER}, so each message is one call; for celery-batches, use `batch` of a socket"
+    ),
 }
 
 SIGNALS = {
@@ -138,8 +153,12 @@ SIGNALS = {
     "task_retry task_failure task_internal_error import_modules user_preload_options "
     "task_revoked task_unknown setup_logging after_setup_logger after_setup_task_logger "
     "worker_process_init worker_process_shutdown": SAME,
-    "celeryd_init celeryd_after_setup worker_init worker_ready worker_shutting_down worker_shutdown": (
-        "sent in each executor, not once for a worker, and the handler cannot send tasks; make it safe to repeat"
+    (
+        "celeryd_init celeryd_after_setup worker_init worker_ready worker_shutting_down "
+        "worker_shutdown"
+    ): (
+        "sent in each executor, not once for a worker, and the handler cannot send tasks; "
+        "make it safe to repeat"
     ),
     "task_received": Harmless(
         "sent right before a task starts, not when a delayed one is published; nothing to do"
@@ -153,22 +172,30 @@ SIGNALS = {
 WITHOUT_DJANGO_TASKS = "django.tasks"
 """The feature whose warning does not apply to a network that has these tasks too."""
 FEATURES = {
-    "bootsteps": f"{_NO_WORKER}; start and stop such code in worker_process_init and worker_process_shutdown",
+    "bootsteps": (
+        f"{_NO_WORKER}; start and stop such code in worker_process_init and worker_process_shutdown"
+    ),
     "remote control commands": "they cannot be called; make them tasks",
     "control and inspect": (
-        "revoke, purge, ping, active, active_queues, query_task, registered and stats work, and other "
+        "revoke, purge, ping, active, active_queues, query_task, registered and stats work, "
+        "and other "
         "commands raise an error; use `flowctl status`, `ls` and `scale`"
     ),
     "revoke or purge in tasks": (
-        "purge raises RuntimeError, and so does revoke if the agent has an account; do it in a sender"
+        "purge raises RuntimeError, and so does revoke if the agent has an account; "
+        "do it in a sender"
     ),
     "sends in worker signals": (
-        "they raise RuntimeError, which Celery only logs; send from a schedule, or after `flowctl apply`"
+        "they raise RuntimeError, which Celery only logs; send from a schedule, "
+        "or after `flowctl apply`"
     ),
     "event receivers": _EVENTS,
-    "broadcast queues": "sending to one raises ValueError, as a task runs once; send it to a queue for each host",
+    "broadcast queues": (
+        "sending to one raises ValueError, as a task runs once; send it to a queue for each host"
+    ),
     "exchanges": (
-        "sending raises ValueError unless exactly one queue is bound to the routing key; send the task to each queue"
+        "sending raises ValueError unless exactly one queue is bound to the routing key; "
+        "send the task to each queue"
     ),
     "queue arguments": "no effect; set `queue` of the sockets for lengths and lifetimes",
     "another result backend": (
@@ -176,7 +203,8 @@ FEATURES = {
         'set result_backend = "flowctl://", unless the application reads that backend itself'
     ),
     "django-celery-results": (
-        'no rows of TaskResult are written; if pages or code read them, keep result_backend = "django-db"'
+        "no rows of TaskResult are written; if pages or code read them, "
+        'keep result_backend = "django-db"'
     ),
     "extended results of pickled tasks": (
         "a task fails with EncodeError if result_serializer cannot encode its arguments; "
@@ -184,7 +212,8 @@ FEATURES = {
     ),
     "rpc results": 'replies need Celery\'s broker; set result_backend = "flowctl://"',
     "another transport": (
-        'senders with these settings do not reach flowctl; set broker_transport = "flowctl.celery:Transport"'
+        "senders with these settings do not reach flowctl; "
+        'set broker_transport = "flowctl.celery:Transport"'
     ),
     "another application": (
         "its tasks go to its own broker, where flowctl does not run them; "
@@ -205,14 +234,18 @@ FEATURES = {
         "it keeps its entries in the old broker; keep that Redis, and name it in redbeat_redis_url"
     ),
     "subclass of PersistentScheduler": (
-        "its methods are not called, and only beat_schedule runs; derive it from celery.beat.Scheduler"
+        "its methods are not called, and only beat_schedule runs; "
+        "derive it from celery.beat.Scheduler"
     ),
     WITHOUT_DJANGO_TASKS: (
         "they and Celery's tasks can send each other only within one network; "
         "give both --celery and --django, or name both in one recipe"
     ),
 }
-UNKNOWN = "unknown to this version of flowctl; it has no effect if only Celery's worker or broker reads it"
+UNKNOWN = (
+    "unknown to this version of flowctl; "
+    "it has no effect if only Celery's worker or broker reads it"
+)
 
 
 def effect_of(name: str, table: Mapping[str, str]) -> str:

@@ -11,7 +11,8 @@ comes from them.
     >>> days.load({"open": [31]})
     Traceback (most recent call last):
         ...
-    flowctl.portable.converters.scalar_types.Mismatch: ['open'][0]: expected a date such as "2030-01-31", got int 31
+    flowctl.portable.converters.scalar_types.Mismatch: ['open'][0]: \
+expected a date such as "2030-01-31", got int 31
 """
 
 from __future__ import annotations
@@ -96,10 +97,12 @@ class _Compiler:
         compiled = [self.compile(part, variables) for part in (parts[:1] if is_open else parts)]
         key = (origin, is_open, *compiled)
         if key not in self._known:
-            made: list[Converter] = []
-            self._known[key] = _later(getattr(origin, "__name__", ""), made)
-            made.append(_list(tuple, *compiled) if is_open else self._generic(hint, compiled))
-            self._known[key] = made[0]
+            compiled_later: list[Converter] = []
+            self._known[key] = _later(getattr(origin, "__name__", ""), compiled_later)
+            compiled_later.append(
+                _list(tuple, *compiled) if is_open else self._generic(hint, compiled)
+            )
+            self._known[key] = compiled_later[0]
         return self._known[key]
 
     def _generic(self, hint: Any, parts: list[Converter]) -> Converter:
@@ -118,8 +121,8 @@ class _Compiler:
         return self._by_name(type(None) if origin is None else origin, hint, parts)
 
     def _by_name(self, cls: Any, hint: Any, parts: list[Converter]) -> Converter:
-        if isinstance(cls, type) and (found := scalar(cls)):
-            return found
+        if isinstance(cls, type) and (of_scalar := scalar(cls)):
+            return of_scalar
         if kind := _format_of(cls):
             return _unchanged(kind)
         name = getattr(cls, "__name__", repr(cls))
@@ -133,7 +136,7 @@ class _Compiler:
         return inner._replace(name=name, schema=defined(title, inner.schema))
 
     def _field(self, cls: Any, variables: dict[Any, Converter], name: str, hint: Any) -> Converter:
-        """Return the converter of a field, with the type variables of the class that declares it."""
+        """Return the converter of a field, with the type variables of its declaring class."""
         for base in vars(cls).get("__orig_bases__", getattr(cls, "__bases__", ())):
             origin = typing.get_origin(base) or base
             if _inherits(cls, origin, name):
@@ -168,12 +171,13 @@ def _unchanged(kind: str) -> Converter:
     return Converter(kind.rpartition(".")[2], check, check, lambda _: {"description": kind})
 
 
-def _later(name: str, made: list[Converter]) -> Converter:
+def _later(name: str, compiled_later: list[Converter]) -> Converter:
+    """Return a converter that delegates to the one which is added to the list later."""
     return Converter(
         name,
-        lambda value: made[0].dump(value),
-        lambda value: made[0].load(value),
-        lambda definitions: made[0].schema(definitions),
+        lambda value: compiled_later[0].dump(value),
+        lambda value: compiled_later[0].load(value),
+        lambda definitions: compiled_later[0].schema(definitions),
     )
 
 
@@ -185,8 +189,8 @@ def _plain(value: Any) -> Any:
         return _OBJECT.dump(value)
     if isinstance(value, (list, tuple)):
         return _items(_plain, value)
-    for cls in () if isinstance(value, enum.Enum) else (float, str, int):
-        if isinstance(value, cls):
+    for cls in (float, str, int):
+        if isinstance(value, cls) and not isinstance(value, enum.Enum):
             return typing.cast("Converter", scalar(cls)).dump(value)
     if is_numpy_number(value):
         return _plain(value.item())
@@ -196,13 +200,13 @@ def _plain(value: Any) -> Any:
 
 
 def _items(convert: Callable[[Any], Any], values: Any) -> list[Any]:
-    found: list[Any] = []
+    converted: list[Any] = []
     try:
         for value in values:
-            found.append(convert(value))  # noqa: PERF401 - its length is the place of an error
+            converted.append(convert(value))  # noqa: PERF401 - its length is the place of an error
     except Mismatch as error:
-        raise error.inside(f"[{len(found)}]") from None
-    return found
+        raise error.inside(f"[{len(converted)}]") from None
+    return converted
 
 
 def _list(cls: type, item: Converter) -> Converter:
@@ -212,18 +216,18 @@ def _list(cls: type, item: Converter) -> Converter:
     def dump(value: Any) -> list[Any]:
         if type(value) is not cls and not _has_items(value):
             raise expected(name, value)
-        found = _items(item.dump, value)
+        converted = _items(item.dump, value)
         if is_set:
             with suppress(TypeError):  # equal sets give equal JSON
-                return sorted(found)
-        return found
+                return sorted(converted)
+        return converted
 
     def load(value: Any) -> Any:
         if type(value) is not list:
             raise expected(name, value)
-        found = _items(item.load, value)
+        converted = _items(item.load, value)
         try:
-            return found if cls is list else cls(found)
+            return converted if cls is list else cls(converted)
         except TypeError as error:
             raise Mismatch(f"expected {name}: {error}") from None
 
@@ -236,7 +240,7 @@ def list_of(item: Converter) -> Converter:
 
 
 def _has_items(value: Any) -> bool:
-    """Return whether a value consists of what a loop over it yields, unlike a text, a mapping or a table."""
+    """Return whether a value consists of what iterating it yields, unlike text, dict or table."""
     is_single = isinstance(value, (str, bytes, bytearray, abc.Mapping)) or hasattr(value, "columns")
     return isinstance(value, abc.Collection) and not is_single
 
@@ -281,15 +285,16 @@ def _mapping(cls: Any, keys: Converter, values: Converter) -> Converter:
             raise Mismatch(f'the key "{UNSET}" is reserved for flowctl, and would not arrive')
         if type(value) not in (dict, arriving) and isinstance(value, dict):
             warn_sender(
-                f"this {type(value).__name__} arrives as {arriving.__name__}; convert it before you send it"
+                f"this {type(value).__name__} arrives as {arriving.__name__}; "
+                "convert it before you send it"
             )
         return written
 
     def load(value: Any) -> Any:
         if type(value) is dict and UNSET in value:
             value = {key: item for key, item in value.items() if key != UNSET}
-        found = _members(name, value, load_key, values.load)
-        return found if arriving is dict else arriving(found)
+        loaded = _members(name, value, load_key, values.load)
+        return loaded if arriving is dict else arriving(loaded)
 
     return Converter(
         name,
@@ -304,14 +309,14 @@ def _members(
 ) -> dict[Any, Any]:
     if type(value) is not dict and not isinstance(value, abc.Mapping):
         raise expected(name, value)
-    found = {}
+    converted = {}
     key = None
     try:
         for key, item in value.items():
-            found[by_key(key)] = by_value(item)
+            converted[by_key(key)] = by_value(item)
     except Mismatch as error:
         raise error.inside(f"[{key!r}]") from None
-    return found
+    return converted
 
 
 def _dump_key(keys: Converter, key: Any) -> Any:
@@ -343,15 +348,20 @@ def _union(members: list[Converter]) -> Converter:
     members = sorted(members, key=lambda member: member is ANY)
     name = " | ".join(member.name for member in members)
     exact = {
-        cls: [member] for cls, word in _EXACT.items() for member in members if member.name == word
+        cls: [member]
+        for cls, class_name in _EXACT.items()
+        for member in members
+        if member.name == class_name
     }
     others = [member for member in members if member.name != "None"] or members
     classes = [member.name.partition("[")[0] for member in others]
     # A value is written by the member for its own class, although a base class or a set would take
     # it.
     writers = {
-        word: [member for _, member in sorted(zip(classes, others), key=lambda c: c[0] != word)]
-        for word in classes
+        class_name: [
+            member for _, member in sorted(zip(classes, others), key=lambda c: c[0] != class_name)
+        ]
+        for class_name in classes
     }
 
     def load(value: Any) -> Any:
@@ -362,13 +372,13 @@ def _union(members: list[Converter]) -> Converter:
 
     def dump(value: Any) -> Any:
         candidates = exact.get(type(value)) or writers.get(type(value).__name__, others)
-        member, found = _first(name, candidates, "dump", value)
-        readers = exact.get(type(found), others)
+        member, written = _first(name, candidates, "dump", value)
+        readers = exact.get(type(written), others)
         if member is not readers[0]:
-            taker, taken = _first(name, readers, "load", found)
+            taker, taken = _first(name, readers, "load", written)
             if taker is not member:
-                _check_substitute(member, taker, value, found, taken)
-        return found
+                _check_substitute(member, taker, value, written, taken)
+        return written
 
     def schema(definitions: dict[str, Any]) -> dict[str, Any]:
         return {"anyOf": [member.schema(definitions) for member in members]}
@@ -391,7 +401,7 @@ def _first(
 
 
 def _by_fit(members: list[Converter], value: Any) -> list[Converter]:
-    """Return the member of a union that ignores the least of a value; all members if none reads it."""
+    """Return the member of a union that ignores the least of a value; all if none reads it."""
     losses = {}
     for member in members:
         with unknown_fields.ignoring() as sizes, suppress(Mismatch):

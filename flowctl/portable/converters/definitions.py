@@ -23,11 +23,11 @@ def defined(name: str, inner: Schema) -> Schema:
             title = titles[id(definitions)] = _free_name(name, definitions)
             definitions[title] = {}
             try:
-                found = inner(definitions)
+                definition = inner(definitions)
             finally:
                 del titles[id(definitions)]
-            definitions[title] = found
-            if title != plain_title and definitions[plain_title] == found:
+            definitions[title] = definition
+            if title != plain_title and definitions[plain_title] == definition:
                 del definitions[title]
                 title = plain_title
         return {"$ref": f"#/$defs/{title}"}
@@ -37,12 +37,12 @@ def defined(name: str, inner: Schema) -> Schema:
 
 def merge_definitions(schema: dict[str, Any], definitions: dict[str, Any]) -> dict[str, Any]:
     """Move the definitions of a schema to those of the whole, and return the rest."""
-    own = {**schema.pop("$defs", {}), **schema.pop("definitions", {})}
+    local = {**schema.pop("$defs", {}), **schema.pop("definitions", {})}
     names = {
         name: name if definitions.get(name) == part else _free_name(name, definitions)
-        for name, part in own.items()
+        for name, part in local.items()
     }
-    text = json.dumps([schema, {names[name]: part for name, part in own.items()}])
+    text = json.dumps([schema, {names[name]: part for name, part in local.items()}])
     rest, moved = json.loads(_REFERENCE.sub(lambda m: f'"#/$defs/{names.get(m[1], m[1])}"', text))
     rest = inline_root(rest, moved)
     definitions.update(moved)
@@ -50,7 +50,7 @@ def merge_definitions(schema: dict[str, Any], definitions: dict[str, Any]) -> di
 
 
 def inline_root(schema: dict[str, Any], definitions: dict[str, Any]) -> dict[str, Any]:
-    """Replace a schema that is a reference by its definition, unless others refer to that as well."""
+    """Replace a schema that is a reference by its definition, unless others refer to that."""
     root = schema.get("$ref", "").rpartition("/")[2]
     is_only_use = root in definitions and f'/{root}"' not in json.dumps(definitions)
     return definitions.pop(root) if is_only_use else schema
@@ -58,6 +58,6 @@ def inline_root(schema: dict[str, Any], definitions: dict[str, Any]) -> dict[str
 
 def _free_name(name: str, definitions: Collection[str]) -> str:
     """Return a name for a definition, with a number if it is in use."""
-    word = re.sub(r"\W+", "_", name).strip("_")
-    numbered = (f"{word}{number}" for number in range(2, len(definitions) + 2))
-    return next(found for found in (word, *numbered) if found not in definitions)
+    base = re.sub(r"\W+", "_", name).strip("_")
+    numbered = (f"{base}{number}" for number in range(2, len(definitions) + 2))
+    return next(candidate for candidate in (base, *numbered) if candidate not in definitions)

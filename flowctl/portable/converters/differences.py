@@ -53,8 +53,8 @@ def model_fields(cls: type) -> dict[str, Any]:
 @_cached
 def field_names(cls: type) -> tuple[str, ...]:
     """Return the names of the fields of a dataclass, or of a model of pydantic or msgspec."""
-    own = getattr(cls, "__dataclass_fields__", ()) or getattr(cls, "__struct_fields__", ())
-    return (*own, *model_fields(cls))
+    declared = getattr(cls, "__dataclass_fields__", ()) or getattr(cls, "__struct_fields__", ())
+    return (*declared, *model_fields(cls))
 
 
 def fields_set(model: Any) -> set[str]:
@@ -71,29 +71,36 @@ def differences(sent: Any, arrived: Any, path: str = "", field: Any = None) -> I
     if sent is arrived or (is_equal(sent, arrived) and not _may_ignore_fields(sent)):
         return
     sent, arrived = _paired(sent, arrived)
-    own = _parts(sent)
-    theirs = _parts(arrived)
+    sent_parts = _parts(sent)
+    arrived_parts = _parts(arrived)
     are_sequences = isinstance(sent, SEQUENCES) and isinstance(arrived, SEQUENCES)
     are_alike = are_sequences or isinstance(sent, type(arrived))
-    if own is None or theirs is None or not are_alike or own.keys() != theirs.keys():
+    if (
+        sent_parts is None
+        or arrived_parts is None
+        or not are_alike
+        or sent_parts.keys() != arrived_parts.keys()
+    ):
         yield Difference(path, sent, arrived, field)
         return
     if type(sent) is not type(arrived) and field_names(type(arrived)):
         yield Difference(path, sent, arrived, field)
     fields = model_fields(type(sent))
-    for step, part in own.items():
+    for step, part in sent_parts.items():
         name = step[1:]
-        for found in differences(part, theirs[step], path + step, fields.get(name, field)):
+        for difference in differences(
+            part, arrived_parts[step], path + step, fields.get(name, field)
+        ):
             if is_table(type(sent)):
-                yield found._replace(is_in_table=True)
+                yield difference._replace(is_in_table=True)
             elif name in fields and name not in fields_set(sent):
-                yield found._replace(is_default=True)
+                yield difference._replace(is_default=True)
             else:
-                yield found
+                yield difference
 
 
 def _paired(sent: Any, arrived: Any) -> tuple[Any, Any]:
-    """Return dictionaries with equal keys, or equal sets, in a form in which their parts have the same paths."""
+    """Return dictionaries with equal keys, or equal sets, so that their parts have equal paths."""
     if isinstance(sent, dict) and isinstance(arrived, dict) and sent.keys() == arrived.keys():
         return sent, {key: arrived[key] for key in sent}
     if isinstance(sent, _SETS) and isinstance(arrived, _SETS) and sent == arrived:
@@ -121,7 +128,7 @@ def _has_parts(cls: type) -> bool:
 
 @_cached
 def _has_own_equality(cls: type) -> bool:
-    """Return whether a class with fields is compared by other code than its library's, or by only some fields."""
+    """Return whether a class with fields has a custom `==`, or compares only some fields."""
     if not field_names(cls):
         return False
     if not all(field.compare for field in getattr(cls, "__dataclass_fields__", {}).values()):
@@ -136,26 +143,26 @@ def unequal_pairs(sent: Any, arrived: Any) -> Iterator[tuple[Any, Any]]:
     if is_equal(sent, arrived):
         return
     yield sent, arrived
-    own, theirs = (_parts(value) or {} for value in _paired(sent, arrived))
-    for step in own.keys() & theirs.keys():
-        yield from unequal_pairs(own[step], theirs[step])
+    sent_parts, arrived_parts = (_parts(value) or {} for value in _paired(sent, arrived))
+    for step in sent_parts.keys() & arrived_parts.keys():
+        yield from unequal_pairs(sent_parts[step], arrived_parts[step])
 
 
 def objects(value: Any) -> Iterator[tuple[str, Any]]:
-    """Yield a value and all its parts with their paths; the parts of one that occurs again are skipped."""
+    """Yield a value and all its parts with their paths; a repeated one is not entered again."""
     waiting = [("", value)]
-    seen = set()
+    visited = set()
     while waiting:
         path, part = waiting.pop()
         yield path, part
         inner = _parts(part)
-        if inner is not None and id(part) not in seen:
-            seen.add(id(part))
+        if inner is not None and id(part) not in visited:
+            visited.add(id(part))
             waiting += [(path + step, item) for step, item in inner.items()]
 
 
 def is_equal(sent: Any, arrived: Any) -> bool:
-    """Return whether values are equal; those of one class that cannot be compared count as equal."""
+    """Return whether values are equal; incomparable ones of one class count as equal."""
     if isinstance(sent, datetime) and isinstance(arrived, datetime) and sent != arrived:
         # In a repeated hour, times of different zones are never equal.
         are_aware = sent.tzinfo is not None and arrived.tzinfo is not None
@@ -177,7 +184,7 @@ def is_equal(sent: Any, arrived: Any) -> bool:
 
 
 def _have_same_cells(sent: Any, arrived: Any) -> bool:
-    """Return whether arrays or tables are equal, apart from rounding; those that cannot be compared are."""
+    """Return whether arrays or tables are equal apart from rounding, or cannot be compared."""
     try:
         if not hasattr(sent, "equals"):
             return _are_equal_arrays(sent, arrived)
@@ -187,7 +194,7 @@ def _have_same_cells(sent: Any, arrived: Any) -> bool:
 
 
 def _are_rounded(sent: Any, arrived: Any) -> bool:
-    """Return whether unequal tables or columns differ only by the rounding of floats, or by having NaN."""
+    """Return whether unequal tables or columns differ only by rounding, or by having NaN."""
     if not hasattr(sent, "iloc"):
         return _are_rounded_in_arrow(sent, arrived)
     if not all(a.equals(b) for a, b in zip(sent.axes, arrived.axes)):
@@ -198,7 +205,9 @@ def _are_rounded(sent: Any, arrived: Any) -> bool:
     if not sent.dtype.kind == arrived.dtype.kind == "f":
         return False
     kind = f"f{sent.dtype.itemsize}"
-    return _are_equal_arrays(*(own.to_numpy(kind, na_value=math.nan) for own in (sent, arrived)))
+    return _are_equal_arrays(
+        *(column.to_numpy(kind, na_value=math.nan) for column in (sent, arrived))
+    )
 
 
 def _are_rounded_in_arrow(sent: Any, arrived: Any) -> bool:
@@ -214,23 +223,23 @@ def _are_rounded_in_arrow(sent: Any, arrived: Any) -> bool:
     return all(map(_are_close_columns, sent.columns, arrived.columns))
 
 
-def _are_close_columns(own: Any, theirs: Any) -> bool:
-    if own.equals(theirs):
+def _are_close_columns(sent: Any, arrived: Any) -> bool:
+    if sent.equals(arrived):
         return True
-    if not own.is_null().equals(theirs.is_null()):
+    if not sent.is_null().equals(arrived.is_null()):
         return False
-    is_polars = hasattr(own, "dtype")
-    kind = str(own.dtype if is_polars else own.type).lower()
+    is_polars = hasattr(sent, "dtype")
+    kind = str(sent.dtype if is_polars else sent.type).lower()
     if kind.startswith(("float", "double", "halffloat")):
-        return _are_equal_arrays(own.__array__(), theirs.__array__())
+        return _are_equal_arrays(sent.__array__(), arrived.__array__())
     if is_polars:
-        return not is_changed(own.to_list(), theirs.to_list())
-    return not is_changed(own.to_pylist(), theirs.to_pylist())
+        return not is_changed(sent.to_list(), arrived.to_list())
+    return not is_changed(sent.to_pylist(), arrived.to_pylist())
 
 
-def is_changed(own: Any, theirs: Any) -> bool:
+def is_changed(sent: Any, arrived: Any) -> bool:
     """Return whether values differ by more than the rounding of a repeated computation."""
-    pairs = ((difference.sent, difference.arrived) for difference in differences(own, theirs))
+    pairs = ((difference.sent, difference.arrived) for difference in differences(sent, arrived))
     return not all(
         isinstance(one, float)
         and isinstance(other, float)
@@ -239,17 +248,17 @@ def is_changed(own: Any, theirs: Any) -> bool:
     )
 
 
-def _are_equal_arrays(own: Any, theirs: Any) -> bool:
+def _are_equal_arrays(sent: Any, arrived: Any) -> bool:
     numpy = import_module("numpy")
-    if own.shape != theirs.shape or own.dtype.names != theirs.dtype.names:
+    if sent.shape != arrived.shape or sent.dtype.names != arrived.dtype.names:
         return False
-    if own.dtype.names:
-        return all(_are_equal_arrays(own[name], theirs[name]) for name in own.dtype.names)
-    if own.dtype.kind not in "fc":
-        return bool(numpy.array_equal(own, theirs, equal_nan=own.dtype.kind in "mM"))
-    largest = numpy.abs(own[numpy.isfinite(own)]).max(initial=0)
-    rounding = _ROUNDINGS * numpy.finfo(own.dtype).eps * largest
-    return bool(numpy.allclose(own, theirs, rtol=0, atol=rounding, equal_nan=True))
+    if sent.dtype.names:
+        return all(_are_equal_arrays(sent[name], arrived[name]) for name in sent.dtype.names)
+    if sent.dtype.kind not in "fc":
+        return bool(numpy.array_equal(sent, arrived, equal_nan=sent.dtype.kind in "mM"))
+    largest = numpy.abs(sent[numpy.isfinite(sent)]).max(initial=0)
+    rounding = _ROUNDINGS * numpy.finfo(sent.dtype).eps * largest
+    return bool(numpy.allclose(sent, arrived, rtol=0, atol=rounding, equal_nan=True))
 
 
 def _are_opaque(sent: Any, arrived: Any) -> bool:

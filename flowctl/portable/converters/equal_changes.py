@@ -1,4 +1,4 @@
-"""Finds what a value loses although it arrives equal: the class of an enum, or the rules of a time zone."""
+"""Finds what a value loses although it arrives equal: an enum's class, or a time zone's rules."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ def lost_of_time(moment: datetime) -> str:
 
 
 def equal_changes(sent: Any, arrived: Any) -> Iterator[Difference]:
-    """Yield the parts of a model that `differences` takes as equal, but that arrive as something else."""
+    """Yield the parts of a model that `differences` takes as equal, but that arrive changed."""
     if isinstance(sent, enum.Enum):
         if sent is not arrived and sent == arrived:
             yield Difference("", sent, arrived, None)
@@ -57,24 +57,24 @@ def equal_changes(sent: Any, arrived: Any) -> Iterator[Difference]:
 def _in_items(sent: Any, arrived: Any) -> Iterator[Difference]:
     if type(arrived) is dict and type(sent) is not dict and is_equal(sent, arrived):
         yield Difference("", sent, arrived, None)
-    for own, theirs in _item_pairs(sent, arrived):
-        for change in equal_changes(own, theirs):
+    for sent_part, arrived_part in _item_pairs(sent, arrived):
+        for change in equal_changes(sent_part, arrived_part):
             yield change._replace(path=f"[...]{change.path}")
 
 
 def _in_fields(sent: Any, arrived: Any) -> Iterator[Difference]:
     for name in field_names(type(arrived)):
-        own = getattr(sent, name, None)
-        if type(own) in _PLAIN:
+        sent_part = getattr(sent, name, None)
+        if type(sent_part) in _PLAIN:
             continue
-        for change in equal_changes(own, getattr(arrived, name, None)):
+        for change in equal_changes(sent_part, getattr(arrived, name, None)):
             is_default = name in model_fields(type(sent)) and name not in fields_set(sent)
             is_default = is_default or change.is_default
             yield change._replace(path=f".{name}{change.path}", is_default=is_default)
 
 
 def _item_pairs(sent: Any, arrived: Any) -> list[tuple[Any, Any]]:
-    """Return the keys and items of a collection that may change, each with what has arrived for it."""
+    """Return the keys and items of a collection that may change, each with what has arrived."""
     pairs: Any = ()
     if isinstance(sent, SEQUENCES) and isinstance(arrived, SEQUENCES):
         pairs = () if _PLAIN.issuperset(map(type, sent)) else zip(sent, arrived)

@@ -1,4 +1,7 @@
-"""Converters of the types of pydantic and msgspec. The library writes and checks a value; what it would change is refused."""
+"""Converters of the types of pydantic and msgspec.
+
+The library writes and checks a value; what it would change is refused.
+"""
 
 from __future__ import annotations
 
@@ -45,7 +48,7 @@ class _Codec(NamedTuple):
 
 
 def model(cls: Any, hint: Any) -> Converter | None:
-    """Return the converter of a class of pydantic or msgspec; `hint` has its type arguments, if any."""
+    """Return the converter of a pydantic or msgspec class; `hint` has any type arguments."""
     packages = {base.__module__.partition(".")[0] for base in getattr(cls, "__mro__", ())}
     if packages & {"pydantic", "pydantic_core"} or hasattr(cls, "__pydantic_validator__"):
         return _library(hint, _pydantic_1(cls) if hasattr(cls, "__config__") else _pydantic(hint))
@@ -62,7 +65,7 @@ def constrained(hint: Any) -> Converter | None:
 
 
 def _library(hint: Any, codec: _Codec) -> Converter:
-    """Return a converter from the functions of a library, with its errors and definitions as ours."""
+    """Return a converter from a library's functions, translating its errors and definitions."""
     name = getattr(getattr(hint, "__origin__", hint), "__name__", "value")
     is_class = isinstance(hint, type) and typing.get_origin(hint) is None
 
@@ -79,9 +82,9 @@ def _library(hint: Any, codec: _Codec) -> Converter:
             _check_all(codec, changes, written, arrived)
         for difference in (*changes, *equal_changes(value, arrived)):
             _warn(name, difference)
-        for own, theirs in unequal_pairs(value, arrived):
-            if dataclasses.is_dataclass(theirs):
-                warn_of_unsent(own, theirs)
+        for sent_part, arrived_part in unequal_pairs(value, arrived):
+            if dataclasses.is_dataclass(arrived_part):
+                warn_of_unsent(sent_part, arrived_part)
         # The JSON of a row that was not validated would not fit the schema.
         has_raw_rows = any(change.is_in_table for change in changes)
         return _run(codec.dump, arrived) if has_raw_rows else written
@@ -137,15 +140,15 @@ def _run(function: Callable[[Any], Any], value: Any) -> Any:
         raise _mismatch(error) from None
 
 
-def _check_all(codec: _Codec, found: list[Difference], written: Any, arrived: Any) -> None:
-    """Refuse the differences of a value, unless sending what has arrived would change nothing more."""
+def _check_all(codec: _Codec, changes: list[Difference], written: Any, arrived: Any) -> None:
+    """Refuse the differences of a value, unless sending it again would change nothing more."""
     again = _run(codec.dump, arrived)
     is_stable = unmarked(again) == unmarked(written)
-    is_misnamed = any(_has_two_names(difference.field) for difference in found)
-    if any(difference.is_unvalidated for difference in found) and not is_misnamed:
+    is_misnamed = any(_has_two_names(difference.field) for difference in changes)
+    if any(difference.is_unvalidated for difference in changes) and not is_misnamed:
         # The receiver is the first to validate a default or a row, which may change its JSON once.
         is_stable = unmarked(_run(codec.dump, _run(codec.load, again))) == unmarked(again)
-    for difference in found:
+    for difference in changes:
         _check(difference, is_stable=is_stable)
 
 
@@ -181,28 +184,39 @@ def _check(difference: Difference, *, is_stable: bool) -> None:
 
 
 def _is_declared(difference: Difference) -> bool:
-    """Return whether the field names the type that is sent, or the one to which its default is converted."""
+    """Return whether the field names the sent type, or the one that its default becomes."""
     annotation = getattr(difference.field, "annotation", None)
-    own = type(difference.sent)
-    other = type(difference.arrived)
+    sent_type = type(difference.sent)
+    arrived_type = type(difference.arrived)
     is_converted = difference.is_unvalidated and difference.arrived is not None
-    return own is other or _names(annotation, own) or (is_converted and _names(annotation, other))
+    return (
+        sent_type is arrived_type
+        or _names(annotation, sent_type)
+        or (is_converted and _names(annotation, arrived_type))
+    )
 
 
 def _warn(name: str, difference: Difference) -> None:
     place = name + re.sub(r"\[.*?\]", "[...]", difference.path)  # one warning for all items
-    own = type(difference.sent).__name__
-    other = type(difference.arrived).__name__
+    sent_type = type(difference.sent).__name__
+    arrived_type = type(difference.arrived).__name__
     if isinstance(difference.sent, datetime) and is_equal(difference.sent, difference.arrived):
         warn_sender(f"{place}: {lost_of_time(difference.sent)}")
     elif difference.is_in_table:
-        warn_sender(f"{place} arrives validated, as {other}; create the row with model_validate()")
+        warn_sender(
+            f"{place} arrives validated, as {arrived_type}; create the row with model_validate()"
+        )
     elif difference.is_default:
-        warn_sender(f"{place}: its default arrives validated, as {other}; set `validate_default`")
-    elif own == other:
+        warn_sender(
+            f"{place}: its default arrives validated, as {arrived_type}; set `validate_default`"
+        )
+    elif sent_type == arrived_type:
         warn_sender(f"{place} arrives changed by a serializer or validator of the model")
     else:
-        warn_sender(f"{place}: this {own} arrives as {other}; annotate it with its own type only")
+        warn_sender(
+            f"{place}: this {sent_type} arrives as {arrived_type}; "
+            "annotate it with its own type only"
+        )
 
 
 def _has_two_names(field: Any) -> bool:
@@ -210,7 +224,7 @@ def _has_two_names(field: Any) -> bool:
 
 
 def _names(annotation: Any, cls: type) -> bool:
-    """Return whether an annotation names a class or one of its bases, as a member of a union does."""
+    """Return whether an annotation names a class or one of its bases, as a union member does."""
     origin = typing.get_origin(annotation) or annotation
     if origin not in (Any, object) and origin in cls.__mro__:
         return True

@@ -65,7 +65,7 @@ def json_schema(adapter: Any) -> Any:
 
 
 def _with_all_names(node: _Node, described: _Node) -> _Node:
-    """Add the other names of fields to the JSON Schema of an object; then none of them is required."""
+    """Add the other names of fields to an object's JSON Schema; then none of them is required."""
     properties = described.get("properties", {})
     for name, field in _renamed_fields(node):
         paths = _read_paths(name, field)

@@ -24,7 +24,7 @@ _CompileField = Callable[[str, Any], Converter]
 
 
 def hints(owner: Any, names: dict[str, Any] | None = None) -> dict[str, Any]:
-    """Return the evaluated annotations of a class, or of another object among the names of a module."""
+    """Return the evaluated annotations of a class, or of another object among a module's names."""
     try:
         return typing.get_type_hints(owner, names, **_EXTRAS)
     except NameError as error:
@@ -37,10 +37,14 @@ def hints(owner: Any, names: dict[str, Any] | None = None) -> dict[str, Any]:
 def record(cls: Any, compile_field: _CompileField) -> Converter:
     """Return the converter of a class with fields; raises `Mismatch` for other types."""
     if dataclasses.is_dataclass(cls):
-        own = [field for field in dataclasses.fields(cls) if field.init]
+        init_fields = [field for field in dataclasses.fields(cls) if field.init]
         missing = dataclasses.MISSING
-        required = [f.name for f in own if f.default is missing and f.default_factory is missing]
-        return _Record(cls, [field.name for field in own], required, compile_field).converter()
+        required = [
+            f.name for f in init_fields if f.default is missing and f.default_factory is missing
+        ]
+        return _Record(
+            cls, [field.name for field in init_fields], required, compile_field
+        ).converter()
     if hasattr(cls, "_field_defaults"):
         required = [name for name in cls._fields if name not in cls._field_defaults]
         return _Record(cls, cls._fields, required, compile_field).converter()
@@ -66,7 +70,8 @@ def check_names(given: Collection[str], known: Collection[str], needed: Any, wor
             )
             raise Mismatch(f'unknown {word} "{name}"; {hint}')
     if missing := [f'"{name}"' for name in needed if name not in given]:
-        raise Mismatch(f"missing {word}{'s' * (len(missing) > 1)} {', '.join(missing)}")
+        noun = f"{word}s" if len(missing) > 1 else word
+        raise Mismatch(f"missing {noun} {', '.join(missing)}")
 
 
 def _required_keys(cls: Any) -> list[str]:
@@ -87,10 +92,12 @@ class _Record:
         self, cls: Any, names: list[str], required: list[str], compile_field: _CompileField
     ) -> None:
         annotations = hints(cls)
-        own = {name: annotations.get(name, Any) for name in names}
+        field_hints = {name: annotations.get(name, Any) for name in names}
         self._cls = cls
         self._required = required
-        self._parts = convert_each(own, {name: partial(compile_field, name) for name in names})
+        self._parts = convert_each(
+            field_hints, {name: partial(compile_field, name) for name in names}
+        )
         self._dumps = {name: part.dump for name, part in self._parts.items()}
         self._loads = {name: part.load for name, part in self._parts.items()}
         self._is_dict = issubclass(cls, dict)
@@ -109,8 +116,8 @@ class _Record:
         if self._may_change:
             _check_construction(value, cls, written, self._read)
         if type(value) is not cls:
-            own = type(value).__name__
-            warn_sender(f"this {own} arrives as {cls.__name__}, which its annotation names")
+            subclass = type(value).__name__
+            warn_sender(f"this {subclass} arrives as {cls.__name__}, which its annotation names")
         return written
 
     def _load(self, values: Any) -> Any:
@@ -135,15 +142,15 @@ class _Record:
 
 
 def convert_each(values: dict[str, Any], steps: Any) -> dict[str, Any]:
-    """Return the values of an object, each converted by the function that `steps` has for its name."""
-    found = {}
+    """Return the values of an object, each converted by its function in `steps`."""
+    converted = {}
     name = ""
     try:
         for name, value in values.items():
-            found[name] = steps[name](value)
+            converted[name] = steps[name](value)
     except Mismatch as error:
         raise error.inside(f".{name}") from None
-    return found
+    return converted
 
 
 def object_schema(properties: dict[str, Any], required: list[str]) -> dict[str, Any]:
@@ -153,23 +160,25 @@ def object_schema(properties: dict[str, Any], required: list[str]) -> dict[str, 
 
 
 def check_subclass(value: Any, cls: Any) -> None:
-    """Refuse a value that is of another class, or that would lose something as an instance of this one."""
+    """Refuse a value of another class, or one that would lose something as an instance of this."""
     if not isinstance(value, cls):
         raise expected(cls.__name__, value)
-    own = type(value).__name__
+    subclass = type(value).__name__
     base = cls.__name__
     known = field_names(cls)
     if lost := [name for name in field_names(type(value)) if name not in known]:
         # Models ignore unknown fields, so the base class would take the JSON of both.
-        union = f"{base} | {own}" if dataclasses.is_dataclass(cls) else f"{own} | {base}"
-        raise Mismatch(f'{own} would arrive as {base}, without "{lost[0]}"; annotate it as {union}')
+        union = f"{base} | {subclass}" if dataclasses.is_dataclass(cls) else f"{subclass} | {base}"
+        raise Mismatch(
+            f'{subclass} would arrive as {base}, without "{lost[0]}"; annotate it as {union}'
+        )
     added = (name for sub in type(value).__mro__ if sub not in cls.__mro__ for name in vars(sub))
     for name in added:
         is_own = not name.startswith(("_", "model_")) and name not in (*known, "Config")
         if is_own and hasattr(cls, name):
             raise Mismatch(
-                f'{own} would arrive as {base}, with another "{name}"; annotate it as '
-                f'{base} | {own}, and give each a field such as kind: Literal["..."]'
+                f'{subclass} would arrive as {base}, with another "{name}"; annotate it as '
+                f'{base} | {subclass}, and give each a field such as kind: Literal["..."]'
             )
 
 
@@ -186,7 +195,7 @@ def _may_change(cls: Any) -> bool:
 def _check_construction(
     value: Any, cls: Any, written: dict[str, Any], read: Callable[[Any], dict[str, Any]]
 ) -> None:
-    """Construct a dataclass as its receiver will; refuse a field that this changes, and warn of a lost one."""
+    """Construct a dataclass as its receiver will; refuse a changed field, warn of a lost one."""
     try:
         text = json.dumps(written)
     except TypeError:
@@ -194,15 +203,22 @@ def _check_construction(
         return
     arrived = _construct(cls, read(json.loads(text)))
     for name in _changed_fields(value, arrived, lambda: read(json.loads(text))):
-        own, theirs = (reprlib.repr(getattr(one, name, None)) for one in (value, arrived))
-        raise Mismatch(f"{own} would arrive as {theirs}; {_runs_again(cls)}", f".{name}")
+        sent_text, arrived_text = (
+            reprlib.repr(getattr(one, name, None)) for one in (value, arrived)
+        )
+        raise Mismatch(
+            f"{sent_text} would arrive as {arrived_text}; {_runs_again(cls)}", f".{name}"
+        )
     warn_of_unsent(value, arrived)
 
 
 def _try_with_copies(
     value: Any, cls: Any, written: dict[str, Any], read: Callable[[Any], dict[str, Any]]
 ) -> None:
-    """Do the same for fields with arrays, tables or files; their comparison is approximate, so it only warns."""
+    """Do the same for fields with arrays, tables or files.
+
+    Their comparison is approximate, so it only warns.
+    """
     from flowctl.portable.converters.trial_copies import NoCopy, TrialCopies  # takes time to load
 
     with TrialCopies() as copies:
@@ -225,9 +241,9 @@ def _try_with_copies(
 def _changed_fields(value: Any, arrived: Any, given: Callable[[], dict[str, Any]]) -> Iterator[str]:
     """Yield the fields that the constructor has changed; `given` returns what it got."""
     for field in dataclasses.fields(arrived):
-        theirs = getattr(arrived, field.name, None)
-        differs = field.init and is_changed(getattr(value, field.name, None), theirs)
-        if differs and is_changed(given()[field.name], theirs):
+        arrived_field = getattr(arrived, field.name, None)
+        differs = field.init and is_changed(getattr(value, field.name, None), arrived_field)
+        if differs and is_changed(given()[field.name], arrived_field):
             yield field.name
 
 
@@ -253,15 +269,18 @@ def warn_of_unsent(value: Any, arrived: Any) -> None:
 
 
 def _warn_of_attributes(value: Any, arrived: Any) -> None:
-    """Warn of the attributes beside the fields that differ; private ones count if an `InitVar` may set them."""
+    """Warn of differing attributes that are no fields.
+
+    Private ones count if an `InitVar` may set them.
+    """
     cls = type(arrived)
     fields = {field.name for field in dataclasses.fields(cls)}
-    for name, own in getattr(value, "__dict__", {}).items():
+    for name, attribute in getattr(value, "__dict__", {}).items():
         if name in fields or isinstance(getattr(cls, name, None), cached_property):
             continue
         if name.startswith("_") and inspect.signature(cls).parameters.keys() <= fields:
             continue
-        if any(differences(own, getattr(arrived, name, None))):
+        if any(differences(attribute, getattr(arrived, name, None))):
             warn_sender(
                 f"{cls.__name__}.{name} is not a field, so it is not sent and arrives with another "
                 "value; make it a field, or the InitVar from which it is computed"

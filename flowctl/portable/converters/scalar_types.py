@@ -1,4 +1,4 @@
-"""Converters between JSON and the types that have no parts: numbers, text, times, UUID, Decimal, Enum, Path."""
+"""Converters for the types without parts: numbers, text, times, UUID, Decimal, Enum, Path."""
 
 from __future__ import annotations
 
@@ -154,7 +154,10 @@ def _text(
     accepts: Any = None,
     reads: Any = (),
 ) -> Converter:
-    """Return the converter of a class that is text in JSON; `reads` are other types that `read` takes."""
+    """Return the converter of a class that is text in JSON.
+
+    `reads` are other types that `read` takes.
+    """
 
     def dump(value: Any) -> Any:
         if not isinstance(value, accepts or cls) or (cls is date and isinstance(value, datetime)):
@@ -251,7 +254,9 @@ def _write_duration(value: timedelta) -> str:
     _refuse_nanoseconds(value)
     size = abs(value)
     seconds = f"{size.seconds}.{size.microseconds:06}".rstrip("0").rstrip(".")
-    return f"{'-' * (value.days < 0)}P{f'{size.days}D' * bool(size.days)}T{seconds}S"
+    sign = "-" if value.days < 0 else ""
+    days = f"{size.days}D" if size.days else ""
+    return f"{sign}P{days}T{seconds}S"
 
 
 def _read_duration(value: Any) -> timedelta:

@@ -1,4 +1,7 @@
-"""Objects of SQLModel classes with `table=True`: their constructor validates nothing, and SQLAlchemy loads their fields."""
+"""Objects of SQLModel classes with `table=True`.
+
+Their constructor validates nothing, and SQLAlchemy loads their fields.
+"""
 
 from __future__ import annotations
 
@@ -10,8 +13,8 @@ from flowctl.portable.formats.sender_warnings import warn_sender
 def is_table(cls: Any) -> bool:
     """Return whether a class is a table of SQLModel."""
     # Not `hasattr`: pydantic is slow to find that an attribute is missing.
-    own = getattr(cls, "__dict__", {})
-    return "__sqlmodel_relationships__" in own and "__mapper__" in own
+    attributes = getattr(cls, "__dict__", {})
+    return "__sqlmodel_relationships__" in attributes and "__mapper__" in attributes
 
 
 def is_generated(cls: Any, name: str) -> bool:
@@ -24,14 +27,17 @@ def is_generated(cls: Any, name: str) -> bool:
 
 
 def row_of(cls: Any, validated: Any) -> Any:
-    """Return an object that SQLAlchemy can store, for one that pydantic has made without the constructor."""
+    """Return an object that SQLAlchemy can store, for one that pydantic made without `__init__`."""
     row = cls(**vars(validated), **(validated.__pydantic_extra__ or {}))
     object.__setattr__(row, "__pydantic_fields_set__", validated.__pydantic_fields_set__)
     return row
 
 
 def prepare(row: Any) -> None:
-    """Load the fields that a commit has expired, which pydantic would omit; warn of related rows."""
+    """Load the fields that a commit has expired, which pydantic would omit.
+
+    Warn of related rows.
+    """
     cls = type(row)
     for name in cls.model_fields:
         getattr(row, name, None)

@@ -1,4 +1,4 @@
-"""Copies of arrays, tables and files, on which a sender tries the constructor that its receiver will run."""
+"""Copies of arrays, tables and files, on which a sender tries its receiver's constructor."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Lets a webhook ignore the fields that its task does not declare: senders add fields without notice."""
+"""Lets a webhook ignore fields that its task does not declare; senders add them unannounced."""
 
 from __future__ import annotations
 

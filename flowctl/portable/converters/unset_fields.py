@@ -85,14 +85,17 @@ def _pairs(value: Any, written: Any) -> list[tuple[Any, Any]]:
 
 
 def _pairs_of_set(value: Iterable[Any], written: list[Any]) -> list[tuple[Any, Any]]:
-    """Pair the models of pydantic 2 in a set with their JSON by content, because each process has its own order."""
+    """Pair the models of pydantic 2 in a set with their JSON.
+
+    They are paired by content, because each process has another order.
+    """
     models = {
         _content(model.model_dump(mode="json", by_alias=True)): model
         for model in value
         if hasattr(model, "model_dump")
     }
-    found = ((models.get(_content(item)), item) for item in written) if models else ()
-    return [(model, item) for model, item in found if model is not None]
+    pairs = ((models.get(_content(item)), item) for item in written) if models else ()
+    return [(model, item) for model, item in pairs if model is not None]
 
 
 def _content(written: Any) -> str:

@@ -33,21 +33,28 @@ class TaskBackend(BaseTaskBackend):  # type: ignore[misc]
         self._network = str(self.options.get("network") or "")
 
     def enqueue(self, task: Any, args: Any, kwargs: Any) -> Any:
-        """Send a task and return its `TaskResult`; outside of a task, it is durable when this returns."""
+        """Send a task and return its `TaskResult`.
+
+        Outside of a task, it is durable when this returns.
+        """
         self.validate_task(task)
         entry = {name: getattr(task, name) for name in OPTIONS}
         entry = {"task": task.module_path, **entry, "enqueued_at": timezone.now().isoformat()}
         if task.run_after is not None:
             entry["run_after"] = task.run_after.isoformat()
         names = [
-            item.name for item in parameters_of(task) if item.kind <= item.POSITIONAL_OR_KEYWORD
+            parameter.name
+            for parameter in parameters_of(task)
+            if parameter.kind <= parameter.POSITIONAL_OR_KEYWORD
         ]
         value = pack_arguments(normalize_json(args), normalize_json(kwargs), names, entry, DJANGO)
         try:
             result = result_of("", TaskState(input=value), {})
         except UnknownTask as error:
             raise ValueError(f"executors could not import this task: {error}") from None
-        priority = "" if task.priority == 0 else "high" if task.priority > 0 else "low"
+        priority = ""
+        if task.priority != 0:
+            priority = "high" if task.priority > 0 else "low"
         message = Enqueued(
             task.queue_name, task.module_path, value, task.run_after, priority, self._network
         )

@@ -37,7 +37,10 @@ def _renew() -> None:
 
 
 async def _in_own_thread(call: Awaitable[Any]) -> Any:
-    """Give the queries of a coroutine a separate thread, as ASGI does; it starts with the first one."""
+    """Give the queries of a coroutine a separate thread, as ASGI does.
+
+    The thread starts with the first query.
+    """
     from asgiref.sync import SyncToAsync, ThreadSensitiveContext
 
     context: Any = ThreadSensitiveContext()

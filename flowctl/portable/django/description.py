@@ -23,15 +23,17 @@ def describe(target: str) -> dict[str, Any]:
     from flowctl.portable.django.api import backends
     from flowctl.portable.django.backend import TaskBackend
 
-    own = {item.alias: item for item in backends.all() if isinstance(item, TaskBackend)}
-    if not own:
+    our_backends = {
+        backend.alias: backend for backend in backends.all() if isinstance(backend, TaskBackend)
+    }
+    if not our_backends:
         raise LookupError(f"{target} does not send its tasks to flowctl: set {_SETTING}")
     warnings: list[str] = []
-    found = _find_tasks(warnings)
-    tasks = [task for task in found if task.backend in own]
-    if others := [task.module_path for task in found if task.backend not in own]:
+    all_tasks = _find_tasks(warnings)
+    tasks = [task for task in all_tasks if task.backend in our_backends]
+    if others := [task.module_path for task in all_tasks if task.backend not in our_backends]:
         warnings.append(f"these tasks have another backend, and no socket: {', '.join(others)}")
-    queues = {name for item in own.values() for name in item.queues or ["default"]}
+    queues = {name for backend in our_backends.values() for name in backend.queues or ["default"]}
     queues |= {task.queue_name for task in tasks}
     processors: dict[str, Any] = {
         name_of(queue): {"sockets": {OTHER_TASKS: {"task": OTHER_TASKS}}}
@@ -42,7 +44,7 @@ def describe(target: str) -> dict[str, Any]:
         name = name_of(task.module_path)
         if names[name] == 1 and name != OTHER_TASKS:
             processors[name_of(task.queue_name)]["sockets"][name] = {"task": task.module_path}
-    if any(not item.queues for item in own.values()):
+    if any(not backend.queues for backend in our_backends.values()):
         warnings.append(
             f"QUEUES allows any name, but only {', '.join(processors)} can receive tasks: "
             "list all queues there"
@@ -51,7 +53,9 @@ def describe(target: str) -> dict[str, Any]:
         len({task.priority for task in tasks if task.priority < 0}) > 1
     ):
         warnings.append("all positive priorities are high, and all negative ones are low")
-    chosen = next(filter(None, (item.options.get("network") for item in own.values())), "")
+    chosen = next(
+        filter(None, (backend.options.get("network") for backend in our_backends.values())), ""
+    )
     return {
         "network": chosen or name_of(target.partition(".")[0]),
         "is_chosen": bool(chosen),
@@ -62,7 +66,7 @@ def describe(target: str) -> dict[str, Any]:
 
 
 def _find_tasks(warnings: list[str]) -> list[Any]:
-    """Return the tasks in the modules `tasks` of the applications, and in all that these and the URLs import."""
+    """Return the tasks in the apps' modules `tasks`, and in all that these and the URLs import."""
     from django.conf import settings
     from django.utils.module_loading import autodiscover_modules
 

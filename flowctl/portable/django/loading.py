@@ -19,7 +19,10 @@ def is_set_up() -> bool:
 
 
 def set_up() -> None:
-    """Set Django up if the variable is set; it may also be meant for other code, which has the packages."""
+    """Set Django up if the variable is set and its packages exist.
+
+    The variable may also be meant for other code, which has the packages.
+    """
     package = os.environ.get(SETTINGS, "").partition(".")[0]
     if package and not is_set_up() and _exists("django") and _exists(package):
         import_module("django").setup()
@@ -35,7 +38,8 @@ def load(settings: str) -> None:
     django = import_module("django")
     if django.VERSION < (6,) and not _exists("django_tasks"):
         raise LookupError(
-            f"Django {django.__version__} has no django.tasks: use Django 6, or the package django-tasks"
+            f"Django {django.__version__} has no django.tasks: use Django 6, "
+            "or the package django-tasks"
         )
     if not is_set_up():
         django.setup()

@@ -36,7 +36,7 @@ class Enqueued(NamedTuple):
         return socket_of(self.queue, self.task)
 
     def delay(self) -> float:
-        """Return the seconds from now until it is due; raises ValueError for more than 100 years."""
+        """Return the seconds from now until it is due; raises ValueError above 100 years."""
         return 0.0 if self.run_after is None else to_delay(self.run_after)
 
 

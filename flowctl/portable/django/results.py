@@ -55,7 +55,9 @@ def parameters_of(task: Any) -> list[inspect.Parameter]:
 
 
 def result_of(call_id: str, state: TaskState, form: dict[str, Any]) -> Any:
-    """Return the result of a call; an input that Django did not send is read in the `form` of its head.
+    """Return the result of a call.
+
+    An input that Django did not send is read in the `form` of its head.
 
     Raises:
         UnknownTask: the code does not have its task.
@@ -63,7 +65,7 @@ def result_of(call_id: str, state: TaskState, form: dict[str, Any]) -> Any:
     value = state.input
     if not (type(value) is dict and DJANGO in value):
         value = as_arguments(
-            value, form, [item.name for item in parameters_of(find_task(state.task))]
+            value, form, [parameter.name for parameter in parameters_of(find_task(state.task))]
         )
     args, kwargs, entry = unpack_arguments(value, DJANGO)
     task = find_task(entry.get("task") or state.task)

@@ -28,7 +28,7 @@ if TYPE_CHECKING:  # Python 3.8 cannot evaluate it
 
 
 def append(path: str, key: str, make: Callable[[Lines], str], encoding: str = "") -> None:
-    """Append lines in the encoding of a file, unless it still has those that were appended with `key`.
+    """Append lines in a file's encoding, unless it still has those appended with `key`.
 
     `make` returns the lines. It runs while the file is locked, and gets a function that reads the
     file.
@@ -134,7 +134,10 @@ class _Journal:
         os.ftruncate(self._journal, _PENDING)
 
     def recover(self) -> None:
-        """Complete an interrupted write; forget it if it had not begun, or the file was changed since."""
+        """Complete an interrupted write.
+
+        Forget it if it had not begun, or if the file was changed since.
+        """
         record = os.pread(self._journal, _RECORD.size, _PENDING)
         if len(record) < _RECORD.size:
             return

@@ -17,7 +17,9 @@ MARK = "\ufeff"
 _MARKED = ("utf-8", "utf-32-le", "utf-32-be", "utf-16-le", "utf-16-be")
 """The mark of UTF-16-LE is the beginning of that of UTF-32-LE, so it comes later."""
 _BINARY = {
-    b"PK\x03\x04": "this is a ZIP archive or a workbook (.xlsx, .ods): unpack it, or save it as CSV",
+    b"PK\x03\x04": (
+        "this is a ZIP archive or a workbook (.xlsx, .ods): unpack it, or save it as CSV"
+    ),
     b"\xd0\xcf\x11\xe0": "this is an Office file (.xls): save it as CSV",
     b"\x1f\x8b\x08": "this is a gzip file: unpack it",
 }
@@ -44,7 +46,7 @@ class Undecodable(ValueError):
 
 
 def encoding_of(start: bytes, declared: str = "") -> str:
-    """Return the encoding of a text from its first bytes, as a codec that writes no byte-order mark.
+    """Return the encoding of a text from its first bytes, as a codec without byte-order mark.
 
     Raises:
         ValueError: the declared encoding is needed, but unknown.
@@ -76,7 +78,8 @@ def decode(content: bytes, name: str, declared: str = "") -> str:
         return content.decode(encoding).lstrip(MARK)
     except UnicodeDecodeError as error:
         before = content[: error.start].decode(encoding, errors="replace").lstrip(MARK)
-        line, column = before.count("\n") + 1, len(before) - before.rfind("\n")
+        line = before.count("\n") + 1
+        column = len(before) - before.rfind("\n")
         raise Undecodable(content[error.start], encoding, name, line, column, content[:4]) from None
 
 
@@ -90,7 +93,9 @@ def encode(text: str, like: bytes, declared: str = "", *, appended: bool = False
     if not like:
         return text.encode(declared or encoding)
     has_mark = encoding in _MARKED and like.startswith(MARK.encode(encoding))
-    return (MARK * (has_mark and not appended) + text).encode(encoding)
+    if has_mark and not appended:
+        text = MARK + text
+    return text.encode(encoding)
 
 
 def lines(stream: BinaryIO, name: str, declared: str = "") -> Generator[str, None, None]:

@@ -17,7 +17,9 @@ CALL_FOLDER_SUFFIX = ".flowctl-call"
 
 
 class FileCopy(_LocalPath):
-    """The path of a file whose content is sent; the receiver gets a private copy with the same name.
+    """The path of a file whose content is sent.
+
+    The receiver gets a private copy with the same name.
 
     Use it as a value, `shrink.send(FileCopy("photo.tiff"))`, or as the annotation of a task.
     """
@@ -33,18 +35,16 @@ class LaterFileCopy(FileCopy):
 def fingerprint(path: Path) -> tuple[int, ...]:
     """Return numbers that change with the content of a file; none if it cannot be read."""
     try:
-        found = path.stat()
+        stat = path.stat()
         # The time of a file is too coarse to show that a small one was written again.
-        is_small = path.is_file() and found.st_size <= _SMALL
+        is_small = path.is_file() and stat.st_size <= _SMALL
         checksum = zlib.crc32(path.read_bytes()) if is_small else 0
     except OSError:
         return ()
-    return (
-        (found.st_size, checksum) if is_small else (found.st_size, found.st_ino, found.st_mtime_ns)
-    )
+    return (stat.st_size, checksum) if is_small else (stat.st_size, stat.st_ino, stat.st_mtime_ns)
 
 
 def is_file_of_call(path: PurePath) -> bool:
-    """Return whether a path is a file that ends with the running call, so that its name is of no use."""
+    """Return whether a path is a file that ends with the running call, so its name is useless."""
     is_in_folder = any(part.endswith(CALL_FOLDER_SUFFIX) for part in path.parts)
     return is_in_folder and Path(path).is_file()

@@ -48,7 +48,10 @@ class Fingerprint(NamedTuple):
 
 
 def fingerprint(body: bytes, *, is_named: bool = False) -> Fingerprint:
-    """Return the fingerprint of JSON, or of other bytes; JSON `is_named` if it is an object of arguments."""
+    """Return the fingerprint of JSON, or of other bytes.
+
+    JSON `is_named` if it is an object of arguments.
+    """
     stored: list[str] = []
     try:
         value = _normal(json.loads(body), stored)

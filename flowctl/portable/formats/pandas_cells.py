@@ -61,7 +61,7 @@ def _name_of(cell: Any) -> str:
 
 
 def _equal_value(cell: Any) -> Any:
-    """Return the value of a built-in type that an instance of its subclass equals, as a `defaultdict` does."""
+    """Return the built-in value that an instance of a subclass, such as `defaultdict`, equals."""
     for cls in (str, int, float, list, dict):
         if isinstance(cell, cls):
             warn_sender(f"a {type(cell).__name__} in a table arrives as {cls.__name__}")

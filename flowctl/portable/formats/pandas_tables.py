@@ -27,7 +27,7 @@ _MISSING = {"NoneType": None, "float": float("nan"), "NAType": pd.NA, "NaTType":
 
 
 def to_table(frame: Any) -> Any:
-    """Return the table of a frame; raises ValueError with the name of a column that has no format."""
+    """Return the table of a frame; raises ValueError naming a column that has no format."""
     stored = [(f"column {name!r}", column) for name, column in frame.items()]
     stored += [("the index", level) for level in _levels(frame.index)]
     arrays, notes = _encode_all(stored)
@@ -118,7 +118,7 @@ def _describe(index: Any) -> _Note:
 
 
 def _frequency(index: Any) -> str | None:
-    """Return the name of the frequency of an index; warn if the name omits a part of it, such as holidays."""
+    """Return the name of an index's frequency; warn if it omits a part, such as holidays."""
     if isinstance(index, pd.PeriodIndex) or getattr(index, "freq", None) is None:
         return None
     with suppress(ValueError):
@@ -132,10 +132,12 @@ def _frequency(index: Any) -> str | None:
 
 
 def _index(levels: list[Any], note: _Note) -> Any:
-    found = [pd.Index(one, dtype=one.dtype, copy=True, tupleize_cols=False) for one in levels]
+    indexes = [
+        pd.Index(level, dtype=level.dtype, copy=True, tupleize_cols=False) for level in levels
+    ]
     if note["range"]:
-        found = [pd.RangeIndex(*note["range"])]
-    index = pd.MultiIndex.from_arrays(found) if note["multi"] else found[0]
+        indexes = [pd.RangeIndex(*note["range"])]
+    index = pd.MultiIndex.from_arrays(indexes) if note["multi"] else indexes[0]
     if note["freq"]:
         with suppress(ValueError):  # earlier releases named frequencies without their holidays
             index = type(index)(index, freq=note["freq"])
@@ -144,20 +146,21 @@ def _index(levels: list[Any], note: _Note) -> Any:
 
 
 def _encode_all(named: list[tuple[str, Any]]) -> tuple[list[Any], list[_Note]]:
-    found = []
+    encoded = []
     for name, values in named:
         try:
-            found.append(_encode(values))
+            encoded.append(_encode(values))
         except (pa.ArrowException, TypeError, ValueError) as error:
             raise ValueError(f"{name}: {error}; convert it with astype()") from error
-    return [array for array, _ in found], [note for _, note in found]
+    return [array for array, _ in encoded], [note for _, note in encoded]
 
 
 def _encode(values: Any) -> tuple[Any, _Note]:
     """Return the Arrow array of a series or an index, and its note."""
     dtype = values.dtype
     if isinstance(dtype, pd.CategoricalDtype):
-        (categories, note), codes = _encode(dtype.categories), values.array.codes
+        categories, note = _encode(dtype.categories)
+        codes = values.array.codes
         categories = _whole(categories)
         # Arrow cannot read a dictionary of an extension type.
         categories = getattr(categories, "storage", categories)

@@ -41,7 +41,7 @@ def ids_in(body: bytes) -> list[str]:
     """Return the IDs of the stored values that a body refers to, each once."""
     if MARK not in body:
         return []
-    return [found.decode() for found in dict.fromkeys(re.findall(_STORED, body))]
+    return [value_id.decode() for value_id in dict.fromkeys(re.findall(_STORED, body))]
 
 
 def without_ids(body: bytes) -> bytes:
@@ -73,13 +73,13 @@ def whole_reference(body: bytes) -> Reference | None:
 
 def references_in(body: bytes) -> list[Reference]:
     """Return the references in a body; none if it is not JSON."""
-    found: list[Reference] = []
+    references: list[Reference] = []
     try:
         if MARK in body:
-            substitute(body, found.append)
+            substitute(body, references.append)
     except (ValueError, RecursionError):
         return []
-    return found
+    return references
 
 
 def full_size(body: bytes) -> int:

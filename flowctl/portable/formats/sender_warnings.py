@@ -11,7 +11,10 @@ _JSON_FOLDER = os.path.join(os.path.dirname(os.__file__), "json", "")
 
 
 def warn_sender(message: str) -> None:
-    """Issue a `UserWarning` at the innermost frame outside of flowctl and of `json`, which calls back into it."""
+    """Issue a `UserWarning` at the innermost frame outside of flowctl.
+
+    Frames of `json` are skipped too, since it calls back into flowctl.
+    """
     frame = sys._getframe()  # noqa: SLF001
     level = 1
     while frame.f_back and frame.f_code.co_filename.startswith((_OWN_FOLDER, _JSON_FOLDER)):

@@ -1,4 +1,4 @@
-"""Keeps arguments as they are now, where they are sent only later: in steps, and in sends of many calls.
+"""Keeps arguments as they are now, if they are sent later: in steps, and sends of many calls.
 
 A loop may reuse one array or one file for each of its values, or give the same large array to every
 call.
@@ -45,7 +45,10 @@ class Snapshot:
 
 
 class _Unwritable(Snapshot):
-    """A value whose error the send reports. It is not read again: a file would give only its rest."""
+    """A value whose error the send reports.
+
+    It is not read again: a file would give only its rest.
+    """
 
     def __init__(self, kind: str, error: Exception) -> None:
         self.kind = kind
@@ -62,7 +65,7 @@ _taken: weakref.WeakValueDictionary[tuple[str, str, bytes], Snapshot] = (
 
 
 def snapshot(value: Any) -> Any:
-    """Return a value with new lists and dictionaries, and with a `Snapshot` for each array, table or open file.
+    """Return a value with new containers, and a `Snapshot` for each array, table or open file.
 
     Files may be too large for a copy, so the send fails if a `FileCopy` has changed.
     """

@@ -87,27 +87,28 @@ def stream(
     """Yield the same as `read` from lines, in constant memory.
 
     Raises:
-        ValueError: before the first row, if one of the first `checked` is malformed; else at that row.
+        ValueError: before the first row, if one of the first `checked` is malformed; else at that
+            row.
     """
     rest = (line for line in lines if line != "\x1a")  # the end-of-file mark of `copy` of Windows
     start: list[str] = []
     from_start = functools.partial(_remembering, start, rest)
 
     def body(lines: Iterable[str]) -> Iterator[_TableRecord]:
-        records = _records(lines, name, found.separator, found.trims)
-        return (record for record in records if record.line > found.line)
+        records = _records(lines, name, table.separator, table.trims)
+        return (record for record in records if record.line > table.line)
 
-    found = layout(from_start, name, separator)
-    if "\0" in "".join(found.names):
-        raise Malformed(name, found.line, _NOT_TEXT)
-    width = _width(found.names)
+    table = layout(from_start, name, separator)
+    if "\0" in "".join(table.names):
+        raise Malformed(name, table.line, _NOT_TEXT)
+    width = _width(table.names)
     for record in itertools.islice(body(from_start()), checked):
-        width = max(width, _checked_width(record, len(found.names), name))
-    names = unique(found.names[:width])
+        width = max(width, _checked_width(record, len(table.names), name))
+    names = unique(table.names[:width])
     for record in body(itertools.chain(start, rest)):
-        used = _checked_width(record, len(found.names), name)
+        used = _checked_width(record, len(table.names), name)
         if used > len(names):  # the first value in a column without a name
-            names = unique(found.names[:used])
+            names = unique(table.names[:used])
         if used or len(names) == 1:
             yield dict(itertools.zip_longest(names, record.cells[: len(names)]))
 
@@ -144,17 +145,19 @@ def unique(names: Sequence[str]) -> list[str]:
     >>> unique(["phone", "phone", "phone_2"])
     ['phone', 'phone_3', 'phone_2']
     """
-    found: dict[str, None] = {}
+    taken: dict[str, None] = {}
     given = set(names)
     for name in names:
         numbered = (f"{name}_{number}" for number in itertools.count(2))
-        free = (other for other in numbered if other not in given and other not in found)
-        found[next(free) if name in found else name] = None
-    return list(found)
+        free = (other for other in numbered if other not in given and other not in taken)
+        taken[next(free) if name in taken else name] = None
+    return list(taken)
 
 
 def layout(lines: Callable[[], Iterator[str]], name: str, separator: str = "") -> Layout:
-    """Return the layout of a table from its beginning; each call of `lines` starts at the first line.
+    """Return the layout of a table from its beginning.
+
+    Each call of `lines` starts at the first line.
 
     Raises:
         ValueError: it is malformed or ambiguous.
@@ -167,30 +170,30 @@ def layout(lines: Callable[[], Iterator[str]], name: str, separator: str = "") -
     separator = separator or (declared[1] if declared else "")
     sample = _QUOTED.sub("", "".join(start))
     marks = separator or [mark for mark in _SEPARATORS if mark in sample]
-    found = _best(lines, name, marks) or _candidate(lines, name, separator or ",")[0]
-    return found._replace(line_end=first[len(first.rstrip("\r\n")) :] or found.line_end)
+    table = _best(lines, name, marks) or _candidate(lines, name, separator or ",")[0]
+    return table._replace(line_end=first[len(first.rstrip("\r\n")) :] or table.line_end)
 
 
 def _best(lines: Callable[[], Iterator[str]], name: str, marks: Iterable[str]) -> Layout | None:
-    """Return the layout whose separator makes columns of the header, and rows of one length below it."""
+    """Return the layout whose separator splits the header, and gives rows of one length."""
     ranked = []
     errors = []
     for mark in marks:
         try:
-            found, is_ragged = _candidate(lines, name, mark)
+            table, is_ragged = _candidate(lines, name, mark)
         except Malformed as error:
             errors.append(error)
             continue
-        if len(found.names) > 1:
-            ranked.append(((mark == "|", is_ragged, found.line), found))
+        if len(table.names) > 1:
+            ranked.append(((mark == "|", is_ragged, table.line), table))
     if not ranked:
         if errors:  # the separator that was read furthest is the likeliest
             raise max(errors, key=lambda error: error.line)
         return None
     top = min(rank for rank, _ in ranked)
-    best = [found for rank, found in ranked if rank == top]
+    best = [table for rank, table in ranked if rank == top]
     if len(best) > 1:
-        shown = " or ".join(repr(found.separator) for found in best)
+        shown = " or ".join(repr(table.separator) for table in best)
         raise ValueError(
             f"{name}: the columns are separated by {shown}: add the line sep=; above the header"
         )

@@ -52,7 +52,7 @@ class ValueWriter:
         self._paths: list[str] = []
 
     def dump(self, value: Any, body: bytes | None = None) -> bytes:
-        """Return the JSON of a value, which is at most `LARGE`; `body` is its plain JSON, if that is known.
+        """Return the JSON of a value, at most `LARGE` bytes; `body` is its plain JSON, if known.
 
         Raises:
             TypeError, ValueError: it cannot be sent. No file is left.
@@ -70,7 +70,10 @@ class ValueWriter:
             raise
 
     def _shrink(self, value: Any, body: bytes, depth: int) -> Any:
-        """Store large JSON. Small members of an object stay, for the cockpit and for keys such as `limit`."""
+        """Store large JSON.
+
+        Small members of an object stay, for the cockpit and for keys such as `limit`.
+        """
         if isinstance(value, dict) and len(value) <= _MOST_MEMBERS and depth < 3:
             texts = self._members(value)
             large = {key: text for key, text in texts.items() if len(text) > SMALL}
@@ -130,7 +133,7 @@ class ValueWriter:
 
 
 def placeholder(value: Any) -> Any:
-    """Return a JSON value in place of one that `ValueWriter` can write; raises TypeError for others."""
+    """Return a JSON value in place of one that `ValueWriter` can write; else raise TypeError."""
     return value.item() if is_numpy_number(value) else _require_format(value)
 
 
@@ -186,7 +189,10 @@ class ValueReader:
         return parse(body)
 
     def load_json(self, body: bytes, *, with_data: bool = False) -> Any:
-        """Return JSON values; what is not JSON remains a reference, which contains its bytes if `with_data`."""
+        """Return JSON values; what is not JSON remains a reference.
+
+        If `with_data`, that reference contains its bytes.
+        """
 
         def replace(reference: Reference) -> Any:
             if reference["type"] not in FORMATS:
@@ -242,7 +248,7 @@ def _parse(body: bytes, replace: Callable[[Reference], Any]) -> Any:
 
 @functools.lru_cache(maxsize=1)
 def _offsets(path: str) -> array[int]:
-    """Return where each item of a stored list begins, and where the last one ends; for its chunks."""
+    """Return where each item of a stored list begins, and where the last ends; for its chunks."""
     with open(path, encoding="latin-1", newline="") as file:  # one character for each byte
         return array("Q", _boundaries(file.read()))
 

@@ -1,4 +1,6 @@
-"""The file formats of values that JSON cannot carry: bytes, files, `.npy` and Arrow IPC. Nothing is pickled.
+"""The file formats of values that JSON cannot carry: bytes, files, `.npy` and Arrow IPC.
+
+Nothing is pickled.
 
 A library is imported only to read one of its values.
 """
@@ -95,7 +97,8 @@ def _write_path(path: Path, file: IO[bytes]) -> _Facts:
         and path.fingerprint != fingerprint(path)
     ):
         raise ValueError(
-            f"{path} has changed since it was given to s(), map() or send_many(), which read it only "
+            f"{path} has changed since it was given to s(), map() or send_many(), "
+            "which read it only "
             "when all calls are sent; write each value to its own file"
         )
     if not isinstance(path, FileCopy) and not is_file_of_call(path):
@@ -135,7 +138,8 @@ def _write_open(value: Any, file: IO[bytes]) -> _Facts:
             _used_up.add(value)
     if is_empty and value in _used_up:
         raise ValueError(
-            "an earlier call has got the content of this file, which cannot return to its position; "
+            "an earlier call has got the content of this file, "
+            "which cannot return to its position; "
             "read it once, and send the text or the bytes"
         )
     name = getattr(value, "name", None)
@@ -151,7 +155,7 @@ def _position(file: IO[Any]) -> int | None:
 
 
 def _return_to(file: IO[Any], position: int | None) -> bool:
-    """Return a file to a position, so that it can be sent again; return whether that is possible."""
+    """Move a file back to a position, so that it can be sent again; return whether it worked."""
     if position is not None:
         with suppress(OSError):
             file.seek(position)

@@ -94,7 +94,10 @@ def address(url: str) -> str:
 
 
 def _is_redirect(response: Response, method: str) -> bool:
-    """Return whether to follow; after 301 and 302, only the user knows if other methods may be sent on."""
+    """Return whether to follow a response.
+
+    After 301 and 302, only the user knows if other methods than GET and HEAD may be sent on.
+    """
     statuses = (301, 302, 303, 307, 308) if method in ("GET", "HEAD") else (303, 307, 308)
     return response.status in statuses and "Location" in response.headers
 
@@ -110,7 +113,8 @@ def _redirect(
     """Return the URL, the headers and the name of the request after a redirect."""
     try:
         target = _location(url, response)
-        before, after = origin(url), origin(target)
+        before = origin(url)
+        after = origin(target)
     except ValueError as error:
         raise ValueError(f"{name}: invalid redirect: {error}") from None
     if after in (before, before.replace("http:", "https:", 1)):
@@ -153,7 +157,7 @@ def _excerpt(response: Response) -> str:
     except ValueError:
         text = response.body.decode("ascii", "backslashreplace")
     text = " ".join(text[: 20 * _EXCERPT].split())
-    return text[:_EXCERPT] + "..." * (len(text) > _EXCERPT)
+    return text[:_EXCERPT] + "..." if len(text) > _EXCERPT else text
 
 
 def _retry_after(response: Response) -> float:
@@ -163,7 +167,9 @@ def _retry_after(response: Response) -> float:
         return float(value)
     until = parsedate_tz(value)
     now = parsedate_tz(response.headers.get("Date", ""))
-    return mktime_tz(until) - (mktime_tz(now) if now else time.time()) if until else 0.0
+    if not until:
+        return 0.0
+    return mktime_tz(until) - (mktime_tz(now) if now else time.time())
 
 
 def text_of(response: Response, name: str) -> str:

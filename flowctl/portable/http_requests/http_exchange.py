@@ -37,7 +37,10 @@ class Response(NamedTuple):
 
 
 class NoResponse(ConnectionError):
-    """No complete response arrived. The message contains no part of the address; the cause is chained."""
+    """No complete response arrived.
+
+    The message contains no part of the address; the cause is chained.
+    """
 
     def __init__(self, reason: str, was_sent: bool) -> None:
         super().__init__(reason)
@@ -59,7 +62,8 @@ def exchange(
     `https_proxy` and `no_proxy` apply.
 
     Raises:
-        ValueError: the request is invalid, or the body of the response is too large or cannot be unpacked.
+        ValueError: the request is invalid, or the body of the response is too large or cannot be
+            unpacked.
         NoResponse: the connection failed, or the response is late, malformed or incomplete.
     """
     deadline = time.monotonic() + timeout
@@ -139,8 +143,8 @@ def basic(user: str, password: str) -> str:
 def _login(header: str, parts: SplitResult) -> dict[str, str]:
     if parts.username is None:
         return {}
-    words = (parts.username, parts.password or "")
-    return {header: basic(*(unquote(word, errors="surrogateescape") for word in words))}
+    credentials = (parts.username, parts.password or "")
+    return {header: basic(*(unquote(text, errors="surrogateescape") for text in credentials))}
 
 
 def _fields(
@@ -179,7 +183,7 @@ def _reason(error: Exception, timeout: float) -> str:
 
 
 class _Incoming(io.RawIOBase):
-    """The bytes of a socket until a deadline; a timeout of the socket would restart with each byte."""
+    """The bytes of a socket until a deadline; its timeout would restart with each byte."""
 
     def __init__(self, connection: socket.socket, deadline: float) -> None:
         self._connection = connection

@@ -24,7 +24,10 @@ Replies = Mapping[str, tuple[int, bytes | str]]
 
 
 class MailServer(NamedTuple):
-    """An SMTP server; without `tls` and `user`, STARTTLS is used if it is offered, with any certificate."""
+    """An SMTP server.
+
+    Without `tls` and `user`, STARTTLS is used if it is offered, with any certificate.
+    """
 
     host: str
     port: int
@@ -59,9 +62,9 @@ def compose(given: Mapping[str, Any], unique: str, *, is_automatic: bool = False
         "Date": utils.formatdate(localtime=True),
         "Message-ID": f"<{digest}@{sender.rpartition('@')[2]}>",
         **{
-            key.replace("_", "-").title(): _mailboxes(found)
-            for key, found in people.items()
-            if found
+            key.replace("_", "-").title(): _mailboxes(addresses)
+            for key, addresses in people.items()
+            if addresses
         },
         "Subject": _subject(given.get("subject") or ""),
         **({"Auto-Submitted": "auto-generated"} if is_automatic else {}),  # no replies (RFC 3834)
@@ -72,8 +75,11 @@ def compose(given: Mapping[str, Any], unique: str, *, is_automatic: bool = False
 
 def _addresses(key: str, value: Any) -> list[tuple[str, str]]:
     """Return names and addresses of a text with commas, or of a list of such texts."""
-    found = []
-    for text in (value if isinstance(value, list) else [value]) if value else ():
+    if not value:
+        return []
+    texts = value if isinstance(value, list) else [value]
+    people = []
+    for text in texts:
         try:
             header = policy.default.header_factory("To", _line(key, text).strip().rstrip(","))
             defects = [defect for defect in header.defects if not isinstance(defect, _HARMLESS)]
@@ -87,8 +93,8 @@ def _addresses(key: str, value: Any) -> list[tuple[str, str]]:
                 f"{key}: invalid address {text!r}; write ana@example.org or "
                 '"Lopez, Ana" <ana@example.org>, with commas between addresses'
             )
-        found += [(item.display_name, _ascii_domain(item.addr_spec)) for item in parsed]
-    return found
+        people += [(address.display_name, _ascii_domain(address.addr_spec)) for address in parsed]
+    return people
 
 
 def _ascii_domain(address: str) -> str:
@@ -108,7 +114,7 @@ def _line(key: str, text: str) -> str:
 
 
 def _is_plain(text: str) -> bool:
-    """Return whether a text needs no encoding: receivers would decode "=?" and drop outer spaces."""
+    """Return whether a text needs no encoding; receivers decode "=?" and drop outer spaces."""
     return bool(re.fullmatch(r"[ -~]{0,900}", text)) and "=?" not in text and text == text.strip()
 
 
@@ -130,7 +136,7 @@ def _mailboxes(people: list[tuple[str, str]]) -> str:
 
 
 def _body(given: Mapping[str, Any]) -> bytes:
-    """Return the MIME headers and the content in short lines of ASCII, which every server accepts."""
+    """Return the MIME headers and the content in short ASCII lines, which all servers accept."""
     mail = EmailMessage(policy.SMTP.clone(cte_type="7bit"))
     parts = [
         (given[key], kind) for key, kind in (("text", "plain"), ("html", "html")) if given.get(key)

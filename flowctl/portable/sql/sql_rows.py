@@ -15,7 +15,9 @@ _LARGEST = 16 << 20
 
 
 def fetch(cursor: Any) -> list[dict[str, Any]]:
-    """Return the rows of a cursor as objects. Call it before the commit, so that a failure changes nothing.
+    """Return the rows of a cursor as objects.
+
+    Call it before the commit, so that a failure changes nothing.
 
     Columns of the same name are numbered. Bytes become Base64, NaN and infinities text.
 

@@ -1,1 +1,1 @@
-"""Tasks in code: `App` and `Task`, their signatures and hooks, their compositions, and how they are sent."""
+"""Tasks in code: `App` and `Task`, their signatures, hooks, compositions and sending."""

@@ -74,7 +74,9 @@ class Context:
     read_run_input: Callable[[Any], Any] | None = field(default=None, repr=False)
 
     def run_input(self, task: Receiver[T, ..., Any]) -> T:
-        """Return the first argument of the call that began this run, which must be a call of `task`.
+        """Return the first argument of the call that began this run.
+
+        That must be a call of `task`.
 
         Raises:
             RuntimeError: the run began elsewhere, or that input is a large value or not on record.
@@ -89,7 +91,10 @@ class Context:
 
 
 class Sender(Composable[P, R]):
-    """Sends calls of a task, with options. Wrong arguments raise `TypeError`, and nothing is sent."""
+    """Sends calls of a task, with options.
+
+    Wrong arguments raise `TypeError`, and nothing is sent.
+    """
 
     def __init__(self, task: Task[Any, Any], options: dict[str, Any]) -> None:
         self._task = task
@@ -133,7 +138,10 @@ class Sender(Composable[P, R]):
         return sending.dispatcher().send(self._request(args, kwargs))  # type: ignore[no-any-return]
 
     def answer(self, /, **argument: object) -> Handle[R]:
-        """Send one argument to the join of the task, such as `ship.answer(payment=paid)`; plugs bring the others."""
+        """Send one argument to the join of the task, such as `ship.answer(payment=paid)`.
+
+        Plugs bring the others.
+        """
         task = self._task
         if len(argument) != 1 or "join" not in task.recipe_keys:
             raise TypeError(
@@ -149,7 +157,10 @@ class Sender(Composable[P, R]):
         return sending.dispatcher().send(request)  # type: ignore[no-any-return]
 
     def send_many(self: SingleReceiver[T, R], values: Iterable[T]) -> list[Handle[R]]:
-        """Send a call for each value, much faster than one by one. Each begins a run; none is sent if one is wrong."""
+        """Send a call for each value, much faster than one by one.
+
+        Each begins a run; none is sent if one is wrong.
+        """
         refuse_text(values, "send_many")
         sender: Any = self
         requests = [sender._later_request(value) for value in refuse_endless(values)]  # noqa: SLF001
@@ -200,7 +211,10 @@ class Sender(Composable[P, R]):
 
     @property
     def outline(self) -> tuple[Converter, App]:
-        """The converter of its result as a step, where a generator has the list of its values; and its app."""
+        """The converter of its result as a step, and its app.
+
+        As a step, a generator has the list of its values.
+        """
         signature = self._task.signature
         result = list_of(signature.yields) if signature.is_generator else signature.result
         return result, self._task.app
@@ -250,7 +264,7 @@ class Task(Sender[P, R]):
         context: Any = Context(socket=self.socket, network=self.app.name)
         if self.takes_context and "batch" in self.recipe_keys:
             context = [context] * len(next(iter([*args, *kwargs.values()]), ()))  # type: ignore[arg-type]
-        first = [context] * self.takes_context
+        first = [context] if self.takes_context else []
         return self.function(*first, *args, **kwargs)  # type: ignore[no-any-return]
 
     def __repr__(self) -> str:
@@ -488,7 +502,10 @@ class App:
         return approval
 
     def processor(self, name: str, /, **options: Unpack[ProcessorKeys]) -> None:
-        """Set the recipe keys of a processor: one that tasks name, or another, such as a gate or a pipeline."""
+        """Set the recipe keys of a processor.
+
+        It is one that tasks name, or another, such as a gate or a pipeline.
+        """
         self.processors.setdefault(name, {}).update(options)
 
     def plug(
@@ -511,7 +528,10 @@ class App:
         return hook
 
     def on_start(self, hook: Hook, /) -> Hook:
-        """Run a function in each executor before its first call; if it raises, the processor is in error."""
+        """Run a function in each executor before its first call.
+
+        If it raises, the processor is in error.
+        """
         self.hooks.on_start.append(_checked_hook(hook))
         return hook
 
@@ -521,7 +541,9 @@ class App:
         return hook
 
     def around_call(self, hook: CallHook, /) -> CallHook:
-        """Run each call inside a function that takes the `Context`, and yields once or returns a context manager.
+        """Run each call inside a function that takes the `Context`.
+
+        The function yields once or returns a context manager.
 
         The exception of a call is raised at the `yield`. An exception of the hook fails the call.
         """

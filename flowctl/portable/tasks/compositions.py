@@ -1,9 +1,10 @@
-"""Compositions: calls of tasks that make up one larger call, with types that are checked from step to step.
+"""Compositions: calls of tasks that make up one larger call, type-checked from step to step.
 
     price.s(item)                       one call, with its arguments
     price.map(items)                    one call for each item, in parallel
     parallel(stock.s(1), price.s(2))    different calls in parallel
-    price.map(items).then(total, 3)     then total(prices, 3); without further arguments also `| total`
+    price.map(items).then(total, 3)     then total(prices, 3); without further arguments also
+                                        `| total`
 
 A program sends a composition, and a task returns it. It runs as a canvas, so no process waits for
 its steps.
@@ -79,7 +80,7 @@ class Composition(Generic[R_co]):
     def then(
         self, task: Receiver[R_co, Q, S], /, *args: Q.args, **kwargs: Q.kwargs
     ) -> Composition[S]:
-        """Return a composition that also calls a task, with the result and these further arguments."""
+        """Return a composition that also calls a task, with the result and further arguments."""
         return self._followed_by(composable(task).after_result(args, kwargs))
 
     @overload
@@ -94,7 +95,10 @@ class Composition(Generic[R_co]):
         return Composition(in_series(self.tree, other.tree), other.result, self.app or other.app)
 
     def send(self, *, key: str = "") -> Handle[R_co]:
-        """Send it without waiting. It is durable when this returns; all sends with one `key` run it once."""
+        """Send it without waiting.
+
+        It is durable when this returns; all sends with one `key` run it once.
+        """
         return sending.dispatcher().send_composition(self, key)  # type: ignore[no-any-return]
 
     def call(
@@ -139,7 +143,9 @@ class Composable(ABC, Generic[P, R]):
         *,
         on_failure: Literal["fail", "omit"] = "fail",
     ) -> Composition[list[S]]:
-        """Return a call for each value. They run in parallel, and the result is the list of their results, in order.
+        """Return a call for each value.
+
+        They run in parallel, and the result is the list of their results, in order.
 
         With `on_failure="omit"`, the list lacks the results of failed calls.
         """
@@ -230,16 +236,20 @@ def composable(value: Any) -> Composable[Any, Any]:
 
 
 def refuse_text(values: object, method: str) -> None:
-    """Raise TypeError for text or bytes in place of several values: each character would become a call."""
+    """Raise TypeError for text or bytes in place of values; each character would become a call."""
     if isinstance(values, (str, bytes, bytearray, memoryview)):
         raise TypeError(
             f"{method}() takes several values, got {type(values).__name__}; "
-            f"write {method}([value]) for one call, or {method}(list(value)) for one call for each element"
+            f"write {method}([value]) for one call, "
+            f"or {method}(list(value)) for one call for each element"
         )
 
 
 def refuse_endless(values: Iterable[T], error: type[Exception] = ValueError) -> Iterator[T]:
-    """Yield the values of `send_many`, which holds all in memory; a source without a length has a limit."""
+    """Yield the values of `send_many`, which holds all in memory.
+
+    A source without a length has a limit.
+    """
     is_limited = not isinstance(values, Sized)
     for count, value in enumerate(values):
         if is_limited and count == MOST_OF_ITERATOR:
@@ -251,7 +261,7 @@ def refuse_endless(values: Iterable[T], error: type[Exception] = ValueError) -> 
 
 
 def are_of_tasks(parts: Sequence[Any]) -> bool:
-    """Return whether the arguments of `parallel` or `pipeline` are made of tasks, not of the sockets of a `Flow`."""
+    """Return whether the arguments of `parallel` or `pipeline` are tasks, not `Flow` sockets."""
     return any(isinstance(part, (Composable, Composition)) for part in flattened(parts))
 
 
@@ -296,7 +306,7 @@ def _as_list(converter: Converter) -> Converter:
 
 
 def with_lists(parts: Sequence[Any]) -> tuple[Any, ...]:
-    """Return the arguments of `parallel` or `pipeline`, with lists in place of generators and other iterators."""
+    """Return the arguments of `parallel` or `pipeline`, with lists in place of iterators."""
     lazy = (Iterator, ValuesView)
     return tuple(_listed(part) if isinstance(part, lazy) else part for part in parts)
 

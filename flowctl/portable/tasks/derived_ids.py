@@ -1,4 +1,7 @@
-"""The format of IDs, and those that follow from others, so that workers, executors and the scheduler find the same ones."""
+"""The format of IDs, and the IDs that follow from others.
+
+Workers, executors and the scheduler derive the same ones.
+"""
 
 from __future__ import annotations
 
@@ -36,8 +39,8 @@ def descendant_id(ancestor: str, *parts: str) -> str:
 
     Other programs may choose any text as an ID; those derived from it have no time digits.
     """
-    found = derived_id(*parts)
-    return ancestor[:ERA] + found[ERA:] if is_id(ancestor) else found
+    derived = derived_id(*parts)
+    return ancestor[:ERA] + derived[ERA:] if is_id(ancestor) else derived
 
 
 def keyed_id(queue: str, key: str) -> str:
@@ -56,7 +59,7 @@ def sent_id(parent: str, position: int | str, queue: str, key: str) -> str:
 
 
 def is_keyed_id(id_: str, parent: str) -> bool:
-    """Return whether the ID of a sent call is derived from a text that its sender chose, not from its parent.
+    """Return whether a sent call's ID is derived from a text of its sender, not from its parent.
 
     >>> [is_keyed_id(sent_id("0" * 32, 0, "q", key), "0" * 32) for key in ("k", "")]
     [True, False]
@@ -69,9 +72,9 @@ def is_keyed_id(id_: str, parent: str) -> bool:
 
 
 def trace_of(run: str, traceparent: str) -> tuple[str, str, bool]:
-    """Return the ID of the trace of a run, the span of its sender (may be empty), and whether it is sampled."""
-    if found := re.fullmatch(_TRACEPARENT, traceparent):
-        return found[1], found[2], bool(int(found[3], 16) & 1)
+    """Return the trace ID of a run, its sender's span (may be empty), and whether it is sampled."""
+    if match := re.fullmatch(_TRACEPARENT, traceparent):
+        return match[1], match[2], bool(int(match[3], 16) & 1)
     return run if is_id(run) else derived_id("trace", run), "", True
 
 

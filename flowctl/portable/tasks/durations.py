@@ -1,4 +1,4 @@
-"""Durations as users give them: seconds, text, a `timedelta`, or the `datetime` at which they end."""
+"""Durations as users give them: seconds, text, a `timedelta`, or the `datetime` of their end."""
 
 from __future__ import annotations
 

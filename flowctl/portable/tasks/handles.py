@@ -63,7 +63,7 @@ class Handle(ABC, Generic[T_co]):
 
     @abstractmethod
     def run_result(self, task: DeclaredTask[R], timeout: Timeout = None) -> R:
-        """Wait until all calls of its run have ended, and return the result that a task has in that run.
+        """Wait until all calls of its run have ended, and return the result of a task in it.
 
         Raises:
             CallFailed: the task has no result, because a call of the run has failed.
@@ -77,7 +77,9 @@ class Handle(ABC, Generic[T_co]):
 
     @abstractmethod
     def stream(self, timeout: Timeout = None, *, start: int = 0) -> Iterator[Any]:
-        """Yield the values of a socket with `stream: true` as they come, each once, from number `start` on.
+        """Yield the values of a socket with `stream: true` as they come.
+
+        Each is yielded once, from number `start` on.
 
         Any process can read them, also after the call has ended. The call continues if the reader
         stops.
@@ -99,7 +101,10 @@ class Handle(ABC, Generic[T_co]):
     @property
     @abstractmethod
     def is_known(self) -> bool:
-        """Whether the outcome is known, so that `result` does not wait unless a failed call runs again."""
+        """Whether the outcome is known.
+
+        Then `result` does not wait, unless a failed call runs again.
+        """
 
     @property
     @abstractmethod
@@ -121,7 +126,9 @@ class Handle(ABC, Generic[T_co]):
     @property
     @abstractmethod
     def progress(self) -> Any:
-        """The last value that the call reported with `Context.progress` or `emit("data", ...)`, or None.
+        """The last value that the call reported, or None.
+
+        A call reports with `Context.progress` or `emit("data", ...)`.
 
         It is about a second old at most.
         """
@@ -129,7 +136,10 @@ class Handle(ABC, Generic[T_co]):
     @property
     @abstractmethod
     def dropped_sends(self) -> list[Any]:
-        """The sends of its attempts that did not leave, each with `attempt`, `count`, `is_exact` and `reason`."""
+        """The sends of its attempts that did not leave.
+
+        Each has `attempt`, `count`, `is_exact` and `reason`.
+        """
 
     @property
     @abstractmethod
@@ -167,7 +177,10 @@ class Handle(ABC, Generic[T_co]):
 
     @abstractmethod
     def reject(self, comment: str = "") -> None:
-        """Reject it; waiting for its result then raises `CallFailed` of the kind `rejected`. See `approve`."""
+        """Reject it; waiting for its result then raises `CallFailed` of the kind `rejected`.
+
+        See `approve`.
+        """
 
     @abstractmethod
     async def astatus(self) -> str:

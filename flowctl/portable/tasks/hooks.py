@@ -51,13 +51,15 @@ def _run(hook: Callable[[], Any], wait: Callable[[Any], Any]) -> None:
 def run_task(
     task: Any, context: Any, args: Sequence[Any], kwargs: dict[str, Any], wait: Callable[[Any], Any]
 ) -> Any:
-    """Call the function of a `Task` inside the `around_call` hooks of its app; `args` exclude the context.
+    """Call the function of a `Task` inside the `around_call` hooks of its app.
+
+    `args` exclude the context.
 
     Returns what the function does: a result, or a coroutine or generator that the caller must run
     to its end. For a batch, `context` is a list, and the hooks get its first item.
     """
     function = task.function
-    arguments = [context] * task.takes_context + list(args)
+    arguments = [context, *args] if task.takes_context else list(args)
     first = context[0] if isinstance(context, list) else context
     scopes = [_Scope(hook, first, wait) for hook in task.app.hooks.around_call]
     if not scopes:
@@ -78,7 +80,10 @@ def run_task(
 
 
 class _Scope:
-    """One hook, sync or async, around one call of either kind; it cannot suppress the call's exception."""
+    """One hook, sync or async, around one call of either kind.
+
+    It cannot suppress the exception of the call.
+    """
 
     def __init__(
         self, hook: Callable[[Any], Any], context: Any, wait: Callable[[Any], Any]
@@ -89,15 +94,15 @@ class _Scope:
 
     def _open(self) -> bool:
         """Call the hook; return whether it is async."""
-        made = self._hook(self._context)
-        self._manager: Any = made
-        if inspect.isgenerator(made):
-            self._manager = contextmanager(lambda: made)()
-        elif inspect.isasyncgen(made):
-            self._manager = asynccontextmanager(lambda: made)()
-        elif not (hasattr(made, "__enter__") or hasattr(made, "__aenter__")):
-            if inspect.iscoroutine(made):
-                made.close()
+        returned = self._hook(self._context)
+        self._manager: Any = returned
+        if inspect.isgenerator(returned):
+            self._manager = contextmanager(lambda: returned)()
+        elif inspect.isasyncgen(returned):
+            self._manager = asynccontextmanager(lambda: returned)()
+        elif not (hasattr(returned, "__enter__") or hasattr(returned, "__aenter__")):
+            if inspect.iscoroutine(returned):
+                returned.close()
             name = getattr(self._hook, "__name__", self._hook)
             raise TypeError(f"the hook {name}() must yield once, or return a context manager")
         self._is_async = not hasattr(self._manager, "__enter__")

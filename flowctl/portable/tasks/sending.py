@@ -1,4 +1,4 @@
-"""Where the calls of tasks go: to the cluster, unless an executor or a test installs another dispatcher."""
+"""Where the calls of tasks go: to the cluster, or to the dispatcher of an executor or a test."""
 
 from __future__ import annotations
 
@@ -55,7 +55,10 @@ def with_positions(requests: Sequence[Request]) -> list[Request]:
 
 
 class Dispatcher(ABC):
-    """Delivers requests. Results are Python values, as `task.signature.result.load` returns them."""
+    """Delivers requests.
+
+    Results are Python values, as `task.signature.result.load` returns them.
+    """
 
     @abstractmethod
     def send(self, request: Request) -> Any:
@@ -113,8 +116,10 @@ class Dispatcher(ABC):
 def refuse_outside_call(request: Request) -> NoReturn:
     """Raise the error for a send while no call runs in this process."""
     raise RuntimeError(
-        f"{request.task.name}() was sent outside of a call: while a module is imported, in a hook of the "
-        "executor, in a child process, or in a thread that has outlived its call; send from a task, or from "
+        f"{request.task.name}() was sent outside of a call: while a module is imported, "
+        "in a hook of the "
+        "executor, in a child process, or in a thread that has outlived its call; "
+        "send from a task, or from "
         "a thread that it joins"
     )
 
@@ -135,7 +140,10 @@ _installed: Dispatcher | None = None
 
 
 def install(dispatcher: Dispatcher | None) -> Dispatcher | None:
-    """Send the calls of all tasks of this process to a dispatcher (None: the cluster); return the previous one."""
+    """Send the calls of all tasks of this process to a dispatcher; return the previous one.
+
+    None means the cluster.
+    """
     global _installed
     previous = _installed
     _installed = dispatcher

@@ -1,4 +1,4 @@
-"""The signature of a typed function: checks its arguments and its result, and converts them to and from JSON.
+"""The signature of a typed function: checks arguments and result, and converts their JSON.
 
 Arguments are one JSON object by parameter name. `*args` is a list under its name; `**kwargs` are
 further keys.
@@ -56,38 +56,42 @@ class Signature:
     ) -> None:
         self._is_batch = is_batch
         self._is_typed = is_typed
-        found = inspect.signature(function, **_FORMAT)
+        declared = inspect.signature(function, **_FORMAT)
         inner = inspect.unwrap(function)
         self._names = getattr(inner, "__globals__", {})
-        every = list(found.parameters.values())[skipped:]
+        every = list(declared.parameters.values())[skipped:]
         self.parameters = [parameter for parameter in every if parameter.name not in offered]
-        self.converters = {item.name: self._of_parameter(item) for item in self.parameters}
-        self._placed = [item for item in every if item.kind in _PLACED]
+        self.converters = {
+            parameter.name: self._of_parameter(parameter) for parameter in self.parameters
+        }
+        self._placed = [parameter for parameter in every if parameter.kind in _PLACED]
         self._rest, self._others = (
-            next((item.name for item in every if item.kind is kind), "")
+            next((parameter.name for parameter in every if parameter.kind is kind), "")
             for kind in (_P.VAR_POSITIONAL, _P.VAR_KEYWORD)
         )
         self._required = [
-            item.name
-            for item in self.parameters
-            if item.default is _P.empty and item.name not in (self._rest, self._others)
+            parameter.name
+            for parameter in self.parameters
+            if parameter.default is _P.empty and parameter.name not in (self._rest, self._others)
         ]
         self._by_place = (
             self._rest
-            or any(item.kind is _P.POSITIONAL_ONLY for item in every)
+            or any(parameter.kind is _P.POSITIONAL_ONLY for parameter in every)
             or _has_positional_wrapper(function, skipped, every)
         )
         self.keyword_defaults = {
-            item.name: item.default
-            for item in self.parameters
-            if item.default is not _P.empty and not (self._by_place and item in self._placed)
+            parameter.name: parameter.default
+            for parameter in self.parameters
+            if parameter.default is not _P.empty
+            and not (self._by_place and parameter in self._placed)
         }
         """The defaults of the parameters that `load` passes by name."""
         if is_batch:
             self._check_batch(inner)
-        self._dumps, self._loads = self._steps("dump"), self._steps("load")
+        self._dumps = self._steps("dump")
+        self._loads = self._steps("load")
         self.yields: Converter = ANY
-        self.result = self._of_result(found.return_annotation, inner)
+        self.result = self._of_result(declared.return_annotation, inner)
         self.is_generator = inspect.isgeneratorfunction(inner) or inspect.isasyncgenfunction(inner)
 
     def dump(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> dict[str, Any]:
@@ -95,10 +99,11 @@ class Signature:
         return self._convert(self._by_name(args, kwargs), self._dumps)
 
     def _by_name(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> dict[str, Any]:
-        values = {item.name: value for item, value in zip(self._placed, args)}
+        values = {parameter.name: value for parameter, value in zip(self._placed, args)}
         if len(args) > len(values):
             if not self._rest:
-                most = f"{len(values)} positional argument{'s' * (len(values) != 1)}"
+                noun = "argument" if len(values) == 1 else "arguments"
+                most = f"{len(values)} positional {noun}"
                 raise Mismatch(f"expected at most {most}, got {len(args)}")
             values[self._rest] = args[len(values) :]
         for name in kwargs:
@@ -107,7 +112,10 @@ class Signature:
         return {**values, **kwargs}
 
     def dump_rest(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> dict[str, Any]:
-        """Return the same for a call whose first argument is not known yet; a function without any ignores it."""
+        """Return the same for a call whose first argument is not known yet.
+
+        A function without any parameter ignores that argument.
+        """
         if not self.parameters:
             return self.dump(args, kwargs)
         first = self.parameters[0].name
@@ -133,7 +141,7 @@ class Signature:
         kwargs = {**self._convert(values, self._loads), **offered}
         if not self._by_place:
             return [], kwargs
-        args = [kwargs.pop(item.name, item.default) for item in self._placed]
+        args = [kwargs.pop(parameter.name, parameter.default) for parameter in self._placed]
         return [*args, *kwargs.pop(self._rest, ())], kwargs
 
     def _check_batch(self, function: Any) -> None:
@@ -151,7 +159,9 @@ class Signature:
             raise Mismatch("a value is nested too deeply, or contains itself") from None
 
     def _steps(self, direction: str) -> dict[str, Any]:
-        steps = {name: getattr(found, direction) for name, found in self.converters.items()}
+        steps = {
+            name: getattr(of_parameter, direction) for name, of_parameter in self.converters.items()
+        }
         if not self._others:
             return steps
         other = steps.pop(self._others)
@@ -227,13 +237,13 @@ def _is_exception(hint: Any) -> bool:
 
 def _has_positional_wrapper(function: Any, skipped: int, every: list[inspect.Parameter]) -> bool:
     """Return whether a decorator takes the arguments by position only, as `wrapper(*args)` does."""
-    placed = [item.name for item in every if item.kind in _PLACED]
-    named = [item.name for item in every if item.kind is _P.KEYWORD_ONLY]
+    placed = [parameter.name for parameter in every if parameter.kind in _PLACED]
+    named = [parameter.name for parameter in every if parameter.kind is _P.KEYWORD_ONLY]
 
     def accepts(count: int, names: list[str]) -> bool:
         try:
-            own = inspect.signature(function, follow_wrapped=False, **_FORMAT)
-            own.bind(*range(skipped + count), **dict.fromkeys(names))
+            of_wrapper = inspect.signature(function, follow_wrapped=False, **_FORMAT)
+            of_wrapper.bind(*range(skipped + count), **dict.fromkeys(names))
         except (TypeError, ValueError):  # the latter if it is written in C
             return False
         return True
@@ -266,20 +276,20 @@ def arguments_of(value: Any, parameters: Parameters) -> dict[str, Any]:
 
 def by_position(values: list[Any], parameters: Parameters) -> dict[str, Any]:
     """Return positional JSON values as an object of arguments."""
-    found: dict[str, Any] = {}
+    arguments: dict[str, Any] = {}
     for name, kind, _ in parameters:
         if kind == "VAR_POSITIONAL":
-            return {**found, name: values[len(found) :]}
-        if kind != "VAR_KEYWORD" and len(found) < len(values):
-            found[name] = values[len(found)]
-    if len(found) < len(values):
-        raise Mismatch(f"expected {len(found) or 'no'} input values, got {len(values)}")
-    return found
+            return {**arguments, name: values[len(arguments) :]}
+        if kind != "VAR_KEYWORD" and len(arguments) < len(values):
+            arguments[name] = values[len(arguments)]
+    if len(arguments) < len(values):
+        raise Mismatch(f"expected {len(arguments) or 'no'} input values, got {len(values)}")
+    return arguments
 
 
-def schema_of(found: Converter) -> dict[str, Any]:
+def schema_of(of_type: Converter) -> dict[str, Any]:
     """Return the JSON Schema of a converter, with the definitions that it refers to."""
     definitions: dict[str, Any] = {}
-    schema = found.schema(definitions)
+    schema = of_type.schema(definitions)
     schema = inline_root(schema, definitions)
     return {**schema, "$defs": definitions} if definitions else schema

@@ -21,7 +21,8 @@ NOT_DEBOUNCED = (
     " to debounce the calls, send them or connect the task with a plug"
 )
 NOT_JOINED = (
-    "a step does not wait in the `join` of its task; to wait for the other values, end the composition"
+    "a step does not wait in the `join` of its task; to wait for the other values, "
+    "end the composition"
     " before this task, and plug the task that returns it to this one with argument=..."
 )
 
@@ -123,7 +124,10 @@ def check_depth(levels: int) -> None:
 
 
 def _invalid_input(message: str) -> Exception:
-    """Return the error with which a send refuses such a canvas, too; executors have a replacement."""
+    """Return the error with which a send also refuses such a canvas.
+
+    Executors have a replacement for its class.
+    """
     error: Exception = import_module("flowctl.errors").InvalidInput(message)
     return error
 
