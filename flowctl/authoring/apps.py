@@ -21,7 +21,7 @@ _PROCESSOR_KEYS = ProcessorOptions.__optional_keys__ - SocketOptions.__optional_
 
 
 def recipe_of_app(app: App, project: str) -> Values:
-    """Return the recipe of an app as plain values; `project` is the directory that contains its code.
+    """Return the recipe of an app as plain values; `project` is the directory with its code.
 
     Raises:
         InvalidInput: its declarations are invalid, or executors could not import a task.
@@ -41,7 +41,7 @@ def recipe_of_app(app: App, project: str) -> Values:
 
 
 def home_of(app: App) -> tuple[str, str]:
-    """Return the folder of the import path from which the module of an app can be imported, and its name.
+    """Return the folder from which the module of an app can be imported, and the module's name.
 
     Raises:
         InvalidInput: it is not in a file.
@@ -77,14 +77,14 @@ def _check_approvals(app: App) -> None:
 
 def _member(app: App, name: str, project: str) -> Member:
     tasks = [task for task in app.tasks.values() if task.processor == name]
-    own = app.processors.get(name, {})
-    if not (tasks or own.keys() & {"sockets", "type", "network"}):
+    processor_keys = app.processors.get(name, {})
+    if not (tasks or processor_keys.keys() & {"sockets", "type", "network"}):
         remedy = f'assign one to it: @app.task(processor="{name}")'
         raise InvalidInput(f'processor "{name}" has no tasks', remedy=remedy)
-    if not tasks and not _runs_functions(own):
-        return Member(name, own, (), lambda declared: dict(declared or {}))
+    if not tasks and not _runs_functions(processor_keys):
+        return Member(name, processor_keys, (), lambda declared: dict(declared or {}))
     shared = {key: value for key, value in app.recipe_keys.items() if key not in _NETWORK_KEYS}
-    options = {"typed": True, **shared, **own}
+    options = {"typed": True, **shared, **processor_keys}
     entries = tuple(_entry(app, task) for task in tasks)
     return Member(name, options, entries, partial(_source, app, project))
 
@@ -132,14 +132,14 @@ def _function_name(app: App, task: Task[..., Any]) -> str:
 
 def _attribute(module: str, value: object) -> str:
     names = vars(sys.modules[module]) if module in sys.modules else {}
-    return next((name for name, found in names.items() if found is value), "")
+    return next((name for name, attribute in names.items() if attribute is value), "")
 
 
 def _check_argument(edge: Edge) -> None:
     target = edge.target
     argument = edge.options.get("argument")
     if argument and isinstance(target, Task):
-        kinds = {item.name: item.kind.name for item in target.signature.parameters}
+        kinds = {parameter.name: parameter.kind.name for parameter in target.signature.parameters}
         if "VAR_KEYWORD" not in kinds.values():
             _checked(target, lambda: check_names([argument], kinds, (), "argument"))
 

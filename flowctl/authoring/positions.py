@@ -24,13 +24,16 @@ def of_plug(app: App, number: int) -> str:
 
 
 def with_position(app: App, problem: Problem, plugs: int) -> Problem:
-    """Return a problem in the recipe of an app with the position of its task or plug; the recipe has so many `plugs`."""
+    """Return a problem in the recipe of an app with the position of its task or plug.
+
+    `plugs` is the number of plugs in the recipe.
+    """
     position = ""
-    if found := re.match(r"processors\.([^.]+)\.sockets\.([^.\[]+)", problem.path):
-        task = app.tasks.get(f"{found[1]}.{found[2]}")
+    if match := re.match(r"processors\.([^.]+)\.sockets\.([^.\[]+)", problem.path):
+        task = app.tasks.get(f"{match[1]}.{match[2]}")
         position = of_task(task) if task else ""
-    elif found := re.match(r"plugs\[(\d+)\]", problem.path):
-        number = int(found[1]) - (plugs - len(app.plugs))  # those of decorators come first
+    elif match := re.match(r"plugs\[(\d+)\]", problem.path):
+        number = int(match[1]) - (plugs - len(app.plugs))  # those of decorators come first
         position = of_plug(app, number) if number >= 0 else ""
     return replace(problem, message=f"{problem.message}, at {position}") if position else problem
 

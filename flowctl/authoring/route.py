@@ -15,7 +15,9 @@ class _Target(Protocol):
 
 
 class Route(NamedTuple, Generic[T]):
-    """The return value of a function (or a yielded one) whose `result` is sent only over these plugs.
+    """The return value of a function (or a yielded one) for selected plugs.
+
+    Its `result` is sent only over these plugs.
 
     A plug is given by the task or approval that it leads to, or by text: its route, its name, its
     target, or the processor of its target. A typed task declares the type of the value:

@@ -1,4 +1,7 @@
-"""Compares the JSON Schemas that annotations give. In doubt a value fits, so that every finding is a mistake."""
+"""Compares the JSON Schemas that annotations give.
+
+In doubt a value fits, so that every finding is a mistake.
+"""
 
 from __future__ import annotations
 

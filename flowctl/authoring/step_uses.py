@@ -15,7 +15,10 @@ _TAKE_STEPS = ("then", "parallel", "pipeline")
 
 
 def is_step_of(step: object, function: Callable[..., Any]) -> bool:
-    """Return whether a function composes a task or approval by its name; what its helpers do is not seen."""
+    """Return whether a function composes a task or approval by its name.
+
+    What its helpers do is not seen.
+    """
     function = inspect.unwrap(function)
     try:
         tree = ast.parse(dedent(inspect.getsource(function)))
@@ -36,7 +39,7 @@ def _steps(node: ast.AST) -> Iterator[ast.expr]:
 
 
 def _value(node: ast.expr, names: dict[str, Any]) -> object:
-    """Return what a name such as `price` or `billing.price` refers to; None for other expressions."""
+    """Return what a name such as `billing.price` refers to; None for other expressions."""
     if isinstance(node, ast.Attribute):
         return inspect.getattr_static(_value(node.value, names), node.attr, None)
     return names.get(node.id) if isinstance(node, ast.Name) else None

@@ -1,4 +1,4 @@
-"""Finds the mistakes in an `App` that its annotations reveal: in the types across plugs, and in paths into inputs.
+"""Finds the mistakes that an `App`'s annotations reveal: in types across plugs, and in paths.
 
 They are warnings, because an app may work although some values would not fit.
 """
@@ -25,8 +25,11 @@ _NOT_FOR_STEPS = {"debounce": NOT_DEBOUNCED, "join": NOT_JOINED}
 
 
 def type_warnings(app: App) -> list[str]:
-    """Return a sentence for each mistake, with its file and line. The recipe of the app must be valid."""
-    found = [
+    """Return a sentence for each mistake, with its file and line.
+
+    The recipe of the app must be valid.
+    """
+    warnings = [
         f"{of_task(task)}: {task.name}(): {mistake}"
         for task in app.tasks.values()
         for mistake in (*_path_mistakes(task), *_ignored_as_step(app, task))
@@ -34,8 +37,8 @@ def type_warnings(app: App) -> list[str]:
     for number, (source, target, keys) in enumerate(app.plugs):
         mistakes = [*_plug_mistakes(app, _socket(source), _socket(target), keys)]
         mistakes += _unfollowed(app, _socket(source), keys.get("on", "result"))
-        found += [f"{of_plug(app, number)}: {mistake}" for mistake in mistakes]
-    return found
+        warnings += [f"{of_plug(app, number)}: {mistake}" for mistake in mistakes]
+    return warnings
 
 
 def _socket(end: object) -> str:
@@ -59,7 +62,10 @@ def _plug_mistakes(app: App, source: str, target: str, keys: Mapping[str, Any]) 
     given = list_of(given) if keys.get("gather") else given
     expected = _input(app, target, keys.get("argument", ""))
     if expected and (reason := misfit(_schema(given), _schema(expected))):
-        yield f"{target} takes {expected.name}, but its plug from {source} brings {given.name}: {reason}"
+        yield (
+            f"{target} takes {expected.name}, but its plug from {source} brings {given.name}: "
+            f"{reason}"
+        )
 
 
 def _unfollowed(app: App, source: str, outcome: str) -> Iterator[str]:
@@ -70,16 +76,20 @@ def _unfollowed(app: App, source: str, outcome: str) -> Iterator[str]:
     for task in app.tasks.values():
         if task is not step and is_step_of(step, task.function):
             yield (
-                f"{source} is a step of the composition that {task.name}() returns, and a step does not"
-                f' follow its plug on="{outcome}"; {task.name}() fails with it, so plug that with on="error"'
+                f"{source} is a step of the composition that {task.name}() returns, "
+                "and a step does not"
+                f' follow its plug on="{outcome}"; {task.name}() fails with it, '
+                'so plug that with on="error"'
             )
             return
 
 
 def _ignored_as_step(app: App, step: Task[..., Any]) -> Iterator[str]:
-    """Yield a warning for each option of a task that has no effect in a composition that uses it."""
+    """Yield a warning for each option of a task that has no effect where it is a step."""
     reasons = [reason for key, reason in _NOT_FOR_STEPS.items() if key in step.recipe_keys]
-    for task in app.tasks.values() if reasons else ():
+    if not reasons:
+        return
+    for task in app.tasks.values():
         if is_step_of(step, task.function):
             yield from (f"{task.name}() makes it a step, but {reason}" for reason in reasons)
             return
@@ -95,7 +105,10 @@ def _output(app: App, socket: str) -> Converter | None:
 
 
 def _input(app: App, socket: str, argument: str) -> Converter | None:
-    """Return the converter of the parameter that a plug fills; None if it is not known, or if it fills several."""
+    """Return the converter of the parameter that a plug fills.
+
+    Return None if it is not known, or if the plug fills several.
+    """
     if approval := app.approvals.get(socket):
         return approval.converter
     task = app.tasks.get(socket)
@@ -105,13 +118,13 @@ def _input(app: App, socket: str, argument: str) -> Converter | None:
     if argument:
         return named.get(argument)
     parameters = task.signature.parameters
-    needs_others = any(item.default is Parameter.empty for item in parameters[1:])
+    needs_others = any(parameter.default is Parameter.empty for parameter in parameters[1:])
     return None if needs_others or not parameters else named.get(parameters[0].name)
 
 
 def _named_parameters(task: Task[..., Any]) -> dict[str, Converter]:
     signature = task.signature
-    names = [item.name for item in signature.parameters if item.kind not in _MANY]
+    names = [parameter.name for parameter in signature.parameters if parameter.kind not in _MANY]
     return {name: signature.converters[name] for name in names}
 
 
@@ -124,7 +137,9 @@ def _path_mistakes(task: Task[..., Any]) -> Iterator[str]:
             yield f'`{key}` "{path}" cannot match its input: {reason}'
     join = task.recipe_keys.get("join")
     path = join.get("by", "") if isinstance(join, Mapping) else ""
-    for name, converter in named.items() if path and path != "run" else ():
+    if not path or path == "run":
+        return
+    for name, converter in named.items():
         is_required = name not in task.signature.keyword_defaults
         if is_required and (reason := _path_obstacle(path, {name: converter})):
             yield f'`join.by` "{path}" cannot match the argument {name}: {reason}'
@@ -137,8 +152,9 @@ def _paths(keys: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
         if isinstance(rule, Mapping) and rule.get("by"):
             yield f"{key}.by", rule["by"]
     tags = keys.get("tags")
-    for name, path in tags.items() if isinstance(tags, Mapping) else ():
-        yield f"tags.{name}", path
+    if isinstance(tags, Mapping):
+        for name, path in tags.items():
+            yield f"tags.{name}", path
 
 
 def _path_obstacle(path: str, parameters: Mapping[str, Converter]) -> str:

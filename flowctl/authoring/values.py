@@ -62,7 +62,10 @@ def network_values(
     members: list[Member],
     plugs: Iterable[tuple[object, Edge]] = (),
 ) -> Values:
-    """Return the recipe of a network; `plugs` are those that no decorator declares, with their sources."""
+    """Return the recipe of a network.
+
+    `plugs` are those that no decorator declares, with their sources.
+    """
     values = {
         "version": 1,
         "network": name,
@@ -74,7 +77,7 @@ def network_values(
 
 
 def _plain(value: object) -> object:
-    """Return options with each `timedelta` as seconds, each `datetime` as text, and exceptions by name.
+    """Return options with a `timedelta` as seconds, a `datetime` as text, exceptions by name.
 
     >>> _plain({"retry": {"cap": timedelta(minutes=2)}})
     {'retry': {'cap': 120.0}}
@@ -106,7 +109,7 @@ def snake(name: str) -> str:
 
 
 def place_of(cls: type) -> tuple[str, str]:
-    """Return the folder of the import path from which a class can be imported, and its `module:Class`.
+    """Return the folder from which a class can be imported, and its `module:Class`.
 
     Raises:
         InvalidInput: other processes cannot import it.
@@ -120,7 +123,7 @@ def place_of(cls: type) -> tuple[str, str]:
 
 
 def import_place(loaded: str, title: str) -> tuple[str, str]:
-    """Return the folder of the import path and the import name of the loaded module that contains `title`.
+    """Return the import folder and import name of the loaded module that contains `title`.
 
     Raises:
         InvalidInput: the module has no file.
@@ -154,8 +157,8 @@ def _mark(cls: type, key: str) -> Mark | None:
     """Return the mark of a class; marks are not inherited."""
     if not isinstance(cls, type):
         raise InvalidInput(f"{cls!r} is not a class")
-    found = vars(cls).get(key)
-    return found if isinstance(found, Mark) else None
+    mark = vars(cls).get(key)
+    return mark if isinstance(mark, Mark) else None
 
 
 def _members(cls: type) -> Iterator[Member]:
@@ -173,10 +176,10 @@ def _member(name: str, cls: type, mark: Mark) -> Member:
 
 
 def _attributes(cls: type) -> dict[str, Any]:
-    found: dict[str, Any] = {}
+    attributes: dict[str, Any] = {}
     for parent in reversed(cls.__mro__):
-        found.update(vars(parent))
-    return found
+        attributes.update(vars(parent))
+    return attributes
 
 
 def _entries(cls: type) -> Iterator[DecoratedFunction]:
@@ -265,15 +268,15 @@ def _address(complaint: str, target: object, members: list[Member]) -> str:
     if isinstance(target, str):
         return target
     function = getattr(target, "__func__", target)
-    found = [
+    sockets = [
         f"{member.name}.{entry.name}"
         for member in members
         for entry in member.entries
         if entry.function is function
     ]
-    if len(found) == 1:
-        return found[0]
-    what = f"{len(found)} sockets of the network" if found else "no socket of the network"
+    if len(sockets) == 1:
+        return sockets[0]
+    what = f"{len(sockets)} sockets of the network" if sockets else "no socket of the network"
     shown = getattr(function, "__qualname__", repr(function))
     raise InvalidInput(
         f"{complaint} {shown}, which is {what}",

@@ -13,7 +13,7 @@ _SHORTEST_TOKEN = 16
 
 
 def split_url(url: str) -> SplitResult | None:
-    """Return the parts of a URL; None if it is none, or a part of its password may be taken for the host."""
+    """Return the parts of a URL; None if it is none, or its password may be read as the host."""
     try:
         parts = urlsplit(url)
     except ValueError:
@@ -28,10 +28,14 @@ def split_url(url: str) -> SplitResult | None:
 def redact_url(url: str) -> str:
     """Return a URL for messages and listings.
 
-    >>> redact_url("webhook+https://me:secret@example.org/services/secret"), redact_url("file:///events")
-    ('webhook+https://example.org/***', 'file:///events')
-    >>> redact_url("smtp://me:secret@example.org?to=ana@example.org"), redact_url("smtp://me:12#34@host")
-    ('smtp://example.org', 'smtp://***')
+    >>> redact_url("webhook+https://me:secret@example.org/services/secret")
+    'webhook+https://example.org/***'
+    >>> redact_url("file:///events")
+    'file:///events'
+    >>> redact_url("smtp://me:secret@example.org?to=ana@example.org")
+    'smtp://example.org'
+    >>> redact_url("smtp://me:12#34@host")
+    'smtp://***'
     """
     parts = split_url(url)
     if parts is None:
@@ -54,5 +58,5 @@ def secrets_in(url: str) -> Iterator[str]:
         yield from filter(None, [parts.password])
         if parts.path.strip("/"):
             yield parts.netloc.rpartition("@")[2] + parts.path
-            words = (parts.path, *parts.path.split("/"), parts.query)
-            yield from (word for word in words if len(word) >= _SHORTEST_TOKEN)
+            tokens = (parts.path, *parts.path.split("/"), parts.query)
+            yield from (token for token in tokens if len(token) >= _SHORTEST_TOKEN)

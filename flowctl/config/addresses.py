@@ -62,8 +62,8 @@ def nodes_of(url: str) -> list[str]:
 
 def _parts(url: str) -> tuple[str, str, str]:
     """Return the text before the hosts, the hosts with their ports, and the rest."""
-    found = _NETLOC.match(url)
-    return (found[1], found[2], found[3]) if found else (url, "", "")
+    match = _NETLOC.match(url)
+    return (match[1], match[2], match[3]) if match else (url, "", "")
 
 
 def _node_address(url: str) -> str:
@@ -87,13 +87,13 @@ def state_address(url: str) -> str:
     Raises:
         InvalidInput: the database is not supported.
     """
-    found = _DATABASE.match(url)
-    if found is None or not url[found.end() :].startswith("//"):
+    match = _DATABASE.match(url)
+    if match is None or not url[match.end() :].startswith("//"):
         raise InvalidInput(
             "is not the URL of a supported database",
             remedy="use postgresql:// or sqlite:///",
         )
-    return f"{found[1].lower()}:{url[found.end() :]}"
+    return f"{match[1].lower()}:{url[match.end() :]}"
 
 
 def with_login(url: str, user: str, password: str, **options: str) -> str:

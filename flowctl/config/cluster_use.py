@@ -1,4 +1,7 @@
-"""Keeps tests and programs from the wrong cluster or network; the pytest plugin reads this without importing the client."""
+"""Keeps tests and programs from the wrong cluster or network.
+
+The pytest plugin reads this without importing the client.
+"""
 
 from __future__ import annotations
 
@@ -14,6 +17,6 @@ local_flows: list[object] = []
 
 
 def note_use(*, is_configured: bool) -> None:
-    """Report that a `Flow` is about to use a cluster: that of the settings, or one whose URL it was given."""
+    """Report that a `Flow` is about to use a cluster, from the settings or from a given URL."""
     for observer in observers:
         observer(is_configured)

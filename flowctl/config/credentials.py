@@ -20,9 +20,13 @@ Without them, its daemon would serve another cluster."""
 
 
 def file_for(program: str, credential: str, root: Path = Path("/")) -> Path:
-    """Return the credential file of a daemon: its own, such as `flowctl-api.state`, or the common one."""
-    own = STORE / f"flowctl-{program}.{credential}"
-    return own if (root / own.relative_to("/")).exists() else STORE / f"flowctl.{credential}"
+    """Return a daemon's credential file, such as `flowctl-api.state`, or else the common one."""
+    dedicated = STORE / f"flowctl-{program}.{credential}"
+    return (
+        dedicated
+        if (root / dedicated.relative_to("/")).exists()
+        else STORE / f"flowctl.{credential}"
+    )
 
 
 def read_secret(path: Path) -> str:
@@ -68,6 +72,10 @@ def check_required(values: Mapping[str, str], environ: Mapping[str, str]) -> Non
         if name in SERVERS and not values[name]:
             file = STORE / f"flowctl.{name}"
             raise Misconfigured(
-                f"the URL of the {SERVERS[name]} is missing, but this daemon was installed with one",
-                remedy=f"write it to {file}, or run `flowctl service install` again to serve only this machine",
+                f"the URL of the {SERVERS[name]} is missing, "
+                "but this daemon was installed with one",
+                remedy=(
+                    f"write it to {file}, or run `flowctl service install` again to serve "
+                    "only this machine"
+                ),
             )

@@ -39,7 +39,10 @@ def running_alone(network: str, project: Path) -> Iterator[None]:
 
 
 def sender_settings() -> Settings:
-    """Return the settings of this process; unless they name a cluster, those of the instance of its project."""
+    """Return the settings of this process.
+
+    Unless they name a cluster, return those of the instance of its project.
+    """
     settings = load()
     if settings.context != DEFAULT or settings.origin["state"] != "default":
         return settings

@@ -52,12 +52,12 @@ def encrypt(value: str, public: str, place: str) -> str:
     """Encrypt a value for a place, such as `network/name`."""
     receiver = X25519PublicKey.from_public_bytes(_bytes(public))
     sender = X25519PrivateKey.generate()
-    own = sender.public_key().public_bytes_raw()
+    sender_key = sender.public_key().public_bytes_raw()
     cipher = ChaCha20Poly1305(
-        _derive_key(sender.exchange(receiver), own + receiver.public_bytes_raw())
+        _derive_key(sender.exchange(receiver), sender_key + receiver.public_bytes_raw())
     )
     return base64.urlsafe_b64encode(
-        own + cipher.encrypt(_NONCE, value.encode(), place.encode())
+        sender_key + cipher.encrypt(_NONCE, value.encode(), place.encode())
     ).decode()
 
 
@@ -69,12 +69,12 @@ def decrypt(encrypted: str, private: str, place: str) -> str:
     """
     receiver = _private(private)
     content = _bytes(encrypted)
-    own = content[:_SIZE]
+    sender_key = content[:_SIZE]
     rest = content[_SIZE:]
     try:
-        shared = receiver.exchange(X25519PublicKey.from_public_bytes(own))
+        shared = receiver.exchange(X25519PublicKey.from_public_bytes(sender_key))
         cipher = ChaCha20Poly1305(
-            _derive_key(shared, own + receiver.public_key().public_bytes_raw())
+            _derive_key(shared, sender_key + receiver.public_key().public_bytes_raw())
         )
         return cipher.decrypt(_NONCE, rest, place.encode()).decode()
     except (InvalidTag, ValueError) as error:

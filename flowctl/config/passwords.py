@@ -45,12 +45,12 @@ def login_of(url: str) -> str:
     >>> login_of("pyamqp://me:secret@mq:5672//"), login_of("postgresql://db/flow?user=me")
     ('amqp://me@mq:5672', 'postgresql://me@db')
     """
-    found = _URL.match(url)
+    match = _URL.match(url)
     user = user_of(url)
-    if not found or not user:
+    if not match or not user:
         return ""
     kind = "amqp" if _is_broker(url) else "postgresql"
-    return f"{kind}://{quote(user, safe='')}@{found['place']}"
+    return f"{kind}://{quote(user, safe='')}@{match['place']}"
 
 
 def user_of(url: str) -> str:
@@ -85,8 +85,8 @@ def read_passwords(file: Path, url: str) -> tuple[str, ...]:
 
 def renew_url(file: Path, url: str) -> str:
     """Return a URL with the password that has replaced its own, if one has."""
-    found = read_passwords(file, url)
-    return with_password(url, found[0]) if found else url
+    replacements = read_passwords(file, url)
+    return with_password(url, replacements[0]) if replacements else url
 
 
 def add(file: Path, url: str, password: str) -> None:
@@ -119,12 +119,12 @@ def forget(file: Path, url: str) -> None:
 
 def _put(file: Path, url: str, choose: Callable[[tuple[str, ...]], tuple[str, ...]]) -> None:
     login = login_of(url)
-    own = password_of(url)
+    in_url = password_of(url)
     with _edit_entries(file) as entries:
         before = entries.get(login, _Entry())
-        is_known = _digest(url, own) in before.known
-        chosen = choose(before.passwords if is_known else (own,))
-        known = (*before.known, *(_digest(url, password) for password in (own, *chosen)))
+        is_known = _digest(url, in_url) in before.known
+        chosen = choose(before.passwords if is_known else (in_url,))
+        known = (*before.known, *(_digest(url, password) for password in (in_url, *chosen)))
         entries[login] = _Entry(tuple(dict.fromkeys(chosen)), tuple(dict.fromkeys(known)))
 
 
@@ -137,8 +137,8 @@ def _span(url: str, name: str) -> tuple[int, int]:
     # For libpq, an option overrides the first part. For RabbitMQ, `password` is that of a key file.
     if not _is_broker(url) and (option := re.search(rf"[?&]{name}=([^&]*)", url)):
         return option.span(1)
-    found = _URL.match(url)
-    return found.span(name) if found and found[name] is not None else (0, 0)
+    match = _URL.match(url)
+    return match.span(name) if match and match[name] is not None else (0, 0)
 
 
 def _digest(url: str, password: str) -> str:

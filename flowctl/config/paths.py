@@ -34,7 +34,7 @@ class Paths:
 
     @property
     def private_mark(self) -> Path:
-        """The file that only private instances have; those with the same text in it share checkouts."""
+        """The file that only private instances have; those with the same text share checkouts."""
         return self.data / "private-instance"
 
     def make(self) -> None:

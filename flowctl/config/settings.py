@@ -168,8 +168,9 @@ def load(
         name: value.strip() if name.startswith("FLOWCTL_") else value  # such as the CR of Windows
         for name, value in (os.environ if environ is None else environ).items()
     }
-    sources = _look(environ, overrides or {}, given)
-    context, paths = sources.context, sources.paths
+    sources = _read_sources(environ, overrides or {}, given)
+    context = sources.context
+    paths = sources.paths
     values, origin = _gather(sources)
     check_required(values, environ)
     if (
@@ -274,27 +275,27 @@ class _Sources(Struct, frozen=True):
         yield self.line
 
 
-def _look(environ: Mapping[str, str], overrides: Mapping[str, str], given: str) -> _Sources:
-    own = find_paths(environ)
-    document = _read_file(own.config)
+def _read_sources(environ: Mapping[str, str], overrides: Mapping[str, str], given: str) -> _Sources:
+    user_paths = find_paths(environ)
+    document = _read_file(user_paths.config)
     project, project_file = project_of(_here())
     choices = (
         ("line", overrides.get("context"), given),
         ("environment", environ.get("FLOWCTL_CONTEXT"), "environment FLOWCTL_CONTEXT"),
         ("project", project.get("context"), str(project_file)),
-        ("file", document.get("context"), str(own.config)),
+        ("file", document.get("context"), str(user_paths.config)),
     )
     chooser, name, chosen = next((choice for choice in choices if choice[1]), ("", "", "default"))
     name = _from_file("context", str(name).strip(), chosen)
-    context = find(contexts_in(document, own.config), name, chosen)
+    context = find(contexts_in(document, user_paths.config), name, chosen)
     home = Path(context.home) if context and context.home else None
     kept = {} if chooser == "line" else environ
-    moved = find_paths({**kept, "FLOWCTL_HOME": str(home)}) if home else own
+    moved = find_paths({**kept, "FLOWCTL_HOME": str(home)}) if home else user_paths
     beside = _plain(_read_file(home / "config.toml")) if home and context else {}
     from_context = context.values() if context else {}
     return _Sources(
         environ=environ,
-        file=(_plain(document), str(own.config)),
+        file=(_plain(document), str(user_paths.config)),
         project=(_plain(project), str(project_file)),
         line=({name: overrides[name] for name in DEFAULTS if overrides.get(name)}, given),
         context=context,
@@ -304,7 +305,7 @@ def _look(environ: Mapping[str, str], overrides: Mapping[str, str], given: str) 
             {k: v for k, v in beside.items() if not from_context.get(k)},
             f"context {name}, {home}/config.toml",
         ),
-        paths=replace(moved, config=own.config),
+        paths=replace(moved, config=user_paths.config),
     )
 
 
@@ -320,7 +321,8 @@ def _gather(sources: _Sources) -> tuple[dict[str, str], dict[str, str]]:
     origin = dict.fromkeys(DEFAULTS, "default")
     for layer, place in sources.layers():
         for name, value in layer.items():
-            values[name], origin[name] = value.strip(), place
+            values[name] = value.strip()
+            origin[name] = place
     for name in DEFAULTS:
         if name != "secret_keys":  # it names a file in both forms
             values[name] = _from_file(name, values[name], origin[name])
@@ -364,13 +366,13 @@ def _text(name: str, value: object) -> str:
     """
     if not isinstance(value, list):
         return str(value)
-    words = [str(item) for item in value]
-    if not words or any(len(word.split()) != 1 for word in words):
+    texts = [str(item) for item in value]
+    if not texts or any(len(text.split()) != 1 for text in texts):
         raise Misconfigured(
             f"{name}: a list must contain items without spaces",
             remedy="remove the setting to use its default",
         )
-    return " ".join(words)
+    return " ".join(texts)
 
 
 def _from_file(name: str, value: str, origin: str) -> str:
@@ -429,10 +431,10 @@ def _address(name: str, url: str, origin: Mapping[str, str], read: Callable[[str
 
 
 def _one_of(
-    words: Sequence[str], name: str, values: Mapping[str, str], origin: Mapping[str, str]
+    choices: Sequence[str], name: str, values: Mapping[str, str], origin: Mapping[str, str]
 ) -> str:
-    if (value := values[name].lower()) not in words:
-        known = f"{', '.join(words[:-1])} or {words[-1]}"
+    if (value := values[name].lower()) not in choices:
+        known = f"{', '.join(choices[:-1])} or {choices[-1]}"
         raise Misconfigured(
             f'{origin[name]}: invalid {name} "{values[name]}"', remedy=f"use {known}"
         )

@@ -65,8 +65,8 @@ def _read_url(address: str, *, is_pattern: bool) -> SourceAddress:
     """
     is_package = address.startswith("git+")
     address = address.removeprefix("git+")
-    if found := _SCP.fullmatch(address):
-        address = f"ssh://{found[1]}/{found[2]}"
+    if match := _SCP.fullmatch(address):
+        address = f"ssh://{match[1]}/{match[2]}"
     parts = urlsplit(address)
     path = parts.path.rpartition("@")[0] or parts.path if is_package else parts.path
     host = (parts.hostname or "").rstrip(".")

@@ -1,4 +1,4 @@
-"""TOML files written by users (`config.toml`, `keymap.toml`, `alerts.toml`); every error names the line."""
+"""TOML files of users (`config.toml`, `keymap.toml`, `alerts.toml`); errors name the line."""
 
 from __future__ import annotations
 
@@ -73,11 +73,11 @@ def parse(text: str, file: str) -> Written:
 def _syntax_error(reason: str, text: str, file: str) -> Misconfigured:
     """Return the error for a message of tomllib, with its place and the likely cause."""
     remedy = "correct or remove the file"
-    if not (found := _PLACE.search(reason)):
+    if not (match := _PLACE.search(reason)):
         return Misconfigured(f"{file}: {reason}", remedy=remedy)
-    line = int(found[1])
-    column = int(found[2])
-    reason = reason.replace(found[0], "")
+    line = int(match[1])
+    column = int(match[2])
+    reason = reason.replace(match[0], "")
     if cause := texts.find_pasted_character(text.split("\n")[line - 1][column - 1 :]):
         reason = f"{cause[0]} is not TOML"
         remedy = cause[1]
@@ -98,20 +98,20 @@ def line_of(text: str, keys: Sequence[str], word: str = "") -> int:
     table = []
     for number, line in enumerate(lines, 1):
         if header := _HEADER.match(line):
-            table = _words(header[2])
+            table = _key_parts(header[2])
             path = table
         elif pair := _PAIR.match(line):
-            path = [*table, *_words(pair[1])]
+            path = [*table, *_key_parts(pair[1])]
         else:
             continue
         if len(path) > depth and path == list(keys[: len(path)]):
             best = number
             depth = len(path)
     if word and best:
-        found = (n for n, line in enumerate(lines[best - 1 :], best) if word in line)
-        return next(found, best)
+        with_word = (n for n, line in enumerate(lines[best - 1 :], best) if word in line)
+        return next(with_word, best)
     return best
 
 
-def _words(text: str) -> list[str]:
+def _key_parts(text: str) -> list[str]:
     return [word.strip("\"'") for word in _WORD.findall(text)]

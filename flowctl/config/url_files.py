@@ -30,9 +30,9 @@ def files_in(url: str) -> list[NamedFile]:
     [NamedFile(path='/etc/a b.pem', is_of_client=False)]
     """
     return [
-        NamedFile(path, found[2] in _CLIENTS)
-        for found in re.finditer(OPTION, url)
-        if (path := _path(url, found[3])) not in _NO_FILES
+        NamedFile(path, match[2] in _CLIENTS)
+        for match in re.finditer(OPTION, url)
+        if (path := _path(url, match[3])) not in _NO_FILES
     ]
 
 
@@ -43,9 +43,9 @@ def with_files(url: str, paths: Mapping[str, str]) -> str:
     'amqps://mq/?cacertfile=/opt/a%20b.pem&heartbeat=5'
     """
 
-    def exchange(found: re.Match[str]) -> str:
-        path = _path(url, found[3])
-        return found[1] + quote(paths[path]) if path in paths else found[0]
+    def exchange(match: re.Match[str]) -> str:
+        path = _path(url, match[3])
+        return match[1] + quote(paths[path]) if path in paths else match[0]
 
     return re.sub(OPTION, exchange, url)
 

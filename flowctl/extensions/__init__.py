@@ -1,4 +1,4 @@
-"""Extensions of the daemons: their public interfaces, the built-in ones, and the processes that run the others.
+"""Extensions of the daemons: public interfaces, built-in ones, and processes for the others.
 
 An extension is a function that an installed package names as an entry point:
 

@@ -1,4 +1,4 @@
-"""The kinds of extensions: their entry points, inputs, built-in ones, and the checks of their results."""
+"""The kinds of extensions: their entry points, inputs, built-in ones, and checks of results."""
 
 from __future__ import annotations
 

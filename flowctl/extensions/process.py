@@ -1,4 +1,4 @@
-"""Runs an extension in a separate process, so that nothing it does can stop or change the daemon."""
+"""Runs an extension in a separate process, so that it cannot stop or change the daemon."""
 
 from __future__ import annotations
 
@@ -35,11 +35,17 @@ class Reply(msgspec.Struct, frozen=True):
 
 
 class ExtensionFailed(Exception):
-    """An extension gave no usable result; the text is the cause, without a subject: `raised KeyError`."""
+    """An extension gave no usable result.
+
+    The text is the cause, without a subject: `raised KeyError`.
+    """
 
 
 class ExtensionProcess:
-    """One extension, started at its first use. The process ends with this object, or the thread that uses it."""
+    """One extension, started at its first use.
+
+    The process ends with this object, or with the thread that uses it.
+    """
 
     def __init__(self, kind: Kind, name: str) -> None:
         self._kind = kind
@@ -58,7 +64,7 @@ class ExtensionProcess:
         self.close()
 
     def is_ready(self, wait: float = 0.0) -> bool:
-        """Start the process if necessary; return whether it has imported the extension within `wait` seconds.
+        """Start the process if necessary; return whether the import ends within `wait` seconds.
 
         Raises:
             ExtensionFailed: the last process failed, and no other is ready yet.
@@ -86,7 +92,8 @@ class ExtensionProcess:
         """Return the checked result of the extension, which must be ready.
 
         Raises:
-            ExtensionFailed: it raised an error, returned an invalid result, hung, or ended its process.
+            ExtensionFailed: it raised an error, returned an invalid result, hung, or ended its
+                process.
         """
         if self._process is None:
             raise ExtensionFailed(self._cause)
@@ -160,7 +167,8 @@ class ExtensionProcess:
         # Not reset by a result: an extension may hang for only some of its inputs.
         self._failures = self._failures + 1 if _now() - self._failed_at < 2 * RESTARTS.cap else 1
         self._failed_at = _now()
-        self._due, self._cause = _now() + RESTARTS.delay(self._failures), line(cause)
+        self._due = _now() + RESTARTS.delay(self._failures)
+        self._cause = line(cause)
         return ExtensionFailed(self._cause)
 
 

@@ -43,7 +43,10 @@ class Load(Struct, frozen=True, kw_only=True):
 
 
 def backlog(load: Load) -> int:
-    """Return one unit of concurrency for every `queue` waiting messages, at least that of the running calls."""
+    """Return one unit of concurrency for every `queue` waiting messages.
+
+    The result is at least the number of running calls.
+    """
     needed = load.waiting // max(1, load.queue) + 1 if load.waiting else 0
     if load.queue == 1:  # no message waits for a running call
         needed = max(needed, load.waiting + load.running)

@@ -1,5 +1,6 @@
-"""Parts of the command lines of `agentd` and `schedulerd`: the address of health checks, timeouts from
-the environment, and help.
+"""Parts of the command lines of `agentd` and `schedulerd`.
+
+These are the address of health checks, timeouts from the environment, and help.
 """
 
 from __future__ import annotations

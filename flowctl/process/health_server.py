@@ -29,7 +29,7 @@ class _Server(ThreadingHTTPServer):
         super().__init__((host, port), handler)
 
     def server_bind(self) -> None:
-        """Bind the port without asking the DNS for the name of this host, which can take seconds."""
+        """Bind the port without a DNS lookup of this host's name, which can take seconds."""
         TCPServer.server_bind(self)
 
 

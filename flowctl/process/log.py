@@ -1,4 +1,4 @@
-"""Logging of the daemons to stderr: by default as text on a terminal, and as JSON lines otherwise."""
+"""Logging of the daemons to stderr: by default text on a terminal, and JSON lines otherwise."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ class JsonFormatter(logging.Formatter):
 
 
 class TextFormatter(logging.Formatter):
-    """Formats a record for a terminal, without the control sequences that texts of users may have."""
+    """Formats a record for a terminal, without the control sequences in texts of users."""
 
     def __init__(self) -> None:
         super().__init__("%(asctime)s %(levelname)-7s %(name)s: %(message)s")
@@ -52,7 +52,7 @@ class TextFormatter(logging.Formatter):
 
 
 class JournalFormatter(logging.Formatter):
-    """Formats a record for the journal of systemd, which reads the priority at the beginning of each line.
+    """Formats a record for the journal of systemd, with the priority at the start of each line.
 
     The journal adds the time.
     """
@@ -95,7 +95,7 @@ def follow_file(folder: Path) -> None:
 
 
 def copy_journal_to(file: Path) -> None:
-    """If stderr is the journal of systemd, also write the records to a file, where `flowctl logs` finds them."""
+    """If stderr is the journal of systemd, also write the records to a file for `flowctl logs`."""
     stream = os.fstat(2)
     if os.environ.get("JOURNAL_STREAM") != f"{stream.st_dev}:{stream.st_ino}":
         return

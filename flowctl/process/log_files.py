@@ -20,7 +20,7 @@ class LogFile:
         self._opened = os.fstat(descriptors[0])
 
     def follow(self) -> None:
-        """Let the descriptors write to the file that has the name now; rotate it if it is too large."""
+        """Let the descriptors write to the file that has the name now; rotate it if too large."""
         with suppress(OSError):
             present = self._path.stat()
             if os.path.samestat(present, self._opened) and present.st_size <= MAX_LOG_SIZE:

@@ -1,4 +1,4 @@
-"""A turn that other threads may take while its owner waits for events: to wake that thread takes longer."""
+"""A turn that other threads may take while its owner waits; waking the owner takes longer."""
 
 from __future__ import annotations
 
@@ -14,7 +14,9 @@ LATENESS = 0.005
 
 
 class Turn:
-    """Lets one thread act at a time: the owner, which calls `take` first, and others while it waits.
+    """Lets one thread act at a time: the owner, and others while it waits.
+
+    The owner calls `take` first.
 
     `wake` must end the waiting of the owner.
     """
@@ -49,14 +51,14 @@ class Turn:
         return self._until > moment + LATENESS
 
     def lend(self, wait: Callable[[], T], until: float) -> T:
-        """Return the result of `wait`, and let others act until it has one, at the latest at `until`.
+        """Return the result of `wait`; let others act meanwhile, at the latest until `until`.
 
         If `until` is 0, nobody may act. Raises what the others raised.
         """
         self._until = until
         self.give()
         try:
-            found = wait()
+            events = wait()
         finally:
             self._until = 0.0  # first: others must not delay the owner any further
             self.take()
@@ -64,7 +66,7 @@ class Turn:
         self._error = None
         if error is not None:
             raise error
-        return found
+        return events
 
     def borrow(self, act: Callable[[], object]) -> bool:
         """Run `act` in the calling thread if the owner waits; else return False.
@@ -98,7 +100,7 @@ class Turn:
 
 
 def _is_from_caller(error: BaseException) -> bool:
-    """Return whether the calling program caused an exception: by a signal handler, or by deep recursion."""
+    """Return whether the calling program caused an exception, by a signal handler or recursion."""
     if isinstance(error, RecursionError) or not isinstance(error, Exception):
         return True
     handlers = {getattr(getsignal(number), "__code__", None) for number in valid_signals()}

@@ -51,7 +51,7 @@ def agent_heartbeat(folder: Path) -> Path:
 
 
 def agent_watch_sign(folder: Path) -> Path:
-    """Return the file that the agent with this folder renews while it watches the database for its workers."""
+    """Return the file that an agent renews while it watches the database for its workers."""
     return folder.with_name(f"{folder.name}.watches")
 
 
@@ -66,6 +66,6 @@ def stop_marker(paths: Paths, pid: int, started: str) -> Path:
 
 def running_workers() -> Iterator[WorkerProcess]:
     """Yield the workers of all agents on this host."""
-    for pid, words in command_lines():
-        if "agentd.worker" in words:
-            yield WorkerProcess(pid, words[0], Path(words[-1]))
+    for pid, arguments in command_lines():
+        if "agentd.worker" in arguments:
+            yield WorkerProcess(pid, arguments[0], Path(arguments[-1]))

@@ -20,15 +20,15 @@ OLDEST = (3, 34)
 """The release in RHEL 9 and Debian 11."""
 
 
-def check_sqlite(found: tuple[int, ...] = ()) -> None:
+def check_sqlite(release: tuple[int, ...] = ()) -> None:
     """Check the release of SQLite before a file is created.
 
     Raises:
         Misconfigured: it is too old.
     """
-    found = found or sqlite3.sqlite_version_info
-    if found < OLDEST:
-        version, oldest = (".".join(map(str, numbers)) for numbers in (found, OLDEST))
+    release = release or sqlite3.sqlite_version_info
+    if release < OLDEST:
+        version, oldest = (".".join(map(str, numbers)) for numbers in (release, OLDEST))
         raise Misconfigured(
             f"SQLite {version} is too old: flowctl needs {oldest} or newer",
             remedy="use a Python with a newer SQLite (`uv python install` provides one), "

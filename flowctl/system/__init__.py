@@ -1,1 +1,1 @@
-"""Basic operations that exist once for all packages: atomic writes, waking, backoff, polling, processes."""
+"""Basic operations shared by all packages: atomic writes, waking, backoff, polling, processes."""

@@ -61,7 +61,10 @@ def sync_folder(folder: Path, dir_fd: int | None = None) -> None:
 
 
 def write_project_file(path: Path, kind: str, content: bytes) -> None:
-    """Create a `file`, `executable` or `link` of an uploaded project, in a folder that nobody reads yet."""
+    """Create a `file`, `executable` or `link` of an uploaded project.
+
+    Its folder must have no readers yet.
+    """
     if kind == "link":
         path.symlink_to(os.fsdecode(content.replace(b"\0", b"")))
     else:

@@ -10,7 +10,10 @@ from contextlib import suppress
 
 
 def arguments(pid: int) -> list[str]:
-    """Return the non-empty arguments of a process; none if it has ended, is hidden, or has just started."""
+    """Return the non-empty arguments of a process.
+
+    There are none if it has ended, is hidden, or has just started.
+    """
     import psutil
 
     try:
@@ -34,7 +37,7 @@ def own_program() -> str:
 
 
 def own_mapped_files() -> list[str]:
-    """Return the paths of the files that this process has mapped, even if they were replaced since."""
+    """Return the paths of the files that this process has mapped, even if since replaced."""
     import psutil
 
     return [region.path for region in psutil.Process().memory_maps()]

@@ -1,4 +1,6 @@
-"""The files below /proc that psutil does not read, or reads too slowly; each function has its reason.
+"""The files below /proc that psutil does not read, or reads too slowly.
+
+Each function has its reason.
 
 A process that has ended or is hidden gives an empty result, not an error.
 """
@@ -68,11 +70,11 @@ def exists(pid: int | str) -> bool:
 def children(pid: int) -> list[int]:
     """Return the child processes of a process."""
     # Read up to 50 times a second for a memory limit; psutil scans all processes for it.
-    found: list[int] = []
+    pids: list[int] = []
     with suppress(OSError):
         for thread in Path(f"/proc/{pid}/task").iterdir():
-            found += map(int, _read(thread / "children").split())
-    return found
+            pids += map(int, _read(thread / "children").split())
+    return pids
 
 
 def memory(pid: int, *, is_proportional: bool = False) -> int:
@@ -105,7 +107,7 @@ def own_status(name: str) -> str:
 def user_of(pid: int) -> int:
     """Return the effective user ID of a process; -1 if it is unknown."""
     lines = (line.split() for line in _lines(folder_of(pid) / "status"))
-    return next((int(words[2]) for words in lines if words[:1] == ["Uid:"]), -1)
+    return next((int(fields[2]) for fields in lines if fields[:1] == ["Uid:"]), -1)
 
 
 @cache
@@ -141,7 +143,7 @@ def control_groups(process: Path = SELF) -> dict[str, str]:
 
 
 def set_oom_adjustment(pid: int, adjustment: int) -> None:
-    """Set how much earlier than others the kernel kills a process for memory, if that is permitted."""
+    """Set how much earlier than others the kernel kills a process for memory, if permitted."""
     with suppress(OSError):
         Path(f"/proc/{pid}/oom_score_adj").write_text(str(adjustment))
 

@@ -20,7 +20,10 @@ class Waker:
         return self._reader.fileno()
 
     def wake(self) -> None:
-        """Make the descriptor readable; never blocks, and is safe in any thread and in signal handlers."""
+        """Make the descriptor readable.
+
+        It never blocks, and is safe in any thread and in signal handlers.
+        """
         try:
             self._writer.send(b"\0")
         except OSError:  # full: a wake-up is pending already; closed: the owner has ended
@@ -31,7 +34,10 @@ class Waker:
         signal.set_wakeup_fd(self._writer.fileno(), warn_on_full_buffer=False)
 
     def drain(self) -> bytes:
-        """Consume pending wake-ups once the descriptor is readable; a byte is 0 or the number of a signal."""
+        """Consume pending wake-ups once the descriptor is readable.
+
+        Each byte is 0 or the number of a signal.
+        """
         return self._reader.recv(4096)
 
     def close(self) -> None:

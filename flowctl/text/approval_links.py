@@ -65,5 +65,5 @@ def start_of_cut_link(text: str) -> int:
     >>> start_of_cut_link("see fca_01"), start_of_cut_link("see it")
     (4, 6)
     """
-    found = _CUT_LINK.search(text, max(0, len(text) - _LENGTH))
-    return found.start() if found else len(text)
+    match = _CUT_LINK.search(text, max(0, len(text) - _LENGTH))
+    return match.start() if match else len(text)

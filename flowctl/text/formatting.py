@@ -76,7 +76,10 @@ def clock_time(moment: datetime | None, timespec: str = "milliseconds") -> str:
 
 
 def time_of_day(moment: datetime, now: datetime) -> str:
-    """Return the local time of a moment to the second; for another day with its date and without seconds."""
+    """Return the local time of a moment to the second.
+
+    For another day, it has the date and no seconds.
+    """
     shown = clock_time(moment, "seconds")
     if moment.astimezone().date() == now.astimezone().date():
         return shown[11:]
@@ -192,10 +195,10 @@ def number_of(text: str) -> float | None:
     >>> number_of("1.2k"), number_of("30s"), number_of("2GiB"), number_of("many")
     (1200.0, 30.0, 2147483648.0, None)
     """
-    found = _NUMBER.fullmatch(text.strip())
-    if not found or found[2] not in _UNITS:
+    match = _NUMBER.fullmatch(text.strip())
+    if not match or match[2] not in _UNITS:
         return None
-    return float(found[1]) * _UNITS[found[2]]
+    return float(match[1]) * _UNITS[match[2]]
 
 
 _NUMBER = lazy_compile(r"([-+]?\d+(?:\.\d+)?)\s*([A-Za-zµ%]*)")

@@ -63,9 +63,9 @@ class Screen:
         """Add text, and return the completed lines."""
         text = self._unfinished + text
         self._unfinished = ""
-        if "\x1b" in text[-2048:] and (found := _UNFINISHED.search(text)):
-            text = text[: found.start()]
-            self._unfinished = found[0]
+        if "\x1b" in text[-2048:] and (unfinished := _UNFINISHED.search(text)):
+            text = text[: unfinished.start()]
+            self._unfinished = unfinished[0]
         moves = "\r" in text or ("\x1b" in text and _ESCAPED_MOVE.search(text))
         if moves or self._returned or len(self._rows) > 1:
             done = self._draw(text)

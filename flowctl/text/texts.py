@@ -61,8 +61,8 @@ def lines(stream: BinaryIO, name: str) -> Generator[str, None, None]:
         NotText: a line is in a code page, or damaged; those before it were returned.
     """
     try:
-        with closing(charsets.lines(stream, name)) as found:
-            for line in found:
+        with closing(charsets.lines(stream, name)) as decoded:
+            for line in decoded:
                 yield line.rstrip("\r\n")
     except charsets.Undecodable as error:
         raise _not_text(error) from error
@@ -75,13 +75,13 @@ def _not_text(error: charsets.Undecodable) -> NotText:
 
 
 def find_pasted_character(rest: str) -> tuple[str, str] | None:
-    """Return the character at the start of `rest` that cannot be syntax of any format, and the remedy.
+    """Return the character at the start of `rest` that is syntax of no format, and the remedy.
 
     >>> find_pasted_character("\u00a012")
     ('a no-break space (U+00A0)', 'type a plain space')
     """
     for pattern, reason, remedy in _PASTED:
-        if found := pattern.match(rest):
+        if match := pattern.match(rest):
             name = unicodedata.name(rest[0], "control character").lower()
-            return reason.format(found[0], name=name, code=ord(rest[0])), remedy
+            return reason.format(match[0], name=name, code=ord(rest[0])), remedy
     return None
