@@ -48,7 +48,7 @@ def executor_variables(assignment: Assignment, key_file: str) -> ExecutorVariabl
             continue
         values[variable] = secret_value(assignment, value.secret, key_file)
         secrets += [values[variable], *secret_parts({variable: values[variable]})]
-    return ExecutorVariables(values, tuple(secrets))
+    return ExecutorVariables(values, tuple(dict.fromkeys(secrets)))
 
 
 def selected_variables(
