@@ -131,7 +131,6 @@ def _with_source(
     name="socket",
     epilog=(
         "flowctl update socket price.refresh --interval 10m\n"
-        "flowctl update socket price.refresh --no-schedule\n"
         "flowctl update socket tasks.receive --new-address"
     ),
 )
