@@ -23,9 +23,9 @@ from flowctl.features.hosts.services.host_install import HostOutcome
 from flowctl.features.hosts.services.ssh import Shell
 from flowctl.model.cluster.reports import SchedulerBeat
 from flowctl.services.control import Control, open_control
-from flowctl.services.maintenance.database import migrate
 from flowctl.state.schema import Schema
 from tests import stores
+from tests.command import Command
 from tests.screen import home
 
 H1 = HostAddress(address="ann@h1:2222", path="/srv/flowctl", key="/home/ann/key", agent="h1")
@@ -119,7 +119,7 @@ def test_hosts_are_found_before_the_migration_and_shared_by_it(tmp_path: Path) -
         write_old_file(control)
         assert members(control, ["@gpu"]) == ["ann@h1:2222"]
         assert members(control, ["@all"]) == ["elsewhere", "ann@h1:2222"]
-        migrate(control)
+        Command(tmp_path).ok("db", "migrate")
         assert [host.name for host in control.store.hosts.hosts()] == ["h1:2222"]
         assert members(control, ["@all"]) == ["ann@h1:2222"]
 
