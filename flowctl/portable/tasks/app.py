@@ -126,8 +126,9 @@ class Sender(Composable[P, R]):
             "key": key,
             "timeout": timeout,
             "parent": parent,
+            "priority": priority,
+            "expires": expires,
         }
-        given |= {"priority": priority, "expires": expires}
         if tags is not None:
             given["tags"] = add_tags(self._options.get("tags", ()), tags)
         chosen = {name: value for name, value in given.items() if value is not None}
