@@ -9,8 +9,7 @@ present numbers into reserved space, so that nothing moves when they change.
   crossings, or as before), `place` (straight lines), `edge_tracks` (no two lines on one cell)
 - `glyphs`, `labels`, `cards` and `renderer` produce characters; `svg` and `exports` write other
   formats
-- `live` contains measurements, `bottleneck` interprets them: which processor limits the flow,
-  and which concurrency would balance it
+- the measurements and their bottleneck come from `features/monitoring/rules`
 
 Tests parse the pictures cell by cell and compare them with their graph. Lines touch only where they
 cross, and there the horizontal one has a gap.

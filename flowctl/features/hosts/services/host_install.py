@@ -1,6 +1,6 @@
 """The steps on a host that the `host` commands share: examine it, build a release, and activate it.
 
-`planning.host_install` decides on the steps; they are executed here, on several hosts in parallel.
+`rules.host_install` decides on the steps; they are executed here, on several hosts in parallel.
 """
 
 from __future__ import annotations
