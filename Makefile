@@ -7,7 +7,7 @@ SECONDS_ := $(or $(SECONDS),60)
 PROCESSES := 4
 # The quick tests wait less, and each process needs a quarter of a minute to collect them.
 QUICK_PROCESSES := 3
-PYTEST := -m pytest -q --dist loadgroup --no-loadscope-reorder
+PYTEST = -m pytest -q --dist loadgroup --no-loadscope-reorder --durations=10 --junitxml=build/durations/$(patsubst .%,%,$@).xml
 SUBMAKE = $(MAKE) --no-print-directory
 # Many containers set it. Each of the thousands of processes of the tests would then compile its modules again.
 unexport PYTHONDONTWRITEBYTECODE
