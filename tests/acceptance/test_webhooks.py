@@ -201,12 +201,13 @@ def test_limited_tokens_do_nothing_else(api: Api) -> None:
         assert api.cluster.invoke("token", "add", "bad", *words).returncode == 2
 
 
-def test_an_unsigned_address_is_shown_only_to_those_who_may_send(api: Api) -> None:
+def test_an_address_is_shown_only_to_those_who_may_send(api: Api) -> None:
     add = partial(api.cluster.flowctl, "token", "add")
     viewer, operator = (add(role, "--role", role).strip() for role in ("viewer", "operator"))
     plain, push = (address(api, f"inbox.{name}")[-32:] for name in ("plain", "push"))
     assert plain in api("GET", "/v1/sockets/inbox.plain", operator).text
-    assert push in api("GET", "/v1/sockets/inbox.push", viewer).text
+    assert push in api("GET", "/v1/sockets/inbox.push", operator).text
+    assert push not in api("GET", "/v1/sockets/inbox.push", viewer).text
     for path in ("sockets/inbox.plain", "sockets", "processors/inbox", "networks/shop"):
         answer = api("GET", f"/v1/{path}", viewer)
         assert (answer.ok, plain in answer.text) == (True, False), path

@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterator
 from functools import partial
 from typing import Any
 
+from flowctl.errors import StateDenied
 from flowctl.services.control import Control
 from flowctl.services.values import collection, transfers
 
@@ -49,8 +50,19 @@ def schema_versions(control: Control) -> tuple[int, int]:
 
 
 def migrate(control: Control) -> list[str]:
-    """Migrate the schema to the version of this program; return the applied migrations."""
+    """Migrate the schema to the version of this program; return the applied migrations.
+
+    Raises:
+        StateDenied: the user is an account, not the owner of the tables.
+    """
     control.may_write()
+    present, required = control.store.schema()
+    # The server itself refuses the statements of a pending migration.
+    if present == required and (account := control.store.accounts.current()):
+        raise StateDenied(
+            f"account {account.name} cannot migrate the database",
+            remedy="connect as the owner of the tables",
+        )
     return list(control.store.migrate())
 
 
