@@ -150,9 +150,9 @@ def read_routes(api: Api, token: str, paths: Iterable[str]) -> Places:
 
 def read_all(read: Callable[[str], str], places: Iterable[str]) -> Places:
     """Read places at the same time, because the search for a call that a user cannot see takes seconds."""
-    wanted = list(places)
+    selected = list(places)
     with ThreadPoolExecutor(_READERS) as pool:
-        return dict(zip(wanted, pool.map(read, wanted), strict=True))
+        return dict(zip(selected, pool.map(read, wanted), strict=True))
 
 
 def _read_route(api: Api, token: str, path: str) -> str:

@@ -12,7 +12,7 @@ from flowctl.tui.widgets.themes import to_ascii
 from tests import sample_cluster
 from tests.screen import Home, Screen
 
-ROOMS = ("views", "tui", "graph")
+ROOMS = ("render", "tui", "features/*/text", "features/*/views", "features/*/drawing")
 OTHERWISE = {"text_width.py", "yaml.py"}
 """These tell characters apart and show none of them."""
 
@@ -33,7 +33,9 @@ def texts(source: str) -> Iterator[str]:
 @pytest.mark.slow
 @pytest.mark.parametrize("room", ROOMS)
 def test_every_symbol_has_an_ascii_fallback(room: str) -> None:
-    for path in Path(str(flowctl.__file__)).parent.joinpath(room).rglob("*.py"):
+    paths = list(Path(str(flowctl.__file__)).parent.glob(f"{room}/**/*.py"))
+    assert paths
+    for path in paths:
         if path.name not in OTHERWISE:
             signs = {sign for text in texts(path.read_text("utf-8")) for sign in text}
             assert not {s for s in signs if not s.isascii() and to_ascii(s) == "?"}, path

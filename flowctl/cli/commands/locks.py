@@ -97,9 +97,9 @@ def _words(what: list[str]) -> list[str]:
     return [f"{kind}/{name}" for kind, name in address(what)]
 
 
-def _target(target: str, verb: str) -> tuple[str, str]:
+def _target(kind_and_name: str, verb: str) -> tuple[str, str]:
     """Split `KIND/NAME`; the name is required."""
-    kind, _, name = target.partition("/")
+    kind, _, name = kind_and_name.partition("/")
     if not name:
         raise InvalidInput(f"which {kind}?", remedy=f"flowctl {verb} {kind} NAME")
     return kind, name

@@ -15,7 +15,7 @@ from flowctl.features.backup.commands.backup import _output
 WRITING = """
 import sys, time
 from flowctl.__main__ import main
-from flowctl.services.maintenance import backups
+from flowctl.features.backup.services import backups
 
 def write(*_arguments):
     print("writing", flush=True)
