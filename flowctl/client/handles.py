@@ -21,7 +21,6 @@ from flowctl.errors import InvalidInput, Malformed, NotFound, Refused, TimedOut,
 from flowctl.model.addresses import address_of
 from flowctl.model.calls import approvals as decisions
 from flowctl.model.calls.calls import Answer, Call
-from flowctl.model.calls.dropped_sends import DroppedSends
 from flowctl.model.calls.values import NULL, Value
 from flowctl.model.ids import CallId
 from flowctl.model.networks.flow import Socket as Record
@@ -47,6 +46,7 @@ from flowctl.services.records import events, tags
 from flowctl.services.waits import waits
 
 if TYPE_CHECKING:
+    from flowctl.model.calls.dropped_sends import DroppedSends
     from flowctl.model.calls.tags import Tag
 
 R = TypeVar("R")

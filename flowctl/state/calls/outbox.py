@@ -14,8 +14,7 @@ from flowctl.model.calls.canvas import read_pointer
 from flowctl.model.calls.commits import Claim, Finished
 from flowctl.model.calls.messages import Outgoing, Timer
 from flowctl.model.ids import CallId
-from flowctl.state.calls.call_owners import end_claims, leased_ids
-from flowctl.state.calls.sent_calls import record_sent_calls
+from flowctl.state.calls import call_owners, sent_calls
 from flowctl.state.db.bulk_sql import delete_rows, insert_new, look_up
 from flowctl.state.db.database import Database, Repository, idempotent_writing, reading, writing
 from flowctl.state.db.drivers import Rows
@@ -71,7 +70,8 @@ class Outbox(Repository):
         """
         where = [OutboxRow.created_at < older_than]
         where += [
-            id_.not_in(leased_ids(self.database)) for id_ in (OutboxRow.owner, OutboxRow.message_id)
+            id_.not_in(call_owners.leased_ids(self.database))
+            for id_ in (OutboxRow.owner, OutboxRow.message_id)
         ]
         if without:
             where.append(OutboxRow.queue.not_in(sorted(without)))
@@ -92,7 +92,7 @@ class Outbox(Repository):
             sent=tuple(call for call in sender.sent if call.id not in known),
             outgoing=tuple(sent for sent in sender.outgoing if sent.message.id not in known),
         )
-        record_sent_calls(self.database, [new])
+        sent_calls.record_sent_calls(self.database, [new])
         if new.events:
             write_events(self.database, new.events)
         put(self.database, [(sender.call.id, outgoing) for outgoing in new.outgoing])
@@ -109,7 +109,9 @@ class Outbox(Repository):
         back = []
         for claim in claims:
             is_unchanged = CallOwnerRow.expires_at == claim.expires_at
-            if end_claims(self.database, CallOwnerRow.call_id == claim.call_id, is_unchanged):
+            if call_owners.end_claims(
+                self.database, CallOwnerRow.call_id == claim.call_id, is_unchanged
+            ):
                 message = structs.replace(
                     claim.message, attempt=claim.message.attempt + 1, again=True
                 )
