@@ -11,20 +11,14 @@ from typing import Any
 
 from msgspec import structs
 
+from flowctl.model.calls import dropped_sends, keyed_inputs
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.commits import Finished
-from flowctl.model.calls.dropped_sends import DroppedSends
-from flowctl.model.calls.keyed_inputs import (
-    Fingerprints,
-    fingerprints_of,
-    other_arguments,
-    reuse_event,
-)
 from flowctl.model.ids import CallId, descendant_id
 from flowctl.model.states import CallStatus
 from flowctl.portable.celery.entries import Entry, sends_id
+from flowctl.state.calls import reused_keys
 from flowctl.state.calls.call_rows import FIRST, write_calls
-from flowctl.state.calls.reused_keys import ReusedKeys, other_inputs, replace_inputs
 from flowctl.state.db.bulk_sql import look_up, upsert
 from flowctl.state.db.database import Database
 from flowctl.state.db.fields import micros
@@ -61,7 +55,7 @@ def record_sent_calls(database: Database, senders: Sequence[Finished]) -> None:
         }
         if inputs := _keyed_inputs(sender, {call.id for call in sender.sent} - repeats):
             delay = max(sent.delay for sent in sender.outgoing)
-            replace_inputs(database, sender.call.network, inputs, delay)
+            reused_keys.replace_inputs(database, sender.call.network, inputs, delay)
         if not repeats:
             continue
         if sender.may_repeat:
@@ -86,18 +80,22 @@ def _drop(database: Database, sender: Finished, repeats: set[CallId]) -> None:
     """Remove the sent calls whose keys are on record."""
     network = sender.call.network
     now = database.clock.now()
-    with_other_input = other_inputs(database, network, _keyed_inputs(sender, repeats))
+    with_other_input = reused_keys.other_inputs(database, network, _keyed_inputs(sender, repeats))
     sender.sent = tuple(call for call in sender.sent if call.id not in repeats)
     sender.outgoing = tuple(sent for sent in sender.outgoing if sent.message.id not in repeats)
     if sender.call.status is not CallStatus.QUEUED:  # else no call has sent them
         reason = "a call with the same key exists"
-        dropped = DroppedSends(attempt=sender.call.attempt, count=len(repeats), reason=reason)
+        dropped = dropped_sends.DroppedSends(
+            attempt=sender.call.attempt, count=len(repeats), reason=reason
+        )
         sender.events += (dropped.event(sender.call, now),)
     changed: dict[str, Any] = {"outputs": sender.call.outputs - len(repeats)}
     warning = _warning(database, repeats)
     if with_other_input:
-        warning += f"warning: {other_arguments(with_other_input)}\n"
-        sender.events += tuple(reuse_event(id_, network, now) for id_ in with_other_input)
+        warning += f"warning: {keyed_inputs.other_arguments(with_other_input)}\n"
+        sender.events += tuple(
+            keyed_inputs.reuse_event(id_, network, now) for id_ in with_other_input
+        )
     if warning:
         changed["output"] = hide_links(sender.call.output) + warning
     sender.call = structs.replace(sender.call, **changed)
@@ -105,8 +103,10 @@ def _drop(database: Database, sender: Finished, repeats: set[CallId]) -> None:
         update(database, CallRow, [CallRow.id == sender.call.id], **changed)
 
 
-def _keyed_inputs(sender: Finished, ids: Collection[str]) -> Fingerprints:
-    return fingerprints_of(sent.message for sent in sender.outgoing if sent.message.id in ids)
+def _keyed_inputs(sender: Finished, ids: Collection[str]) -> keyed_inputs.Fingerprints:
+    messages = [sent.message for sent in sender.outgoing if sent.message.id in ids]
+    keyed = [message for message in messages if message.keyed]
+    return keyed_inputs.fingerprints_of(keyed) if keyed else {}
 
 
 def _warning(database: Database, repeats: Collection[CallId]) -> str:
@@ -145,7 +145,7 @@ def _reuse_keys(database: Database, sender: Finished) -> None:
     }
     if not keyed:
         return
-    keys = ReusedKeys(database)
+    keys = reused_keys.ReusedKeys(database)
     network = sender.call.network
     ids = keys.present(network, list(keyed))
     cancelled = keys.cancelled_unstarted(network, list(ids.values()))
