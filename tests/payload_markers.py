@@ -152,7 +152,7 @@ def read_all(read: Callable[[str], str], places: Iterable[str]) -> Places:
     """Read places at the same time, because the search for a call that a user cannot see takes seconds."""
     selected = list(places)
     with ThreadPoolExecutor(_READERS) as pool:
-        return dict(zip(selected, pool.map(read, wanted), strict=True))
+        return dict(zip(selected, pool.map(read, selected), strict=True))
 
 
 def _read_route(api: Api, token: str, path: str) -> str:
