@@ -6,6 +6,7 @@ import sys
 from types import ModuleType, SimpleNamespace
 from typing import Any
 
+import django.conf
 import pytest
 from celery import Celery, bootsteps, signals
 from celery.app.defaults import DEFAULTS
@@ -17,6 +18,7 @@ from kombu.common import Broadcast
 
 from flowctl.portable.celery import support
 from flowctl.portable.celery.differences import differences
+from flowctl.portable.celery.named_queues import named_queues
 
 MOVED = {"broker_transport": "flowctl.celery:Transport", "result_backend": "flowctl://"}
 OF_NEWER_RELEASES = """beat_enable_remote_control beat_remote_control_max_tick_age
@@ -172,3 +174,10 @@ def test_schedulers_that_would_not_run_are_listed() -> None:
 def test_code_that_reaches_the_old_broker_is_listed(code: str, feature: str, tmp_path) -> None:
     (tmp_path / "jobs.py").write_text(f"import celery\n{code}")
     assert subjects(application()) == [f"{feature} (jobs.py)"]
+
+
+def test_django_that_is_imported_without_settings_is_ignored(monkeypatch) -> None:
+    monkeypatch.delenv("DJANGO_SETTINGS_MODULE", raising=False)
+    monkeypatch.setattr(django.conf, "settings", django.conf.LazySettings())
+    assert subjects(application()) == []
+    assert list(named_queues()) == []

@@ -17,7 +17,7 @@ from importlib import import_module, metadata
 from importlib.util import find_spec
 from typing import Any, Iterator, NoReturn
 
-from flowctl.portable.applications.settings import STANDARD_LIBRARY, setting_fields
+from flowctl.portable.applications.settings import STANDARD_LIBRARY, django_settings, setting_fields
 from flowctl.portable.tasks.lasting_folder import FILES_VARIABLE
 
 _PORTABLE = os.path.dirname(os.path.dirname(__file__))
@@ -266,8 +266,7 @@ def _is_within(path: str, folders: list[str]) -> bool:
 
 
 def _django_setting(name: str, default: Any) -> Any:
-    settings = getattr(sys.modules.get("django.conf"), "settings", None)
-    return getattr(settings, name) if settings and settings.configured else default
+    return getattr(django_settings(), name, default)
 
 
 def _sqlite_files() -> Iterator[str]:

@@ -52,10 +52,19 @@ def setting_fields(project: str) -> dict[str, Any]:
     return {"settings": list(values), "path_settings": paths}
 
 
+def django_settings() -> Any:
+    """Return Django's settings if the application has loaded them, or else None."""
+    settings = getattr(sys.modules.get("django.conf"), "settings", None)
+    # The truth value of the lazy object would load the settings, and fail if there are none.
+    if settings is None or not settings.configured:
+        return None
+    return settings
+
+
 def _settings(modules: dict[str, Any]) -> Iterator[tuple[str, Any]]:
     """Yield Django's settings, then the constants and configurations in the project's modules."""
-    django = getattr(sys.modules.get("django.conf"), "settings", None)
-    if django is not None and django.configured:
+    django = django_settings()
+    if django is not None:
         names = sorted(filter(str.isupper, dir(django)), key=lambda name: name != "MEDIA_ROOT")
         for name in names:
             with suppress(Exception):  # a setting may be computed when it is read

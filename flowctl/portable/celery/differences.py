@@ -20,6 +20,7 @@ from kombu.common import Broadcast
 
 from celery import Task, _state, signals
 from celery.beat import PersistentScheduler
+from flowctl.portable.applications.settings import django_settings
 from flowctl.portable.celery import beat, support
 from flowctl.portable.celery.handlers import has_handlers, is_foreign
 from flowctl.portable.celery.named_queues import python_files
@@ -144,8 +145,7 @@ def _extensions(app: Any) -> Iterator[tuple[str, list[str]]]:
     steps = (step for group in app.steps.values() for step in group)
     yield "bootsteps", sorted(getattr(step, "__name__", str(step)) for step in steps)
     yield "remote control commands", [name for name, f in Panel.data.items() if is_foreign(f)]
-    settings: Any = getattr(sys.modules.get("django.conf"), "settings", None)
-    backends = getattr(settings, "TASKS", {}) if settings and settings.configured else {}
+    backends = getattr(django_settings(), "TASKS", {})
     yield support.WITHOUT_DJANGO_TASKS, ["TASKS"] if "flowctl.django." in str(backends) else []
 
 

@@ -9,6 +9,8 @@ import sys
 from contextlib import suppress
 from typing import Any, Iterator
 
+from flowctl.portable.applications.settings import django_settings
+
 _SENDING = re.compile(r"apply_async\w*|send_task|signature|subtask|set|retry")
 _MAY_SEND = re.compile(rb"\bqueue\s*=")
 _NOT_CODE = re.compile(r"\..*|tests?|test_.*|conftest\.py|node_modules|site-packages|__pycache__")
@@ -17,8 +19,7 @@ _QUEUE_SETTING = re.compile(r".*CELERY.*_QUEUE(?:_NAME)?")
 
 def named_queues() -> Iterator[str]:
     """Yield the names in the code below the working directory, and in Django's settings."""
-    settings = getattr(sys.modules.get("django.conf"), "settings", None)
-    settings = settings if settings and settings.configured else None
+    settings = django_settings()
     candidates = [
         getattr(settings, name) for name in dir(settings) if _QUEUE_SETTING.fullmatch(name)
     ]
