@@ -46,7 +46,7 @@ programs:  ## Install what `make test-slow` needs: also podman, sshd, Chromium a
 
 # Tests that lack a program are left out, and listed at the end; in CI they fail.
 test:  ## Run the checks and the quick tests
-	@sh .ci/python
+	@sh .ci/python >/dev/null
 	@$(SUBMAKE) --jobs=2 $(VENV)/.installed-dev .quick-servers
 	@$(SUBMAKE) --jobs=2 check $(VENV)/.compiled
 	$(PY) $(PYTEST) -n $(QUICK_PROCESSES) --part quick
