@@ -416,6 +416,16 @@ def test_a_plan_counts_what_stays_and_warns_of_a_changed_priority(stage):
     assert warning.startswith("b.work gets another priority while it has 3 queued messages")
 
 
+def test_held_calls_of_a_removed_socket_count_although_another_network_sends_to_it(stage):
+    control = stage.control
+    alone = backlog.count_left_by_removal(control, [stage.socket])
+    assert alone[stage.socket] > len(HoldReason)
+    link = PlugSpec(source="c.send", target=f"{stage.network}/b.work")
+    other = NetworkSpec(name="other", processors=(stores.processor("c", "send"),), plugs=(link,))
+    stores.apply(control.store, other)
+    assert backlog.count_left_by_removal(control, [stage.socket]) == alone
+
+
 def test_a_plan_counts_held_calls_as_work_of_a_restarted_processor(stage):
     spec = stage.control.store.flows.spec(stage.network)
     first, second = spec.processors

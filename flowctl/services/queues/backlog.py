@@ -15,8 +15,9 @@ from msgspec import structs
 
 from flowctl.broker.base import Depth, QueuePosition
 from flowctl.errors import NotFound, PublishFailed, StateDenied
-from flowctl.model.addresses import DEAD, QueueName, SocketName, is_trash, network_of, queue_of
+from flowctl.model.addresses import DEAD, QueueName, is_trash, network_of, queue_of
 from flowctl.model.calls.messages import Message, Outgoing
+from flowctl.model.networks.naming import target_place
 from flowctl.services.control import Control
 from flowctl.services.queues import places, unrun_calls
 from flowctl.services.queues.places import BrokerMessages, DelayedMessages, Place
@@ -63,7 +64,7 @@ def count_left_by_removal(control: Control, queues: Iterable[str]) -> dict[str, 
     staying = {
         plug.queue
         for plug in control.store.flows.plugs()
-        if queue_of(plug.network, SocketName(plug.spec.target)) not in removed
+        if queue_of(*target_place(plug.network, plug.spec)) not in removed
     }
     for name, depth in depths(control, names).items():
         # A held call has arrived at its socket, and no longer needs its plug.
