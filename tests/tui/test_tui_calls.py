@@ -124,7 +124,7 @@ def test_failure_is_deleted_after_confirmation(ran: Home) -> None:
         screen.main_screen.command_line.run("calls")
         await screen.until_shows("3 calls")
         await screen.press("F", "D")
-        await screen.until_shows("for good")
+        await screen.until_shows("permanently")
         await screen.press("y")
         await screen.until_shows("deleted")
 

@@ -134,7 +134,7 @@ CHANGES = (
     change(
         "call.forget",
         "D",
-        "delete the failure and its dead letter for good",
+        "delete the failure and dead letter permanently",
         Danger.MODERATE,
         Effect(command("errors rm", lambda target, _: [target.name, "-y"]), _forget, "forget"),
         _FAILED,

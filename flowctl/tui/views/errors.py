@@ -101,7 +101,7 @@ CHANGES = (
     change(
         "failure.forget",
         "D",
-        "delete these failures and dead letters for good",
+        "delete these failures and their dead letters",
         Danger.SEVERE,
         Effect(_command("rm", "purge"), _forget, "forget", warning=_amount),
     ),
