@@ -15,7 +15,7 @@ FORGET_INTERVAL = 600.0
 
 
 class DecidedCalls:
-    """Makes no query while no network has an approval."""
+    """Without an approval in any network, it only deletes the decisions that are left, once."""
 
     def __init__(self, control: Control, flow_cache: FlowCache) -> None:
         self._control = control
@@ -23,15 +23,15 @@ class DecidedCalls:
         self._revision: int | None = None
         self._sockets: list[str] = []
         self._forget_at = control.clock.monotonic() + FORGET_INTERVAL
+        self._may_have_decisions = True
 
     def run(self) -> int:
         """Release some calls, and return their number."""
-        if not (sockets := self._approval_sockets()):
+        sockets = self._approval_sockets()
+        self._forget_ended(has_approvals=bool(sockets))
+        if not sockets:
             return 0
         approvals = self._control.store.traffic.approvals
-        if (now := self._control.clock.monotonic()) >= self._forget_at:
-            approvals.forget_ended()
-            self._forget_at = now + FORGET_INTERVAL
         if late := approvals.late(sockets):
             approvals.expire(late)
         if (decided := approvals.unreleased()) and (messages := approvals.release(decided)):
@@ -46,6 +46,14 @@ class DecidedCalls:
         totals = self._control.store.traffic.waits.totals(sockets, ()) if sockets else []
         waits = ((total.due_at - now).total_seconds() for total in totals if total.due_at)
         return max(0.0, min(waits, default=inf))
+
+    def _forget_ended(self, *, has_approvals: bool) -> None:
+        self._may_have_decisions |= has_approvals
+        now = self._control.clock.monotonic()
+        if self._may_have_decisions and now >= self._forget_at:
+            self._control.store.traffic.approvals.forget_ended()
+            self._forget_at = now + FORGET_INTERVAL
+            self._may_have_decisions = has_approvals
 
     def _approval_sockets(self) -> list[str]:
         flows = self._flow_cache.fresh()

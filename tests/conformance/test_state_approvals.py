@@ -14,7 +14,9 @@ from flowctl.model.calls.held_calls import HeldQuery
 from flowctl.model.cluster.access import Right, Role
 from flowctl.services.calls.approvals import find
 from flowctl.services.control import Control, LazyBroker
+from flowctl.services.leader.flow_cache import FlowCache
 from flowctl.state.store import Store
+from schedulerd.queues import approvals as decided_calls
 from tests import stores
 from tests.accounts import Team
 from tests.approvals import SOCKET, request
@@ -52,6 +54,23 @@ def test_a_decision_does_not_count_for_a_later_call_with_the_id(store: Store) ->
     approvals.release(["c1"])
     store.flows.delete_network("shop", purge=True)
     assert approvals.arrive([later]) == ([later], {})
+    assert not approvals.decisions(["c1"])
+
+
+@pytest.mark.quick
+def test_a_decision_is_deleted_after_its_call_and_the_last_approval(
+    store: Store, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(decided_calls, "FORGET_INTERVAL", 0.0)
+    stores.apply(store, stores.shop())
+    approvals = store.traffic.approvals
+    approvals.arrive([request("c1")])
+    approvals.decide(decision("c1"))
+    approvals.release(["c1"])
+    store.flows.delete_network("shop", purge=True)
+    assert approvals.decisions(["c1"])
+    control = Control(load({}), store, LazyBroker(pytest.fail))
+    decided_calls.DecidedCalls(control, FlowCache(control)).run()
     assert not approvals.decisions(["c1"])
 
 

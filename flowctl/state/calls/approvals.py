@@ -163,13 +163,11 @@ class Approvals(Repository):
 
     @writing
     def forget_ended(self) -> int:
-        """Delete the decisions that workers have carried out; return their number."""
+        """Delete the released decisions for which no call waits; return their number."""
         waits = CallRow.select(SQL("1")).where(
             CallRow.id == DecisionRow.call_id, CallRow.status == CallStatus.WAITING
         )
-        ended = CallRow.select(SQL("1")).where(CallRow.id == DecisionRow.call_id)
-        where = DecisionRow.is_released == 1, fn.EXISTS(ended), ~fn.EXISTS(waits)
-        return delete(self.database, DecisionRow, *where)
+        return delete(self.database, DecisionRow, DecisionRow.is_released == 1, ~fn.EXISTS(waits))
 
 
 def _row(decision: Decision) -> tuple[object, ...]:
