@@ -142,16 +142,24 @@ def send_messages(control: Control, socket: Socket, made: Sequence[Message], del
         ids = [message.id for message in made]
         error.note_send(ids, [id_ for id_ in ids if id_ not in published])
         raise
-    compare_keyed(control, socket, made, delay)
+    compare_keyed(control, socket, made, check.to_send, delay)
 
 
-def compare_keyed(control: Control, socket: Socket, sent: Sequence[Message], delay: float) -> None:
+def compare_keyed(
+    control: Control,
+    socket: Socket,
+    sent: Sequence[Message],
+    published: Sequence[Message],
+    delay: float,
+) -> None:
     """Warn if the keys of accepted messages have been used with other arguments."""
     if sent and sent[0].keyed:
         from flowctl.model.calls.keyed_inputs import fingerprints_of_send  # their imports take time
         from flowctl.services.records import repeated_keys
 
-        repeated_keys.check(control, socket.network, fingerprints_of_send(sent), delay=delay)
+        inputs = fingerprints_of_send(sent)
+        withheld = inputs.keys() - {message.id for message in published}
+        repeated_keys.check(control, socket.network, inputs, delay=delay, withheld=withheld)
 
 
 def cancelled_key(call_id: CallId) -> Refused:

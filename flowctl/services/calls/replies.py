@@ -361,7 +361,7 @@ class Requester(ProcessBound):
         )
         if times is not None:
             times.confirmed = self._control.clock.monotonic()
-        calls.compare_keyed(self._control, socket, messages, options.delay)
+        calls.compare_keyed(self._control, socket, messages, to_send, options.delay)
         return pending
 
     def send_each(

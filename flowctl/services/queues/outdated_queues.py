@@ -24,5 +24,6 @@ def remedy(network: str, processor: str) -> str:
     """Return how the queue of a processor gets its new limits."""
     return (
         f"stop its senders and its consumer (flowctl stop {address_of(network, processor)}),"
-        " and start them when `flowctl status` no longer reports the former limits"
+        " and start them when `flowctl status` no longer reports the former limits;"
+        " a message that is sent while the queue is replaced can be lost"
     )

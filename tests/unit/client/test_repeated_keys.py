@@ -6,7 +6,6 @@ import sys
 from collections.abc import Iterator
 from contextlib import closing
 from importlib import import_module
-from itertools import product
 from pathlib import Path
 
 import pytest
@@ -18,7 +17,7 @@ from flowctl.model.calls.messages import Message, Payload, SendOptions
 from flowctl.model.cluster.access import Role
 from flowctl.model.states import CallStatus
 from flowctl.services.calls import calls
-from flowctl.services.records import send_warnings
+from flowctl.services.records import repeated_keys, send_warnings
 from tests.accounts import OWNER, Team
 from tests.servers.postgres import PostgresServer
 from tests.stores import finished_commit
@@ -70,16 +69,17 @@ def test_other_arguments_are_reported(shop: Flow, delay: object) -> None:
 
 def test_named_arguments_may_have_another_order(shop: Flow) -> None:
     charge = shop.tasks.charge.options(key="order-17")
-    charge.send(amount=18, tip=2)
-    charge.send(tip=2, amount=18)
+    assert charge.send(amount=18, tip=2).id == charge.send(tip=2, amount=18).id
     with pytest.warns(UserWarning, match="other arguments"):
         charge.send(amount=2, tip=18)
 
 
 def test_a_list_may_grow_but_not_shift(shop: Flow) -> None:
     charge = shop.tasks.charge
-    charge.send_many([1, 2, 3], key="import")
-    charge.send_many([1, 2, 3, 4], key="import")
+    first = [handle.id for handle in charge.send_many([1, 2, 3], key="import")]
+    *repeated, added = [handle.id for handle in charge.send_many([1, 2, 3, 4], key="import")]
+    assert repeated == first
+    assert added not in first
     with pytest.warns(UserWarning, match="keys of 2 calls .* stands for their positions"):
         charge.send_many([1, 3, 4], key="import")
 
@@ -90,6 +90,18 @@ def test_large_values_are_compared_by_their_content(shop: Flow) -> None:
     charge.send("a" * 1_100_000)
     with pytest.warns(UserWarning, match="other arguments"):
         charge.send("b" * 1_100_000)
+
+
+def test_a_value_that_is_too_large_to_compare_is_reported(
+    shop: Flow, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(repeated_keys, "MOST_COMPARED", 1 << 20)
+    charge = shop.tasks.charge.options(key="scan")
+    first = charge.send("a" * 1_100_000)
+    with pytest.warns(
+        UserWarning, match="without a comparison, because a value has more than 1 MiB"
+    ):
+        assert charge.send("b" * 1_100_000).id == first.id
 
 
 def test_a_canvas_compares_its_input_and_its_arguments(shop: Flow) -> None:
@@ -104,7 +116,10 @@ def test_a_key_is_free_again_without_its_record(shop: Flow) -> None:
     charge, traffic = shop.tasks.charge.options(key="order-17"), shop._session.control.store.traffic
     traffic.recorder.commit([finished_commit(charge.send(18).id)])
     assert traffic.calls.delete(CallFilter()) == 1
-    charge.send(19)
+    shown: list[str] = []
+    with send_warnings.shown_by(shown.append):
+        charge.send(19)
+    assert shown == []
 
 
 def test_the_input_of_a_key_expires_with_the_records(shop: Flow) -> None:
@@ -143,10 +158,14 @@ def test_accounts_that_read_no_inputs_send_with_keys(
             flow.apply(tmp_path / "shop.yaml")
         team.add("key_hidden", Role.OPERATOR, hides_payloads=True)
         team.add("key_caller", Role.CALLER, networks=("shop",), sockets=("shop/tasks.charge",))
-        for name, delay in product(("key_hidden", "key_caller"), (0, "1h")):
+        for name in ("key_hidden", "key_caller"):
             with Flow("shop", state=team.url(name), broker=broker) as flow:
-                charge = flow.tasks.charge.options(key=f"{name}-{delay}", delay=delay)
-                assert charge.send(18).id == charge.send(19).id
+                queued = flow.tasks.charge.options(key=f"{name}-queued")
+                assert queued.send(18).id == queued.send(19).id  # a worker compares them
+                delayed = flow.tasks.charge.options(key=f"{name}-delayed", delay="1h")
+                first = delayed.send(18)
+                with pytest.warns(UserWarning, match=f"{first.id} .* without a comparison"):
+                    assert delayed.send(19).id == first.id
 
 
 def test_the_sends_of_tasks_are_compared(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
