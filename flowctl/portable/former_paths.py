@@ -1,4 +1,4 @@
-"""Keeps the module paths of 0.5.0, such as `flowctl.portable.tables`, which are now in folders.
+"""Maps the module paths of 0.5.0, such as `flowctl.portable.tables`, to the modules in folders.
 
 Stored library entries import them, and so does a flowctl 0.5.0 in the environment of an executor.
 """

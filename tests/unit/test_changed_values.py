@@ -3,6 +3,7 @@
 import enum
 import io
 import os
+import warnings
 from collections import Counter
 from dataclasses import dataclass, field, make_dataclass
 from datetime import UTC, datetime
@@ -53,7 +54,9 @@ def test_a_time_that_loses_daylight_saving_rules_is_warned_of(send):
 
 def test_a_validator_that_restores_the_zone_loses_nothing():
     local = Annotated[datetime, pydantic.AfterValidator(lambda at: at.astimezone(BERLIN))]
-    in_model(local, datetime(2030, 1, 1, tzinfo=BERLIN))
+    with warnings.catch_warnings(record=True, action="always") as shown:
+        in_model(local, datetime(2030, 1, 1, tzinfo=BERLIN))
+    assert shown == []
 
 
 @pytest.mark.parametrize(
@@ -72,9 +75,11 @@ def test_an_equal_value_of_another_class_in_a_model_is_warned_of(annotation, val
 
 
 def test_an_enum_that_arrives_is_not_warned_of():
-    in_model(list[Color | None], [Color.RED])
-    in_model(Color | str, "red")
-    in_model(Annotated[Color | str, pydantic.Field(union_mode="left_to_right")], Color.RED)
+    with warnings.catch_warnings(record=True, action="always") as shown:
+        in_model(list[Color | None], [Color.RED])
+        in_model(Color | str, "red")
+        in_model(Annotated[Color | str, pydantic.Field(union_mode="left_to_right")], Color.RED)
+    assert shown == []
 
 
 def test_a_number_that_is_too_long_for_a_decimal_is_warned_of():

@@ -41,7 +41,7 @@ class Host(Struct, frozen=True, kw_only=True):
 
     @property
     def agent_name(self) -> str:
-        """The name of its agent, or the likely one."""
+        """The name of its agent, or the likely one; that is also the host name of its daemons."""
         return self.agent or self.bare
 
 

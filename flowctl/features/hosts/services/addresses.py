@@ -1,8 +1,8 @@
 """The hosts of a cluster, and how this user reaches them over SSH.
 
 The database has the list. A personal file has the login and the key with which this user has
-reached each host. Up to 0.5.0 that file was the list, so it keeps its format, and its hosts are
-added to the database.
+reached each host. A file of 0.5.0 has the same format, and may have hosts that the database
+lacks: these are added to it.
 """
 
 from __future__ import annotations
