@@ -7,6 +7,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from flowctl import portable
+
 if TYPE_CHECKING:
     from flowctl.authoring import Route
     from flowctl.client import Flow, LocalFlow, funnel, parallel, pipeline, segment
@@ -17,6 +19,7 @@ if TYPE_CHECKING:
     from flowctl.portable.tasks.attempts import Fail, Retry
     from flowctl.portable.tasks.compositions import Composition
     from flowctl.portable.tasks.handles import Handle
+    from flowctl.portable.tasks.sending import Dispatcher
 
 __version__ = "0.7.0"
 __all__ = [
@@ -78,3 +81,13 @@ def __getattr__(name: str) -> object:
 
 def __dir__() -> list[str]:
     return sorted({*globals(), *__all__})
+
+
+def _load_cluster_dispatcher() -> Dispatcher:
+    from flowctl.client.tasks import CLUSTER
+
+    return CLUSTER
+
+
+# An assignment, not a call: in an executor, `portable` may be that of an older release.
+portable.load_cluster_dispatcher = _load_cluster_dispatcher

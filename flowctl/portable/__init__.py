@@ -7,6 +7,13 @@ Entries that were inserted into networks keep their code: what any version of an
 remain.
 """
 
+from __future__ import annotations
+
+from typing import Any, Callable
+
 from flowctl.portable import former_paths
+
+load_cluster_dispatcher: Callable[[], Any] | None = None
+"""Returns the `Dispatcher` that sends to the cluster. The package with the client sets it."""
 
 former_paths.install()

@@ -31,6 +31,11 @@ def price(item: int) -> int:
 assert isinstance(parallel(price.s(1), pipeline(price.s(2), price)), Composition)
 assert flowctl.__file__.startswith(environment)
 assert flowctl.portable.__file__.startswith(agent)
+
+# A process that a task starts has no dispatcher of an executor.
+from flowctl.portable.tasks import sending
+
+assert sending.dispatcher() is sys.modules["flowctl.client.tasks"].CLUSTER
 """
 
 

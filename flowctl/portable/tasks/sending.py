@@ -5,8 +5,9 @@ from __future__ import annotations
 from abc import ABC, abstractmethod
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
-from importlib import import_module
 from typing import Any, NamedTuple, NoReturn
+
+from flowctl import portable
 
 PRIORITIES = ("high", "normal", "low")
 
@@ -162,4 +163,12 @@ def installed(dispatcher: Dispatcher) -> Iterator[None]:
 
 def dispatcher() -> Dispatcher:
     """Return the installed dispatcher, or that of the client, which is loaded at its first use."""
-    return _installed or import_module("flowctl.client.tasks").CLUSTER
+    if _installed:
+        return _installed
+    if portable.load_cluster_dispatcher is None:
+        raise ModuleNotFoundError(
+            "this process cannot send, because flowctl is not installed in its environment; "
+            "add flowctl to the dependencies of the project, or send from the task itself"
+        )
+    of_cluster: Dispatcher = portable.load_cluster_dispatcher()
+    return of_cluster

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from importlib import import_module
 from typing import Any, Callable, Iterable, Iterator, NamedTuple, Union
 
 from flowctl.portable.formats.references import KEY, ids_in
@@ -128,8 +127,9 @@ def _invalid_input(message: str) -> Exception:
 
     Executors have a replacement for its class.
     """
-    error: Exception = import_module("flowctl.errors").InvalidInput(message)
-    return error
+    from flowctl.errors import InvalidInput
+
+    return InvalidInput(message)
 
 
 def steps_of(part: Part) -> Iterator[Step]:

@@ -3,6 +3,7 @@
 import json
 import subprocess
 import sys
+from pathlib import Path
 
 import pytest
 
@@ -24,13 +25,34 @@ assert "pika" not in sys.modules and "typer" not in sys.modules
 """
 
 
-def test_importing_the_package_loads_nothing() -> None:
+def test_importing_the_package_loads_only_the_place_for_its_dispatcher() -> None:
     done = subprocess.run(
         [sys.executable, "-I", "-c", PROGRAM], capture_output=True, text=True, check=True
     )
     others, ours = json.loads(done.stdout)
-    assert ours == ["flowctl"]
+    assert ours == ["flowctl", "flowctl.portable", "flowctl.portable.former_paths"]
     assert set(others) <= set(sys.stdlib_module_names), others
+
+
+def test_tasks_reach_the_client_without_a_public_name() -> None:
+    program = "from flowctl.portable.tasks import sending; print(type(sending.dispatcher()))"
+    done = subprocess.run(
+        [sys.executable, "-I", "-c", program], capture_output=True, text=True, check=True
+    )
+    assert "flowctl.client.tasks.ClusterDispatcher" in done.stdout
+
+
+def test_a_send_where_flowctl_is_not_installed_names_the_remedy() -> None:
+    authoring = Path(flowctl.__file__).parents[1] / "agentd" / "runtime" / "authoring.py"
+    program = (
+        f"import runpy; runpy.run_path({str(authoring)!r})['provide_flowctl']()\n"
+        "from flowctl.portable.tasks import sending; sending.dispatcher()"
+    )
+    done = subprocess.run(
+        [sys.executable, "-I", "-S", "-c", program], capture_output=True, text=True, check=False
+    )
+    assert "ModuleNotFoundError: this process cannot send" in done.stderr
+    assert "add flowctl to the dependencies" in done.stderr
 
 
 def test_all_public_names_are_exported() -> None:
