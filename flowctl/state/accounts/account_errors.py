@@ -11,9 +11,13 @@ from flowctl.state.accounts.account_rules import RULES, payloads_of
 from flowctl.state.db.account_payloads import PARTLY_VISIBLE, PayloadsHidden
 from flowctl.state.db.table_life import Rights
 
-_TABLE = re.compile(r'permission denied for table (\w+)|policy for table "(\w+)"')
+_TABLE = re.compile(
+    r'permission denied for table (?P<denied>\w+)|policy for table "(?P<policy>\w+)"'
+)
 _WRITTEN = re.compile(r'"(\w+)" = ')
-_COLUMNS = re.compile(r"(\w+)(?: \((.*?)\))?(?:, |$)")
+"""A column that an UPDATE sets."""
+_PRIVILEGE = re.compile(r"(\w+)(?: \((.*?)\))?(?:, |$)")
+"""A privilege and its columns in a list such as `INSERT, UPDATE (name, spec)`."""
 _VERBS = {"INSERT": "add rows to", "UPDATE": "change", "DELETE": "delete from"}
 
 
@@ -24,25 +28,26 @@ def explain_denial(error: Any, place: str) -> StateDenied:
     user = cursor.connection.info.user if cursor is not None else "the database role"
     query = (getattr(cursor, "query", None) or b"").decode(errors="replace")
     match = _TABLE.search(message)
-    if match is None or (rule := RULES.get(match[1] or match[2])) is None:
+    if match is None or (rule := RULES.get(match["denied"] or match["policy"])) is None:
         default_remedy = "connect as the owner of the tables, or use an account with another role"
         remedy = error.diag.message_hint or default_remedy
         return StateDenied(f"{place}: {message}", remedy=remedy)
-    if match[2]:
+    if match["policy"]:
         return StateDenied(
             f"{user} is limited to other networks",
             remedy="name one of your networks with --network (flowctl whoami)",
         )
-    payloads = payloads_of(match[1]).columns
+    table = match["denied"]
+    payloads = payloads_of(table).columns
     is_payload = any(re.search(f'"{column}"(?! AS)', query) for column in payloads)
-    is_payload |= match[1] in PARTLY_VISIBLE and PARTLY_VISIBLE[match[1]].function in query
+    is_payload |= table in PARTLY_VISIBLE and PARTLY_VISIBLE[table].function in query
     if is_payload and query.startswith("SELECT"):
-        return PayloadsHidden(match[1], user)
+        return PayloadsHidden(table, user)
     right = _missing_right(rule, query)
     verb = _VERBS.get(query.partition(" ")[0], "read")
     if not right:
         return StateDenied(
-            f"{user} may not {verb} the table {match[1]} of {place}",
+            f"{user} may not {verb} the table {table} of {place}",
             remedy="use an account with another role (flowctl user update)",
         )
     name, _, everywhere = right.partition(" ")
@@ -51,9 +56,10 @@ def explain_denial(error: Any, place: str) -> StateDenied:
             f'{user} lacks the right "{name}" in all networks: hosts belong to none',
             remedy="use an account that is not limited to networks",
         )
+    role = _lowest_role(name)
     return StateDenied(
         f'{user} lacks the right "{name}"',
-        remedy=f"an administrator can grant it: flowctl user update {user} --role {_role(name)}",
+        remedy=f"an administrator can grant it: flowctl user update {user} --role {role}",
     )
 
 
@@ -65,12 +71,12 @@ def _missing_right(rule: Rights, query: str) -> str:
     columns = set(_WRITTEN.findall(query.partition(" WHERE ")[0])) if verb == "UPDATE" else set()
     for right in Right:
         for name in (right, f"{right} everywhere"):
-            for privilege, listed in _COLUMNS.findall(rule.writes.get(name, "")):
+            for privilege, listed in _PRIVILEGE.findall(rule.writes.get(name, "")):
                 if privilege == verb and (not listed or columns <= set(listed.split(", "))):
                     return name
     return ""
 
 
-def _role(right: str) -> Role:
+def _lowest_role(right: str) -> Role:
     """Return the lowest role with a right."""
     return next(role for role, rights in RIGHTS.items() if right in rights)

@@ -1,6 +1,22 @@
-"""The SQL with which Postgres records changes that a client made without a history entry."""
+"""The SQL with which Postgres records changes that a client made without a history entry.
 
-FUNCTIONS = """
+flowctl writes an entry into the table `journal` for each change. A person with an account could
+bypass that, as with `UPDATE processor SET requested_status = 'paused'` in psql. So at the commit, a
+trigger (see `account_triggers.py`) calls `flowctl_complete_history` for each changed row:
+
+1. It names the changed object. `place` is its network, and `names` are the names under which an
+   entry may list it: its own, such as `socket/price.total`, and those of its processor and agent.
+   A row of the table `counter` is the pause of a socket.
+2. For an updated processor it collects the differences, `parts`: of its specification, its
+   requested status and its gate, each with the values before and after. An update that changes
+   nothing ends here.
+3. Unless this transaction has written an entry for the object (`flowctl_is_recorded`), it adds one
+   with the action `sql` (`flowctl_add_entry`). A changed specification gets the next version.
+
+The text is a template of `account_sql.py`.
+"""
+
+FUNCTIONS = r"""
 -- Deferred, because flowctl writes its entry after the change, in the same transaction.
 CREATE OR REPLACE FUNCTION flowctl_complete_history() RETURNS trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = @schema, pg_temp AS $$
@@ -19,27 +35,27 @@ BEGIN
         place := changed ->> 'name';
     ELSIF TG_TABLE_NAME = 'object_lock' THEN
         names := ARRAY[(changed ->> 'kind') || '/' \
-|| COALESCE(NULLIF(changed ->> 'name', ''), place)];
+            || COALESCE(NULLIF(changed ->> 'name', ''), place)];
     END IF;
     IF TG_TABLE_NAME = 'processor' AND TG_OP = 'UPDATE' THEN
         -- Compared with its present row: later statements may have changed it again.
         SELECT COALESCE(jsonb_agg(jsonb_build_object(
-            'kind', part.kind, 'name', present.name, 'before', part.before, 'after', \
-part.after)), '[]')
+            'kind', part.kind, 'name', present.name, \
+            'before', part.before, 'after', part.after)), '[]')
         INTO parts
         FROM processor AS present, LATERAL (VALUES
             ('processor', '@defaults'::jsonb || OLD.spec::jsonb, \
-'@defaults'::jsonb || present.spec::jsonb),
+                '@defaults'::jsonb || present.spec::jsonb),
             ('requested', to_jsonb(OLD.requested_status), to_jsonb(present.requested_status)),
             ('gate', to_jsonb(flowctl_gate(OLD.closed)), to_jsonb(flowctl_gate(present.closed)))
         ) AS part (kind, before, after)
         WHERE present.network = place AND present.name = changed ->> 'name' \
-AND part.before <> part.after;
+            AND part.before <> part.after;
         IF parts = '[]' AND OLD.restarts = NEW.restarts THEN
             RETURN NULL;
         END IF;
-    ELSIF TG_OP = 'UPDATE' \
-AND changed - '{receipt,updated_at}'::text[] = to_jsonb(OLD) - '{receipt,updated_at}'::text[] THEN
+    ELSIF TG_OP = 'UPDATE' AND changed - '{receipt,updated_at}'::text[] \
+        = to_jsonb(OLD) - '{receipt,updated_at}'::text[] THEN
         RETURN NULL;
     END IF;
     IF NOT flowctl_is_recorded(names, parts) THEN
@@ -77,7 +93,7 @@ LANGUAGE sql STABLE SET search_path = @schema, pg_temp AS $$
                 WHERE NOT COALESCE(
                     NULLIF(entry.differences, '[]'),
                     (SELECT undone.differences FROM journal AS undone \
-WHERE undone.id = entry.undoes), '[]'
+                        WHERE undone.id = entry.undoes), '[]'
                 )::jsonb @> jsonb_build_array(part - '{before,after}'::text[])
             ))
     )
@@ -87,6 +103,6 @@ REVOKE EXECUTE ON FUNCTION flowctl_add_entry, flowctl_is_recorded FROM PUBLIC;
 """
 
 REMOVED = """
-DROP FUNCTION IF EXISTS flowctl_complete_history, flowctl_add_entry, flowctl_gate, \
-flowctl_is_recorded CASCADE;
+DROP FUNCTION IF EXISTS flowctl_complete_history, flowctl_add_entry, flowctl_gate,
+    flowctl_is_recorded CASCADE;
 """

@@ -4,7 +4,7 @@ The first heartbeat of a host with an account adds a row to `account_host`. Work
 agent, so the account that they use keeps its hosts when an agent gets another one.
 """
 
-FUNCTIONS = """
+FUNCTIONS = r"""
 -- Accounts that are older than these functions may be used by workers on any host, until they get a
 -- new password.
 DO $$
@@ -44,10 +44,10 @@ CREATE OR REPLACE FUNCTION flowctl_check_host() RETURNS trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = @schema, pg_temp AS $$
 DECLARE
     reported text := CASE TG_TABLE_NAME WHEN 'node' \
-THEN regexp_replace(NEW.name, '[.]node$', '') ELSE NEW.name END;
+        THEN regexp_replace(NEW.name, '[.]node$', '') ELSE NEW.name END;
 BEGIN
     IF EXISTS (SELECT 1 FROM account_host \
-WHERE account = session_user::text AND host = reported) THEN
+        WHERE account = session_user::text AND host = reported) THEN
         RETURN NEW;
     END IF;
     -- A new account may replace the one that a host had before.
@@ -78,6 +78,6 @@ REVOKE EXECUTE ON FUNCTION flowctl_release_hosts FROM PUBLIC;
 """
 
 REMOVED = """
-DROP FUNCTION IF EXISTS flowctl_check_host, flowctl_hosts, flowctl_is_free_host, \
-flowctl_release_hosts CASCADE;
+DROP FUNCTION IF EXISTS flowctl_check_host, flowctl_hosts, flowctl_is_free_host,
+    flowctl_release_hosts CASCADE;
 """

@@ -8,7 +8,7 @@ of it.
 MARK = "flowctl account"
 """The beginning of the comment on login roles of accounts; others are never changed."""
 
-FUNCTIONS = """
+FUNCTIONS = r"""
 CREATE OR REPLACE FUNCTION flowctl_role_mark() RETURNS text
 LANGUAGE sql STABLE SET search_path = @schema, pg_temp AS $$
     SELECT format('@mark of %I.%I', current_database(), current_schema())
@@ -40,7 +40,7 @@ CREATE OR REPLACE FUNCTION flowctl_can_change_role(who text) RETURNS boolean
 LANGUAGE sql STABLE SECURITY DEFINER SET search_path = @schema, pg_temp AS $$
     SELECT current_setting('server_version_num')::int < 160000 OR NOT EXISTS (
         SELECT 1 FROM pg_roles \
-WHERE rolname = who AND NOT pg_has_role(oid, 'MEMBER WITH ADMIN OPTION'))
+            WHERE rolname = who AND NOT pg_has_role(oid, 'MEMBER WITH ADMIN OPTION'))
 $$;
 
 -- The statement with which a superuser lets the owner change all roles; NULL if none is needed.
@@ -75,7 +75,7 @@ BEGIN
         RETURN;
     END IF;
     IF NOT pg_has_role(who, 'MEMBER WITH ADMIN OPTION') \
-THEN  -- needed after an upgrade to Postgres 16
+        THEN  -- needed after an upgrade to Postgres 16
         EXECUTE format('GRANT %I TO CURRENT_USER WITH ADMIN OPTION', who);
     END IF;
     EXECUTE format('COMMENT ON ROLE %I IS %L', who, flowctl_role_mark());
@@ -91,7 +91,7 @@ LANGUAGE sql STABLE SET search_path = @schema, pg_temp AS $$
 $$;
 
 -- Not DROP OWNED: it also revokes privileges on other databases, \
-and drops tables of other applications.
+   and drops tables of other applications.
 CREATE OR REPLACE FUNCTION flowctl_revoke(who text) RETURNS void
 LANGUAGE plpgsql SET search_path = @schema, pg_temp AS $$
 DECLARE
@@ -100,9 +100,9 @@ BEGIN
     FOR object IN
         WITH tables AS (
             SELECT oid FROM pg_class \
-WHERE relnamespace = to_regnamespace(quote_ident(current_schema()))
+                WHERE relnamespace = to_regnamespace(quote_ident(current_schema()))
                 AND relname IN (SELECT target \
-FROM json_to_recordset('@rules') AS rules (target text))
+                    FROM json_to_recordset('@rules') AS rules (target text))
         )
         SELECT 'TABLE ' || oid::regclass FROM tables
         UNION ALL SELECT 'SEQUENCE ' || pg_get_serial_sequence(oid::regclass::text, attname)
@@ -117,7 +117,7 @@ END
 $$;
 
 -- If others have granted privileges to the role, it remains; \
-with `locks_out` it cannot log in any more.
+   with `locks_out` it cannot log in any more.
 DROP FUNCTION IF EXISTS flowctl_drop(text);
 CREATE OR REPLACE FUNCTION flowctl_drop(who text, locks_out boolean DEFAULT TRUE) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = @schema, pg_temp AS $$
@@ -165,7 +165,7 @@ BEGIN
     IF flowctl_role_manager(who) IS NOT NULL THEN
         RAISE insufficient_privilege USING
             MESSAGE = format('role %s belongs to the installation in %s', who, \
-flowctl_role_manager(who)),
+                flowctl_role_manager(who)),
             HINT = 'set its password there';
     END IF;
     PERFORM flowctl_check_can_change(who);

@@ -5,10 +5,15 @@ it. The owner of the tables and database roles without an account are not restri
 
 Each account is a login role. Triggers on the table `account` create, change and drop these roles
 with the privileges of the owner, so administrators need no privileges of Postgres.
+
+The SQL of this folder is a template: `_fill_template` replaces names such as `@schema`, and joins
+each line that ends with a backslash to the next. The database stores a hash of the result as its
+version, so any change, even of white space, makes the next migration install everything again.
 """
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator
 from hashlib import sha256
 
@@ -34,11 +39,13 @@ from flowctl.state.db.database import Database
 LOCK = "LOCK TABLE account IN SHARE ROW EXCLUSIVE MODE;"
 """Postgres does not wait for a concurrent GRANT on the same object, but fails."""
 
-_FUNCTIONS = """
+_LINE_CONTINUATION = re.compile(r"\\\n *")
+
+_FUNCTIONS = r"""
 CREATE OR REPLACE FUNCTION flowctl_rights_of(account) RETURNS text[]
 LANGUAGE sql STABLE SET search_path = @schema, pg_temp AS $$
     SELECT COALESCE(array_agg(name), '{}') \
-FROM (  -- with NULL, `flowctl_may` would permit everything
+        FROM (  -- with NULL, `flowctl_may` would permit everything
         (SELECT jsonb_array_elements_text('@rights'::jsonb -> $1.role)
         UNION SELECT jsonb_array_elements_text($1.granted::jsonb))
         EXCEPT SELECT jsonb_array_elements_text($1.revoked::jsonb)
@@ -77,7 +84,7 @@ BEGIN
             SELECT call_id, body FROM result UNION ALL SELECT call_id, body FROM stream_value
         ) AS returned JOIN call ON call.id = call_id
         WHERE position('"$flowctl"' IN body) > 0 \
-AND position(convert_to(value_id, 'UTF8') IN body) > 0
+            AND position(convert_to(value_id, 'UTF8') IN body) > 0
             AND flowctl_was_own_socket(call.network || '.' || call.socket, call.at)
     );
 END
@@ -107,7 +114,7 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = @schema, pg_temp AS $$
         UNION ALL SELECT 'token ' || name, networks FROM token
     ) AS logins
     WHERE networks::jsonb ? wanted AND flowctl_may('develop') \
-AND COALESCE(wanted = ANY (flowctl_networks()), TRUE)
+        AND COALESCE(wanted = ANY (flowctl_networks()), TRUE)
     ORDER BY login
 $$;
 
@@ -137,7 +144,7 @@ BEGIN
         AS rules (target text, reads text, payloads text[], message text, writes jsonb)
     LOOP
         SELECT pg_get_serial_sequence(quote_ident(rule.target), attname) INTO numbers \
-FROM pg_attribute
+            FROM pg_attribute
         WHERE attrelid = to_regclass(quote_ident(rule.target)) AND attidentity <> '';
         IF numbers IS NOT NULL AND 'administer' = ANY (held) THEN  -- for dumps
             EXECUTE format('GRANT SELECT ON SEQUENCE %s TO %I', numbers, who.name);
@@ -146,7 +153,7 @@ FROM pg_attribute
             hidden := CASE
                 WHEN who.hides_payloads THEN rule.payloads
                 WHEN rule.message <> '' AND NOT flowctl_reads_messages(held) \
-THEN ARRAY[rule.message]
+                    THEN ARRAY[rule.message]
                 ELSE '{}'
             END;
             SELECT string_agg(quote_ident(attname), ', ') INTO readable FROM pg_attribute
@@ -198,8 +205,8 @@ FOR EACH ROW EXECUTE FUNCTION flowctl_follow_account();
 
 _REMOVE = """
 DROP FUNCTION IF EXISTS flowctl_follow_account, flowctl_enter_author, flowctl_hides_payloads,
-    flowctl_may, flowctl_networks, flowctl_sockets, flowctl_was_returned, \
-flowctl_limited_to CASCADE;
+    flowctl_may, flowctl_networks, flowctl_sockets, flowctl_was_returned,
+    flowctl_limited_to CASCADE;
 DROP FUNCTION IF EXISTS flowctl_grant(account), flowctl_rights_of(account) CASCADE;
 """
 _REMOVED = "".join(
@@ -326,7 +333,7 @@ def _statements() -> str:
             account_triggers.FUNCTIONS,
             account_history.FUNCTIONS,
             account_queues.FUNCTIONS,
-            *_of_tables(),
+            *_table_policies(),
             *account_triggers.triggers(),
             account_queues.UNCHECKED,
         )
@@ -358,6 +365,7 @@ def _fill_template(text: str, schema: str) -> str:
         "@code": CODE_FIELDS,
         "@cancelled": BY_USER,
     }
+    text = _LINE_CONTINUATION.sub("", text)
     for name, value in values.items():
         if isinstance(value, str):
             replacement = value
@@ -374,7 +382,7 @@ def _defaults() -> dict[str, object]:
     return {name: fields[name] for name in fields if name != "name"}
 
 
-def _of_tables() -> Iterator[str]:
+def _table_policies() -> Iterator[str]:
     """Yield the policy and the trigger of each table."""
     for table, rule in RULES.items():
         if rule.rows:

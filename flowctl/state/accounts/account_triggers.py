@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import NamedTuple
 
-FUNCTIONS = """
+FUNCTIONS = r"""
 CREATE OR REPLACE FUNCTION flowctl_is_person() RETURNS boolean
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = @schema, pg_temp AS $$
 BEGIN
@@ -27,7 +27,7 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = @schema, pg_temp AS $$
             -- In its own networks, an administrator who is limited to them ignores locks, too.
             -- The HTTP API acts for others; flowctl checks who locked the object.
             AND '{administer,api}' && flowctl_rights_of(jsonb_populate_record(account, \
-'{"networks": "[]"}'))
+                '{"networks": "[]"}'))
     )
 $$;
 
@@ -36,7 +36,7 @@ CREATE OR REPLACE FUNCTION flowctl_subject(changed_table name, changed jsonb) RE
 LANGUAGE sql STABLE SET search_path = @schema, pg_temp AS $$
     SELECT CASE changed_table
         WHEN 'counter' \
-THEN (SELECT to_jsonb(socket) FROM socket WHERE 'paused/' || id = changed ->> 'name')
+            THEN (SELECT to_jsonb(socket) FROM socket WHERE 'paused/' || id = changed ->> 'name')
         ELSE changed
     END
 $$;
@@ -58,7 +58,7 @@ BEGIN
             changed := flowctl_subject(TG_TABLE_NAME, changed);
             place := COALESCE(changed ->> 'network', changed ->> 'name');
             names := ARRAY(SELECT split_part(changed ->> field, '.', 1) \
-FROM unnest(TG_ARGV) AS field);
+                FROM unnest(TG_ARGV) AS field);
             IF TG_TABLE_NAME = 'secret' THEN
                 names := ARRAY(
                     SELECT name FROM processor
@@ -91,7 +91,7 @@ DECLARE
     address text := OLD.network || '/' || OLD.name;
 BEGIN
     IF NOT EXISTS (SELECT 1 FROM socket WHERE network = OLD.network AND name = OLD.name) \
-AND EXISTS (
+        AND EXISTS (
         SELECT 1 FROM plug
         WHERE source = target AND address IN (spec::jsonb ->> 'source', spec::jsonb ->> 'target')
     ) THEN
@@ -109,19 +109,19 @@ DECLARE
     was jsonb := to_jsonb(OLD);
     used text := COALESCE(was ->> 'network', was ->> 'name');
     -- In the specification of a processor that stands for the network, \
-or of a copy of the processor.
+       or of a copy of the processor.
     mention jsonb := CASE TG_TABLE_NAME
         WHEN 'network' THEN jsonb_build_object('network', used)
         ELSE jsonb_build_object('original', \
-jsonb_build_object('network', used, 'name', was -> 'name'))
+            jsonb_build_object('network', used, 'name', was -> 'name'))
     END;
 BEGIN
     IF was -> 'name' IS DISTINCT FROM to_jsonb(NEW) -> 'name'
         AND EXISTS (SELECT 1 FROM processor WHERE spec::jsonb @> mention)
     THEN
         RAISE insufficient_privilege USING
-            MESSAGE = format('%s %s cannot be deleted or renamed: \
-another network uses %s as a processor',
+            MESSAGE = \
+                format('%s %s cannot be deleted or renamed: another network uses %s as a processor',
                 TG_TABLE_NAME, was ->> 'name', used),
             HINT = 'ask an administrator which network uses it';
     END IF;
@@ -177,7 +177,7 @@ BEGIN
             -- The scheduler withdraws a canary.
             (SELECT flowctl_unscaled(OLD.spec::jsonb || jsonb_object_agg(key, value))
                 FROM jsonb_each(OLD.stable::jsonb) \
-WHERE '@code'::jsonb ? key AND flowctl_may('scheduler'))
+                    WHERE '@code'::jsonb ? key AND flowctl_may('scheduler'))
         )
         AND (NEW.requested_status <> 'removed' OR OLD.requested_status = 'removed')
     THEN
@@ -217,9 +217,9 @@ DECLARE
                 concat_ws(': ', '@cancelled'::jsonb ->> 'type', '@cancelled'::jsonb ->> 'message'))
         -- A value stays in its join if its socket returns while it is being moved.
         WHEN NEW.status = 'waiting' AND OLD.status = 'queued' \
-THEN OLD.worker = '' AND flowctl_may('develop')
+            THEN OLD.worker = '' AND flowctl_may('develop')
         WHEN NEW.status IN ('queued', 'received', 'waiting') \
-THEN OLD.status IN ('failed', 'cancelled')
+            THEN OLD.status IN ('failed', 'cancelled')
             AND NEW.finished_at IS NULL AND NEW.failure IS NULL AND NEW.error = ''
         -- The retry of a step closes the report that its canvas has failed.
         WHEN NEW.status = 'superseded' THEN OLD.status = 'failed'
@@ -236,7 +236,7 @@ BEGIN
     END IF;
     IF NOT flowctl_is_person()
         -- An administrator deletes messages without the scheduler, \
-and ends their calls as it would.
+           and ends their calls as it would.
         OR flowctl_may('administer') AND flowctl_networks() IS NULL AND OLD.status <> 'finished'
             AND (NEW.worker = '' OR OLD.status = 'waiting' AND NEW.status <> 'waiting')
         OR is_permitted AND to_jsonb(OLD) - outcome = to_jsonb(NEW) - outcome
@@ -309,26 +309,26 @@ CREATE OR REPLACE FUNCTION flowctl_is_operation(entry journal, claimed jsonb) RE
 LANGUAGE sql STABLE SET search_path = @schema, pg_temp AS $$
     SELECT entry.action <> ALL ('{apply,update,add,delete,rename}')
         AND (flowctl_may('send') OR flowctl_may('operate') \
-OR entry.action = ANY ('{approve,reject}'))
+            OR entry.action = ANY ('{approve,reject}'))
         AND (claimed <> '[]' OR entry.version = 0)
         AND (claimed = '[]' OR flowctl_may('operate'))
         AND NOT EXISTS (
             SELECT 1 FROM jsonb_array_elements(claimed) AS item
             LEFT JOIN processor ON processor.network = entry.network \
-AND processor.name = item ->> 'name'
+                AND processor.name = item ->> 'name'
             WHERE CASE item ->> 'kind'
-                WHEN 'processor' \
-THEN flowctl_unscaled(spec::jsonb) IS DISTINCT FROM flowctl_unscaled(item -> 'before')
+                WHEN 'processor' THEN flowctl_unscaled(spec::jsonb) \
+                        IS DISTINCT FROM flowctl_unscaled(item -> 'before')
                     OR flowctl_unscaled(spec::jsonb) \
-IS DISTINCT FROM flowctl_unscaled(item -> 'after')
+                        IS DISTINCT FROM flowctl_unscaled(item -> 'after')
                 WHEN 'requested' THEN requested_status IS DISTINCT FROM item ->> 'after'
                 WHEN 'gate' THEN closed IS DISTINCT FROM (item ->> 'after' = 'closed')
                 WHEN 'pause' THEN NOT EXISTS (
                     SELECT 1 FROM socket \
-WHERE socket.network = entry.network AND socket.name = item ->> 'name'
+                        WHERE socket.network = entry.network AND socket.name = item ->> 'name'
                         AND (item ->> 'after' = 'paused')
                             = EXISTS (SELECT 1 FROM counter \
-WHERE counter.name = 'paused/' || socket.id)
+                                WHERE counter.name = 'paused/' || socket.id)
                 )
                 WHEN 'serving' THEN item ->> 'after' IS DISTINCT FROM
                     (SELECT agent.requested_status FROM agent WHERE agent.name = item ->> 'name')
