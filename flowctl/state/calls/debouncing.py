@@ -1,7 +1,11 @@
-"""Ends the wait of debounced calls: a partition's last one continues, and supersedes the rest.
+"""Ends the wait of debounced calls: the last of a partition continues, and supersedes the rest.
 
-Each call is a row with a due time of its own, so storing one reads nothing, and cancelling the last
-lets the one before it run.
+With a wait of 5 s, calls that arrive at 0, 2 and 4 s are due at 5, 7 and 9 s. At 5 s the first is
+postponed to 9 s. Then the third, the *winner*, goes on to its limit or to an executor. The other
+two get its ID as their `successor`, and are replaced by records with the status `superseded`.
+
+Each call is a row with its own due time, so storing one reads nothing, and cancelling the last lets
+the one before it run. Times are microseconds, and `seq` is the number of a row.
 """
 
 from __future__ import annotations
@@ -9,6 +13,8 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from functools import cache, partial
+from operator import attrgetter
+from typing import NamedTuple
 
 from flowctl.model.addresses import QueueName, named_queue, split_queue
 from flowctl.model.calls.call_columns import call_of
@@ -26,72 +32,122 @@ from flowctl.state.calls.commit import write_commit
 from flowctl.state.calls.held_calls import seq_in
 from flowctl.state.calls.join_values import find_answered
 from flowctl.state.calls.places import make_ready, next_turns, set_numbers
-from flowctl.state.db.bulk_sql import Row, look_up
+from flowctl.state.db.bulk_sql import look_up
 from flowctl.state.db.database import Database
 from flowctl.state.db.fields import micros, moment
 from flowctl.state.db.rows import select
 from flowctl.state.db.traffic_tables import CallRow, HeldCallRow
 from flowctl.state.networks.collectors import read_collectors
 
+_Partition = tuple[str, str]
+"""The columns `socket` and `partition`: calls that supersede each other."""
+
 _WAITS = "reason = 'debounce' AND successor = '' AND socket = {0} AND partition = {1}"
 _SINCE = f"(SELECT since FROM held_call WHERE {_WAITS} ORDER BY seq"
-_ARRIVALS = f"SELECT {{0}}, {{1}}, {_SINCE} LIMIT 1), {_SINCE} DESC LIMIT 1)"
-_RETURNED = "(SELECT MAX(at) FROM event WHERE object = held_call.call_id AND action = 'sent again')"
-_LASTS = (
+_FIRST_AND_LAST_ARRIVAL = f"SELECT {{0}}, {{1}}, {_SINCE} LIMIT 1), {_SINCE} DESC LIMIT 1)"
+_SENT_AGAIN_AT = (
+    "(SELECT MAX(at) FROM event WHERE object = held_call.call_id AND action = 'sent again')"
+)
+_CANDIDATES = (
     "SELECT socket, partition, seq, call_id, limit_name, limit_partition, priority, fair_partition"
     f" FROM held_call WHERE seq IN (SELECT MAX(seq) FROM held_call WHERE {_WAITS}"
-    f" GROUP BY queue, priority, {_RETURNED})"
+    f" GROUP BY queue, priority, {_SENT_AGAIN_AT})"
 )
+
+
+class _Candidate(NamedTuple):
+    """A call that may be the last of its partition: a row of `_CANDIDATES`."""
+
+    socket: str
+    partition: str
+    seq: int
+    call_id: str
+    limit_name: str
+    limit_partition: str
+    priority: int
+    fair_partition: str
 
 
 def continue_due(
     database: Database, sockets: Mapping[str, SocketSpec], due: Sequence[int], now: int
 ) -> tuple[list[Message], set[tuple[str, str, str]]]:
-    """Handle due rows.
+    """Postpone, continue or supersede the debounced calls whose `seq` is in `due`.
 
-    Return the superseded messages, and the socket, limit and partition of calls that continue.
+    Return the superseded messages, and the socket, limit and partition of each winner that now
+    waits for a place.
     """
     if not due:
         return [], set()
+    ended = _postpone_or_end(database, sockets, due, now)
+    winners = _winners(database, ended)
+    limited = [call for call in winners if call.limit_name]
+    _await_executors(database, [call for call in winners if not call.limit_name])
+    _await_places(database, limited)
+    _supersede_others(database, winners)
+    superseded = _record_superseded(database, due, now)
+    return superseded, {(call.socket, call.limit_name, call.limit_partition) for call in limited}
+
+
+def _postpone_or_end(
+    database: Database, sockets: Mapping[str, SocketSpec], due: Sequence[int], now: int
+) -> list[_Partition]:
+    """Return the partitions of due rows whose wait has ended; postpone the rows of the others."""
     read = f"SELECT seq, socket, partition, successor FROM held_call WHERE {seq_in(database, due)}"
-    waiting = [row[:3] for row in database.execute(read).fetchall() if not row[3]]
-    arrivals = look_up(database, _ARRIVALS, list({row[1:] for row in waiting}))
-    ends = {row[:2]: debounce_end(sockets[row[0]].debounce, *row[2:]) for row in arrivals}
-    later = [(row[0], ends[row[1:]]) for row in waiting if ends[row[1:]] > now]
-    set_numbers(database, "due_at = new.column2", later)
-    winners = _last_calls(database, [key for key, end in ends.items() if end <= now])
-    ready = [row for row in winners if not row[4]]
-    turns = next_turns(database, [(row[0], *row[6:]) for row in ready])
-    make_ready(database, [(row[2], turn, 0) for row, turn in zip(ready, turns, strict=True)])
-    if limited := [row[2] for row in winners if row[4]]:
-        passed = "reason = 'limit', partition = limit_partition, due_at = NULL"
-        database.execute(f"UPDATE held_call SET {passed} WHERE {seq_in(database, limited)}")
+    partition_of = {
+        seq: (socket, partition)
+        for seq, socket, partition, successor in database.execute(read).fetchall()
+        if not successor
+    }
+    arrivals = look_up(database, _FIRST_AND_LAST_ARRIVAL, list(set(partition_of.values())))
+    ends = {
+        (socket, partition): debounce_end(sockets[socket].debounce, first, last)
+        for socket, partition, first, last in arrivals
+    }
+    postponed = [(seq, ends[key]) for seq, key in partition_of.items() if ends[key] > now]
+    set_numbers(database, "due_at = new.column2", postponed)
+    return [key for key, end in ends.items() if end <= now]
+
+
+def _await_executors(database: Database, calls: Sequence[_Candidate]) -> None:
+    lines = [(call.socket, call.priority, call.fair_partition) for call in calls]
+    turns = next_turns(database, lines)
+    make_ready(database, [(call.seq, turn, 0) for call, turn in zip(calls, turns, strict=True)])
+
+
+def _await_places(database: Database, calls: Sequence[_Candidate]) -> None:
+    if calls:
+        waits = "reason = 'limit', partition = limit_partition, due_at = NULL"
+        selected = seq_in(database, [call.seq for call in calls])
+        database.execute(f"UPDATE held_call SET {waits} WHERE {selected}")
+
+
+def _supersede_others(database: Database, winners: Sequence[_Candidate]) -> None:
+    """Make each winner the successor of the calls left in its partition, which are due at once."""
     mark = database.driver.parameter
     supersede = (
         f"UPDATE held_call SET successor = {mark}, due_at = 0 WHERE {_WAITS.format(mark, mark)}"
     )
-    for row in winners:
-        database.execute(supersede, [row[3], *row[:2]])
-    superseded = _record_superseded(database, due, now)
-    return superseded, {(row[0], *row[4:6]) for row in winners if row[4]}
+    for winner in winners:
+        database.execute(supersede, [winner.call_id, winner.socket, winner.partition])
 
 
-def _last_calls(database: Database, partitions: Sequence[Row]) -> list[Row]:
-    """Return one row of `_LASTS` for each socket and partition, in the order of arrival.
+def _winners(database: Database, partitions: Sequence[_Partition]) -> list[_Candidate]:
+    """Return the call of each partition that was sent last, in the order of arrival.
 
     Each plug and each priority has a queue, and backlogs of several are stored in any order. Calls
-    that return from the trash or the dead letters arrive behind later ones. So among the last calls
-    of these queues and of each return, the time of the send decides.
+    that return from the trash or the dead letters arrive behind later ones. So the last call of
+    each queue and of each return is a candidate, and among these the time of the send decides.
     """
-    rows = look_up(database, _LASTS, partitions)
-    candidates = Counter(row[:2] for row in rows)
-    sent: dict[int, int] = {}
-    if doubted := [row[2] for row in rows if candidates[row[:2]] > 1]:
-        read = f"SELECT seq, since, message FROM held_call WHERE {seq_in(database, doubted)}"
+    candidates = list(map(_Candidate._make, look_up(database, _CANDIDATES, partitions)))
+    counts = Counter((call.socket, call.partition) for call in candidates)
+    sent_at: dict[int, int] = {}
+    if rivals := [call.seq for call in candidates if counts[call.socket, call.partition] > 1]:
+        read = f"SELECT seq, since, message FROM held_call WHERE {seq_in(database, rivals)}"
         for seq, since, text in database.execute(read).fetchall():
-            sent[seq] = _sent_at(database, HeldCallRow.message.python_value(text)) or since
-    rows.sort(key=lambda row: (sent.get(row[2], 0), row[2]))
-    return sorted({row[:2]: row for row in rows}.values(), key=lambda row: row[2])
+            sent_at[seq] = _sent_at(database, HeldCallRow.message.python_value(text)) or since
+    candidates.sort(key=lambda call: (sent_at.get(call.seq, 0), call.seq))
+    last_sent = {(call.socket, call.partition): call for call in candidates}
+    return sorted(last_sent.values(), key=attrgetter("seq"))
 
 
 def _sent_at(database: Database, message: Message) -> int | None:
@@ -111,12 +167,13 @@ def _record_superseded(database: Database, due: Sequence[int], now: int) -> list
     messages = []
     outcomes = []
     collectors_of = cache(partial(read_collectors, database))
-    for place, since, successor, text in superseded:
-        messages.append(message := HeldCallRow.message.python_value(text))
-        network, socket = split_queue(place)
+    for queue, since, successor, text in superseded:
+        message = HeldCallRow.message.python_value(text)
+        messages.append(message)
+        network, socket = split_queue(queue)
         absences: list[Outgoing] = []
         if message.gathers:  # a join may wait for it; the scheduler publishes these
-            tickets = _tickets(database, collectors_of(network), place, message)
+            tickets = _tickets(database, collectors_of(network), queue, message)
             absences = tickets.pass_on(message, ())
         call = call_of(
             message,

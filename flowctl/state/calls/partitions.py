@@ -5,10 +5,15 @@
                    │         └─────────┤ returned by its worker, or the lease has ended
                    └────── retry ◄─────┘ only with a concurrency of 1
 
-Workers store every call of such a socket, and take those whose turn has come. A call has its place
-in its partition from `fair` to `ended`, which the commit of its outcome writes. Whatever may let a
-partition continue sets `due_at` of one of its rows, so the next `take` continues it, in whichever
-worker.
+The words in the picture are the values of the column `reason`; `places.py` defines *place*, *turn*
+and *rank*. A worker stores every call of such a socket with `hold`, and gets those whose turn has
+come with `take`. They run under its *lease*, and return to `fair` if the worker dies.
+
+- A call has its place in its partition from `fair` to `ended`; the commit of its outcome ends it.
+- Whatever may let a partition continue sets `due_at` of one of its rows. The next `take` of any
+  worker handles the rows that are *due*, so no partition depends on the memory of a worker.
+
+Times in SQL are microseconds, and `seq` is the number of a row.
 """
 
 from __future__ import annotations
@@ -17,6 +22,7 @@ from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
 from datetime import datetime
 from itertools import zip_longest
+from operator import attrgetter
 from typing import Any, NamedTuple
 
 from msgspec import structs
@@ -62,6 +68,7 @@ Sockets = Mapping[str, SocketSpec]
 LOWEST_RANK = rank_of(LOW)
 MOST_DUE = 1000
 """Due rows of a socket that one transaction handles."""
+# `look_up` runs a query once for each tuple, whose values are `{0}`, `{1}` and so on.
 _OWN_DUE = (
     "FROM held_call WHERE socket = {0} AND due_at IS NOT NULL AND reason <> 'approval'"
     " AND due_at <= {1} ORDER BY due_at"
@@ -71,7 +78,7 @@ _SHARED_DUE = (
     " AND due_at <= {1} ORDER BY due_at"
 )
 """The worker of another socket with the same limit may have been stopped after an outcome."""
-_DUE = "SELECT seq, reason, socket, limit_name, limit_partition, next_start, due_at "
+_SELECT_DUE = "SELECT seq, reason, socket, limit_name, limit_partition, next_start, due_at "
 _READY = (
     "SELECT priority, turn, seq, socket, limit_name, limit_partition FROM held_call"
     " WHERE socket = {0} AND reason = 'fair' AND priority <= {1} ORDER BY priority, turn, seq"
@@ -89,7 +96,7 @@ _EXISTS = (
 _IS_READY = _EXISTS.format("= 'fair'")
 _IS_USED = " OR ".join(map(_EXISTS.format, ("> 'ended'", "= 'debounce'")))
 """In the alphabet, `fair`, `limit`, `retry` and `running` follow `ended`."""
-_HIGHEST = (
+_FIRST_WAITING_RANK = (
     "(SELECT MIN(other.priority) FROM held_call AS other WHERE other.reason = 'limit'"
     " AND other.limit_name = held_call.limit_name "
     "AND other.limit_partition = held_call.limit_partition"
@@ -102,7 +109,7 @@ _LEASES = (
     "FROM held_call LEFT JOIN call_owner ON call_owner.call_id = lease"
     " WHERE socket = {0} AND reason = 'running'"
 )
-_WAITING = (
+_BACKLOG = (
     "SELECT {0}, (SELECT COUNT(*) FROM (SELECT 1 FROM held_call"
     " WHERE socket = {0} AND reason = 'fair' LIMIT 100000) AS ready), "
 ) + _IS_USED
@@ -133,7 +140,20 @@ class Taken(NamedTuple):
     """Their calls have ended."""
 
 
+class _Ready(NamedTuple):
+    """A call that waits for an executor: a row of `_READY`. Rows sort in the order of starts."""
+
+    priority: int
+    turn: int
+    seq: int
+    socket: str
+    limit_name: str
+    limit_partition: str
+
+
 class _Due(NamedTuple):
+    """A row whose `due_at` has come."""
+
     seq: int
     reason: str
     socket: str
@@ -163,8 +183,8 @@ class Partitions(Repository):
         lock_held(database, {call.socket for call in calls})
         ended = _have_run(database, [call.message for call in calls], repeats)
         now = now or server_time(database)
-        calls = [_arrived(call, now) for call in calls if call.message.id not in ended]
-        _insert(database, sockets, calls, micros(now), sockets.keys() - paused)
+        calls = [_with_server_times(call, now) for call in calls if call.message.id not in ended]
+        _insert_calls(database, sockets, calls, micros(now), sockets.keys() - paused)
         return ended
 
     @reading
@@ -185,16 +205,17 @@ class Partitions(Repository):
     def outlook(self, sockets: Sockets, now: datetime | None = None) -> Outlook:
         """Return whether there is something to take."""
         rows = look_up(self.database, _OUTLOOK, [(socket, _NEVER) for socket in sockets])
-        times = [row[3] for row in rows if row[3] is not None]
+        due_times = [due_at for _, _, _, due_at in rows if due_at is not None]
         shared = [(name, _NEVER) for name in _shared_limits(sockets)]
-        times += [
-            row[0] for row in look_up(self.database, f"SELECT due_at {_SHARED_DUE} LIMIT 1", shared)
-        ]
-        due_in = (
-            (min(times) - micros(now or server_time(self.database))) / SECOND if times else None
-        )
+        shared_rows = look_up(self.database, f"SELECT due_at {_SHARED_DUE} LIMIT 1", shared)
+        due_times += [due_at for (due_at,) in shared_rows]
+        due_in = None
+        if due_times:
+            due_in = (min(due_times) - micros(now or server_time(self.database))) / SECOND
         return Outlook(
-            {row[0] for row in rows if row[1]}, {row[0] for row in rows if row[2]}, due_in
+            ready={socket for socket, is_ready, _, _ in rows if is_ready},
+            used={socket for socket, _, is_used, _ in rows if is_used},
+            due_in=due_in,
         )
 
     @writing
@@ -218,9 +239,9 @@ class Partitions(Repository):
         debounced = [row.seq for row in due if row.reason == HoldReason.DEBOUNCE]
         superseded, passed = debouncing.continue_due(database, sockets, debounced, at)
         expired = _continue_due(database, sockets, due, passed, at)
-        chosen = [row for room in rooms for row in _choose(database, *room, rank)]
+        chosen = [row for room in rooms for row in _next_in_turn(database, *room, rank)]
         _use_rates(database, sockets, chosen, at)
-        calls = _give(database, sockets, lease, [row[2] for row in chosen], expired)
+        calls = _lease_calls(database, sockets, lease, [row.seq for row in chosen], expired)
         return Taken(calls, superseded)
 
     @idempotent_writing
@@ -228,7 +249,7 @@ class Partitions(Repository):
         """Let the calls under a lease await an executor again, in turn, except the rows `kept`."""
         lock_held(self.database, sockets)
         others = SQL(f"NOT {seq_in(self.database, kept)}")
-        _return(self.database, sockets, [lease], others, starts=HeldCallRow.starts - 1)
+        _return_to_ready(self.database, sockets, [lease], others, starts=HeldCallRow.starts - 1)
 
     @idempotent_writing
     def end(self, places: Sequence[Place]) -> None:
@@ -257,8 +278,8 @@ class Partitions(Repository):
         shared = _shared_limits(sockets)
         lock_held(database, sockets)
         rows = self._unused_places(self.paused_partners(sockets).intersection(paused), sockets)
-        take_places(database, [row[0] for row in rows])
-        limits = {row[1:]: sockets[shared[row[1]]].limit for row in rows}
+        take_places(database, [seq for seq, _, _ in rows])
+        limits = {(name, value): sockets[shared[name]].limit for _, name, value in rows}
         fill_places(database, limits, sockets, micros(server_time(database)))
         return len(rows) >= MOST_DUE
 
@@ -273,7 +294,7 @@ class Partitions(Repository):
     def recover(self, sockets: Collection[str], leases: Collection[str]) -> None:
         """Let the calls of workers that have died run again; they keep their places and turns."""
         lock_held(self.database, sockets)
-        _return(self.database, sockets, self.lapsed_leases(sockets).keys() & leases)
+        _return_to_ready(self.database, sockets, self.lapsed_leases(sockets).keys() & leases)
 
     @idempotent_writing
     def apply_changes(self, sockets: Collection[str]) -> None:
@@ -287,7 +308,7 @@ class Partitions(Repository):
     def lengths(self, queues: Collection[str], most: int) -> dict[str, int]:
         """Return how many calls from each of these queues await their first start, up to `most`."""
         rows = look_up(self.database, _LENGTH, [(queue, most) for queue in queues])
-        return {row[0]: row[1] for row in rows}
+        return dict(rows)
 
     def full_queues(self, most: Mapping[str, int]) -> set[str]:
         """Return the queues from which at least so many calls wait."""
@@ -297,11 +318,11 @@ class Partitions(Repository):
     @reading
     def backlog(self, sockets: Collection[str]) -> dict[str, int]:
         """Return for each socket with calls how many wait only for an executor, up to 100,000."""
-        rows = look_up(self.database, _WAITING, [(socket,) for socket in sockets])
+        rows = look_up(self.database, _BACKLOG, [(socket,) for socket in sockets])
         return {socket: ready for socket, ready, is_used in rows if is_used}
 
 
-def _arrived(call: HeldCall, now: datetime) -> HeldCall:
+def _with_server_times(call: HeldCall, now: datetime) -> HeldCall:
     """Return a call with its times by the clock of the server."""
     due_at = call.due_at
     if call.reason is HoldReason.DEBOUNCE and due_at:
@@ -323,7 +344,7 @@ def _have_run(
     }
 
 
-def _insert(
+def _insert_calls(
     database: Database, sockets: Sockets, calls: list[HeldCall], now: int, active: Collection[str]
 ) -> None:
     """Write new calls; one that finds a free place, and no call waiting for it, gets it at once."""
@@ -333,27 +354,33 @@ def _insert(
     }
     places = read_places(database, limits, now)
     free = unclaimed_places(database, limits, places, now)
-    doubted = {}
-    higher: dict[Partition, int] = {}
-    for rank, number in sorted((rank_of(call.message.priority), index) for index, call in limited):
-        call = calls[number]
-        if free.get(key := (call.limit_name, call.limit_partition)):
-            free[key] -= 1
-            calls[number] = structs.replace(
+    to_fill = {}
+    overtaking_ranks: dict[Partition, int] = {}
+    for rank, index in sorted((rank_of(call.message.priority), index) for index, call in limited):
+        call = calls[index]
+        partition = call.limit_name, call.limit_partition
+        if free.get(partition):
+            free[partition] -= 1
+            calls[index] = structs.replace(
                 call, reason=HoldReason.FAIR, partition=call.fair_partition, due_at=None
             )
-        elif rank < places[key].rank:
-            higher.setdefault(key, rank)
-            doubted[key] = limits[key]
-        elif key in free:  # the call that got the place may be a repeat, which is not written
-            doubted[key] = limits[key]
+        elif rank < places[partition].rank:  # a call of a lower priority has a place
+            overtaking_ranks.setdefault(partition, rank)
+            to_fill[partition] = limits[partition]
+        elif partition in free:  # the call that got the place may be a repeat, which is not written
+            to_fill[partition] = limits[partition]
+    _insert_with_turns(database, calls)
+    overtake(database, overtaking_ranks, now)
+    fill_places(database, to_fill, active, now)
+
+
+def _insert_with_turns(database: Database, calls: Sequence[HeldCall]) -> None:
+    """Write new calls; those that wait for an executor get turns."""
     ready = [call for call in calls if call.reason is HoldReason.FAIR]
     lines = [(call.socket, rank_of(call.message.priority), call.fair_partition) for call in ready]
     turns = iter(next_turns(database, lines))
     with_turns = [(call, next(turns) if call.reason is HoldReason.FAIR else 0) for call in calls]
     insert_held(database, with_turns)
-    overtake(database, higher, now)
-    fill_places(database, doubted, active, now)
 
 
 def _shared_limits(sockets: Sockets) -> dict[str, str]:
@@ -366,16 +393,19 @@ def _shared_limits(sockets: Sockets) -> dict[str, str]:
 
 
 def _due_rows(database: Database, sockets: Sockets, now: int) -> list[_Due]:
-    """Return the due rows; those of other sockets get the name of one of these with that limit."""
+    """Return the due rows of these sockets, and the ended ones of others that share their limits.
+
+    A row of another socket gets the name of the one among these that has its limit.
+    """
     shared = _shared_limits(sockets)
-    rows = look_up(
-        database, f"{_DUE}{_SHARED_DUE} LIMIT {MOST_DUE}", [(name, now) for name in shared]
-    )
-    shared_rows = {row[0]: _Due(*row)._replace(socket=shared[row[3]]) for row in rows}
-    rows = look_up(
-        database, f"{_DUE}{_OWN_DUE} LIMIT {MOST_DUE}", [(name, now) for name in sockets]
-    )
-    return list((shared_rows | {row[0]: _Due(*row) for row in rows}).values())
+    due = {}
+    query = f"{_SELECT_DUE}{_SHARED_DUE} LIMIT {MOST_DUE}"
+    for row in map(_Due._make, look_up(database, query, [(name, now) for name in shared])):
+        due[row.seq] = row._replace(socket=shared[row.limit_name])
+    query = f"{_SELECT_DUE}{_OWN_DUE} LIMIT {MOST_DUE}"
+    for row in map(_Due._make, look_up(database, query, [(socket, now) for socket in sockets])):
+        due[row.seq] = row
+    return list(due.values())
 
 
 def _continue_due(
@@ -385,7 +415,16 @@ def _continue_due(
     passed: Collection[tuple[str, str, str]],
     now: int,
 ) -> list[int]:
-    """Fill the partitions of due rows and those `passed` by a debounce; return expired calls."""
+    """Move due rows to their next state, and fill their partitions; return the expired calls.
+
+    `passed` are the socket, limit and partition of the calls whose debounce has just ended. A due
+    row has, by its reason:
+
+    - `limit`: expired, or was passed over if it is due at the time 0;
+    - `retry`: waited for its delay;
+    - `fair` or `running`: reached the next start of its rate, or its limit has changed;
+    - `ended`: left its place to the next call.
+    """
 
     def change(statement: str, reasons: Collection[str], condition: str = "TRUE") -> None:
         if selected := [row.seq for row in due if row.reason in reasons]:
@@ -396,14 +435,22 @@ def _continue_due(
     change(expire, [HoldReason.LIMIT], "due_at <> 0")
     change(f"{update} due_at = NULL", [HoldReason.LIMIT])  # it was passed over
     # A retry stays the first of its partition, also if calls of a higher priority have arrived.
-    change(f"{update} priority = {_HIGHEST}", [HoldReason.RETRY], f"{_HIGHEST} < priority")
+    change(
+        f"{update} priority = {_FIRST_WAITING_RANK}",
+        [HoldReason.RETRY],
+        f"{_FIRST_WAITING_RANK} < priority",
+    )
     change(f"{update} reason = 'limit', due_at = NULL, turn = 0", [HoldReason.RETRY])
     change(
         f"{update} due_at = CASE WHEN next_start > {now} THEN next_start END",
         [HoldReason.FAIR, RUNNING],
     )
-    limited = {row[2:5] for row in due if row.limit_name and row.reason != HoldReason.DEBOUNCE}
-    limits = {row[1:]: sockets[row[0]].limit for row in limited.union(passed)}
+    limited = {
+        (row.socket, row.limit_name, row.limit_partition)
+        for row in due
+        if row.limit_name and row.reason != HoldReason.DEBOUNCE
+    }
+    limits = {(name, value): sockets[socket].limit for socket, name, value in limited.union(passed)}
     fill_places(database, limits, sockets, now)
     # Last: an ended row has the last turn of its partition, and the time of its next start.
     change("DELETE FROM held_call", [ENDED], f"next_start <= {now}")
@@ -412,26 +459,25 @@ def _continue_due(
     return [row.seq for row in due if row.reason == HoldReason.LIMIT and row.due_at]
 
 
-def _choose(database: Database, sockets: Sequence[str], most: int, rank: int) -> list[Row]:
-    """Return the rows of `_READY` whose turn has come."""
-    by_socket: dict[str, list[Row]] = {socket: [] for socket in sockets}
-    for row in sorted(
-        look_up(database, f"{_READY} LIMIT {most}", [(socket, rank) for socket in sockets])
-    ):
-        by_socket[row[3]].append(row)
-    in_turn = [row for rows in zip_longest(*by_socket.values()) for row in rows if row]
-    return sorted(in_turn, key=lambda row: row[0])[:most]
+def _next_in_turn(database: Database, sockets: Sequence[str], most: int, rank: int) -> list[_Ready]:
+    """Return up to `most` calls, down to `rank`: by priority, and then from the sockets in turn."""
+    rows = look_up(database, f"{_READY} LIMIT {most}", [(socket, rank) for socket in sockets])
+    by_socket: dict[str, list[_Ready]] = {socket: [] for socket in sockets}
+    for row in map(_Ready._make, sorted(rows)):
+        by_socket[row.socket].append(row)
+    alternating = [row for one_each in zip_longest(*by_socket.values()) for row in one_each if row]
+    return sorted(alternating, key=attrgetter("priority"))[:most]
 
 
-def _use_rates(database: Database, sockets: Sockets, chosen: Sequence[Row], now: int) -> None:
+def _use_rates(database: Database, sockets: Sockets, chosen: Sequence[_Ready], now: int) -> None:
     """Count starts against their partitions' rates.
 
     The last call of each partition is due at its next start.
     """
     rated = [
-        (row[2], row[4:], limit)
+        (row.seq, (row.limit_name, row.limit_partition), limit)
         for row in chosen
-        if row[4] and (limit := sockets[row[3]].limit) and limit.rate
+        if row.limit_name and (limit := sockets[row.socket].limit) and limit.rate
     ]
     starts: Counter[Partition] = Counter(partition for _, partition, _ in rated)
     places = read_places(database, {key: limit for _, key, limit in rated}, now)
@@ -442,35 +488,39 @@ def _use_rates(database: Database, sockets: Sockets, chosen: Sequence[Row], now:
     set_numbers(database, "next_start = new.column2, due_at = new.column2", list(last.values()))
 
 
-def _give(
+def _lease_calls(
     database: Database, sockets: Sockets, lease: str, chosen: list[int], expired: list[int]
 ) -> list[TakenCall]:
     """Mark calls as running under a lease, and return them in this order."""
     if not (order := [*expired, *chosen]):
         return []
-    named = seq_in(database, order)
-    read = "seq, socket, queue, starts, message"
+    is_selected = seq_in(database, order)
+    columns = "seq, socket, queue, starts, message"
     running = f"reason = 'running', starts = starts + 1, lease = {database.driver.parameter}"
-    update = f"UPDATE held_call SET {running} WHERE {named}"
+    update = f"UPDATE held_call SET {running} WHERE {is_selected}"
     if database.driver.shared:
-        rows = database.execute(f"{update} RETURNING {read}", [lease]).fetchall()
+        rows = database.execute(f"{update} RETURNING {columns}", [lease]).fetchall()
     else:  # SQLite before 3.35 has no RETURNING
         database.execute(update, [lease])
-        rows = database.execute(f"SELECT {read} FROM held_call WHERE {named}").fetchall()
+        rows = database.execute(f"SELECT {columns} FROM held_call WHERE {is_selected}").fetchall()
     limits = {socket: spec.limit for socket, spec in sockets.items() if spec.limit}
     single = {name for name, limit in limits.items() if limit.concurrency == 1 and not limit.rate}
     decode = HeldCallRow.message.python_value
-    late = set(expired)
+    expired_rows = set(expired)
     calls = {
         seq: TakenCall(
-            Place(socket, seq, lease, socket in single), queue, decode(message), starts, seq in late
+            Place(socket, seq, lease, socket in single),
+            queue,
+            decode(message),
+            starts,
+            seq in expired_rows,
         )
         for seq, socket, queue, starts, message in rows
     }
     return [calls[seq] for seq in order]
 
 
-def _return(
+def _return_to_ready(
     database: Database,
     sockets: Collection[str],
     leases: Collection[str],

@@ -1,11 +1,18 @@
-"""Places and turns of partitions. All functions need a transaction that locked the held calls.
+"""Gives places and turns to the held calls of partitions; `partitions.py` calls these steps.
 
-Nothing is counted in a column: the places in use are the rows that have one. Each query reads a few
-entries of an index, however many calls are held.
+- A *partition* is the calls with the same value of a field, such as those of one customer.
+- A *place* is the permission of its limit for one call to start. With `concurrency: 2`, two calls
+  of a customer have places, and a third waits with the reason `limit`.
+- A *turn* orders the calls that have places and wait for an executor (reason `fair`), so that
+  partitions alternate: three calls of A and then one of B start as A, B, A, A.
+- The *rank* of a call is the column `priority`; the lowest rank starts first.
+- The calls of a paused socket or processor have no places in a limit that it shares. They are
+  *passed over*: the first of each partition is due at the time 0, so their worker continues the
+  partition when it takes calls again.
 
-The calls of a paused socket or processor have no places in a limit that it shares. They are *passed
-over*: the first of each partition is due at the time 0, so their worker continues the partition
-when it takes calls again.
+All functions need a transaction that has locked the held calls. Times are microseconds, and `seq`
+is the number of a row. Nothing is counted in a column: the places in use are the rows that have
+one. Each query reads a few entries of an index, however many calls are held.
 """
 
 from __future__ import annotations
@@ -13,7 +20,8 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
 from datetime import timedelta
-from operator import itemgetter
+from operator import attrgetter
+from typing import NamedTuple
 
 from flowctl.model.addresses import QueueName, network_of, processor_of, socket_of
 from flowctl.model.calls.commits import Finished
@@ -38,6 +46,19 @@ Limits = Mapping[Partition, PartitionLimit | None]
 Line = tuple[str, int, str]
 """The columns `socket`, `priority` and `fair_partition`: calls whose turns follow each other."""
 
+
+class _Waiting(NamedTuple):
+    """A call that waits for a place: a row of `_WAITING_FOR_PLACE`."""
+
+    seq: int
+    limit_name: str
+    limit_partition: str
+    socket: str
+    priority: int
+    fair_partition: str
+
+
+# `look_up` runs a query once for each tuple, whose values are `{0}`, `{1}` and so on.
 _IN_PLACES = (
     "FROM held_call WHERE limit_name = {0} AND limit_partition = {1}"
     " AND reason IN ('fair', 'running', 'retry', 'ended') AND limit_name <> ''"
@@ -52,13 +73,14 @@ _OVERTAKEN = (
     f"SELECT seq {_IN_PLACES} AND reason || '' = 'fair' AND priority > {{2}}"
     " AND starts = 0 AND attempt = 1 AND next_start <= {3}"
 )
-_NEXT = (
+_WAITING_FOR_PLACE = (
     "SELECT seq, limit_name, limit_partition, socket, priority, fair_partition FROM held_call"
     " WHERE reason = 'limit' AND limit_name = {0} AND limit_partition = {1} AND socket > {2}"
     " ORDER BY socket, priority, seq"
 )
-_IN_ORDER = itemgetter(3, 4, 0)
-_BY_RANK = itemgetter(4, 0)
+"""The waiting calls of the partition `{0}`, `{1}` at the sockets whose names follow `{2}`."""
+_BY_SOCKET = attrgetter("socket", "priority", "seq")
+_BY_RANK = attrgetter("priority", "seq")
 _IS_PAUSED = (
     (ProcessorRow.requested_status != Desired.RUNNING)
     | ProcessorRow.status.in_([ProcessorStatus.PAUSED, ProcessorStatus.STOPPED])
@@ -82,26 +104,31 @@ _PRESENT_TURNS = "SELECT {0}, {1}, " + ", ".join(
 
 def read_places(database: Database, limits: Limits, now: int) -> dict[Partition, Places]:
     """Return the places that these partitions use."""
-    rows = look_up(
-        database, _PLACES, [(*key, latest_start(limit, now)) for key, limit in limits.items()]
-    )
-    return {row[:2]: Places(row[2], row[3], row[4] or 0, row[5] or 0) for row in rows}
+    looks = [(*partition, latest_start(limit, now)) for partition, limit in limits.items()]
+    return {
+        (name, value): Places(ready, taken, next_start or 0, rank or 0)
+        for name, value, ready, taken, next_start, rank in look_up(database, _PLACES, looks)
+    }
 
 
 def unclaimed_places(
     database: Database, limits: Limits, places: Mapping[Partition, Places], now: int
 ) -> dict[Partition, int]:
     """Return the free places of the partitions that have some; 0 where calls wait for them."""
-    free = {key: n for key in limits if (n := free_places(limits[key], places[key], now))}
-    for row in look_up(database, f"{_NEXT} LIMIT 1", [(*key, "") for key in free]):
-        free[row[1:3]] = 0
+    free = {}
+    for partition, limit in limits.items():
+        if number := free_places(limit, places[partition], now):
+            free[partition] = number
+    looks = [(*partition, "") for partition in free]
+    for _, name, value, *_ in look_up(database, f"{_WAITING_FOR_PLACE} LIMIT 1", looks):
+        free[name, value] = 0
     return free
 
 
 def overtake(database: Database, ranks: Mapping[Partition, int], now: int) -> None:
     """Take the places of calls that have lower priorities than these, and have never started."""
     rows = look_up(database, _OVERTAKEN, [(*key, rank, now) for key, rank in ranks.items()])
-    take_places(database, [row[0] for row in rows])
+    take_places(database, [seq for (seq,) in rows])
 
 
 def take_places(database: Database, rows: Sequence[int]) -> None:
@@ -135,39 +162,65 @@ def paused_sockets(database: Database, names: Collection[str]) -> set[str]:
     }
 
 
-def _first_calls(database: Database, looks: Sequence[Row], most: int) -> dict[Partition, list[Row]]:
-    """Return the first rows of `_NEXT` of each socket that has calls in these partitions."""
-    first_calls: dict[Partition, list[Row]] = {}
+def _first_waiting(
+    database: Database, partitions: Sequence[Partition], most: int
+) -> dict[Partition, list[_Waiting]]:
+    """Return for each partition the first `most` waiting calls of each socket.
+
+    Each round reads one more socket of each partition, in the order of their names.
+    """
+    waiting: dict[Partition, list[_Waiting]] = {}
+    # For a limit that is a parameter, Postgres would plan to read a tenth of the rows.
+    query = f"{_WAITING_FOR_PLACE} LIMIT {most}"
+    looks: list[Row] = [(*partition, "") for partition in partitions]
     while looks:
-        sockets: dict[Partition, str] = {}
-        # For a limit that is a parameter, Postgres would plan to read a tenth of the rows.
-        for row in sorted(look_up(database, f"{_NEXT} LIMIT {most}", looks), key=_IN_ORDER):
-            if sockets.setdefault(key := row[1:3], row[3]) == row[3]:
-                first_calls.setdefault(key, []).append(row)
-        looks = [(*key, socket) for key, socket in sockets.items() if socket != key[0]]
-    return first_calls
+        socket_of_round: dict[Partition, str] = {}
+        for call in sorted(map(_Waiting._make, look_up(database, query, looks)), key=_BY_SOCKET):
+            partition = call.limit_name, call.limit_partition
+            if socket_of_round.setdefault(partition, call.socket) == call.socket:
+                waiting.setdefault(partition, []).append(call)
+        # A limit that is named after its socket has no other sockets.
+        looks = [
+            (name, value, socket)
+            for (name, value), socket in socket_of_round.items()
+            if socket != name
+        ]
+    return waiting
 
 
 def _next_calls(
     database: Database, free: Mapping[Partition, int], active: Collection[str]
-) -> list[Row]:
-    """Return the calls that get these free places, and pass over those of paused sockets."""
-    looks: dict[int, list[Row]] = {}
-    for key, most in free.items():
-        looks.setdefault(most, []).append((*key, ""))
-    candidates: dict[Partition, list[Row]] = {}
-    for most in filter(None, looks):
-        candidates |= _first_calls(database, looks[most], most)
-    others = [row for rows in candidates.values() for row in rows if row[3] not in active]
-    paused = paused_sockets(database, {row[1] for row in others}).difference(active)
-    if passed := {row[1:4]: row[0] for row in others[::-1] if row[3] in paused}:
-        is_new = f"{seq_in(database, passed.values())} AND COALESCE(due_at, 1) <> 0"
+) -> list[_Waiting]:
+    """Return the calls that get these free places, in the order of their arrival.
+
+    The calls of paused sockets are passed over; the `active` sockets are known not to be paused.
+    """
+    by_free_places: dict[int, list[Partition]] = {}
+    for partition, number in free.items():
+        if number:
+            by_free_places.setdefault(number, []).append(partition)
+    candidates: dict[Partition, list[_Waiting]] = {}
+    for number, partitions in by_free_places.items():
+        candidates |= _first_waiting(database, partitions, number)
+    others = [call for calls in candidates.values() for call in calls if call.socket not in active]
+    paused = paused_sockets(database, {call.limit_name for call in others}).difference(active)
+    if paused:
+        _pass_over(database, [call for call in others if call.socket in paused])
+    chosen = []
+    for partition, calls in candidates.items():
+        runnable = [call for call in calls if call.socket not in paused]
+        chosen += sorted(runnable, key=_BY_RANK)[: free[partition]]
+    return sorted(chosen)
+
+
+def _pass_over(database: Database, calls: Sequence[_Waiting]) -> None:
+    """Make the first of these calls in each partition and socket due at the time 0."""
+    first: dict[tuple[str, str, str], int] = {}
+    for call in calls:
+        first.setdefault((call.limit_name, call.limit_partition, call.socket), call.seq)
+    if first:
+        is_new = f"{seq_in(database, first.values())} AND COALESCE(due_at, 1) <> 0"
         database.execute(f"UPDATE held_call SET due_at = 0 WHERE {is_new}")
-    return sorted(
-        row
-        for key, rows in candidates.items()
-        for row in sorted((row for row in rows if row[3] not in paused), key=_BY_RANK)[: free[key]]
-    )
 
 
 def fill_places(database: Database, limits: Limits, active: Collection[str], now: int) -> None:
@@ -181,12 +234,13 @@ def fill_places(database: Database, limits: Limits, active: Collection[str], now
 
 
 def _give_places(
-    database: Database, rows: Sequence[Row], places: Mapping[Partition, Places]
+    database: Database, calls: Sequence[_Waiting], places: Mapping[Partition, Places]
 ) -> None:
-    turns = next_turns(database, [row[3:] for row in rows])
+    lines = [(call.socket, call.priority, call.fair_partition) for call in calls]
     # The time of the next start must outlast the call that ended.
     values = [
-        (row[0], turn, places[row[1:3]].next_start) for row, turn in zip(rows, turns, strict=True)
+        (call.seq, turn, places[call.limit_name, call.limit_partition].next_start)
+        for call, turn in zip(calls, next_turns(database, lines), strict=True)
     ]
     make_ready(database, values)
 
@@ -198,15 +252,23 @@ def make_ready(database: Database, values: Sequence[tuple[int, int, int]]) -> No
 
 
 def next_turns(database: Database, lines: Sequence[Line]) -> list[int]:
-    """Return the turns of further calls, which are in these lines."""
-    looks = list(dict.fromkeys(lines))
-    last = {row[:3]: row[3] for row in look_up(database, _LAST_TURN, looks)}
-    present = look_up(database, _PRESENT_TURNS, list({line[:2] for line in looks}))
-    entries = {row[:2]: entry_turn(max(row[2:4]), row[4]) for row in present}
+    """Return a turn for each new call, given the line of each.
+
+    A call follows the last one of its line, but does not precede the turns that are being served.
+    """
+    last_rows = look_up(database, _LAST_TURN, list(dict.fromkeys(lines)))
+    last_turns = {(socket, rank, value): turn for socket, rank, value, turn in last_rows}
+    present = look_up(database, _PRESENT_TURNS, list({(socket, rank) for socket, rank, _ in lines}))
+    entry_turns = {
+        (socket, rank): entry_turn(max(last_running, last_ended), first_ready)
+        for socket, rank, last_running, last_ended, first_ready in present
+    }
     turns = []
     for line in lines:
-        last[line] = max(last.get(line, -TURN) + TURN, entries[line[:2]])
-        turns.append(last[line])
+        socket, rank, _ = line
+        turn = max(last_turns.get(line, -TURN) + TURN, entry_turns[socket, rank])
+        last_turns[line] = turn
+        turns.append(turn)
     return turns
 
 
@@ -232,6 +294,7 @@ def commit_places(database: Database, outcomes: Sequence[Finished], won: Collect
 
 
 def _keep_for_retry(database: Database, place: Place, retry: Outgoing) -> None:
+    """Turn a running row into that of its retry, which keeps the place until it is due."""
     row = HeldCallRow
     message = retry.message
     is_running_row = [row.seq == place.seq, row.lease == place.lease, row.reason == RUNNING]
@@ -256,16 +319,17 @@ def _keep_for_retry(database: Database, place: Place, retry: Outgoing) -> None:
     )
 
 
-def _pass_on(database: Database, where: str, lease: str) -> None:
+def _pass_on_single_places(database: Database, where: str, lease: str) -> None:
     """Delete running rows, and give each partition that has no other call a successor."""
     read = f"SELECT socket, limit_name, limit_partition FROM held_call {where}"
     if not (rows := database.execute(read, [lease]).fetchall()):
         return
-    ending = Counter(row[1:] for row in rows)
+    ending = Counter((name, value) for _, name, value in rows)
     places = read_places(database, dict.fromkeys(ending), 0)
     free = {key: 1 for key, number in ending.items() if places[key].taken == number}
-    # First: the rows have the last turns of their partitions.
-    _give_places(database, _next_calls(database, free, {row[0] for row in rows}), places)
+    active = {socket for socket, _, _ in rows}
+    # Before the rows are deleted: they have the last turns of their partitions.
+    _give_places(database, _next_calls(database, free, active), places)
     database.execute(f"DELETE FROM held_call {where}", [lease])
 
 
@@ -284,6 +348,6 @@ def end_places(database: Database, places: Sequence[Place]) -> None:
         where = f"WHERE {in_group} AND reason = 'running' AND lease = {database.driver.parameter}"
         database.execute(f"DELETE FROM held_call {where} AND next_start = 0 AND {IS_LAST}", [lease])
         if is_single:
-            _pass_on(database, f"{where} AND next_start = 0", lease)
+            _pass_on_single_places(database, f"{where} AND next_start = 0", lease)
         ended = "reason = 'ended', due_at = 0, message = NULL"
         database.execute(f"UPDATE held_call SET {ended} {where}", [lease])
