@@ -1,4 +1,13 @@
-"""The connections and the network of a `Flow`, shared by its sockets and handles."""
+"""The connections of a client, and the sockets that it has read from the database.
+
+A `Flow` or an `App` shares one session with its sockets and handles. The session keeps sockets in
+two places, for two purposes:
+
+- The *cache* saves queries. An entry is used for `FRESH` seconds. After that it is renewed without
+  reading the socket if the *revision*, which counts the changes of all networks, is the same.
+- The *last known* sockets let sends continue while the database is unreachable. The first use of a
+  socket reads all sockets of its network, so that a send to any of them works in an outage.
+"""
 
 from __future__ import annotations
 
@@ -23,10 +32,8 @@ FRESH = 1.0
 """Seconds for which a socket is cached."""
 
 
-class _Known(NamedTuple):
-    """A cached socket."""
-
-    until: float
+class _CachedSocket(NamedTuple):
+    fresh_until: float
     """Time until which the entry is used without a check."""
     revision: int
     """Revision of the desired state; the socket is unchanged while the revision is."""
@@ -42,22 +49,24 @@ class ClientSession(ProcessBound):
         control: Control | None = None,
         on_use: Callable[[], None] = lambda: None,
     ) -> None:
+        """With a `control`, the session is open already. `on_use` is called before each use."""
         super().__init__()
         self._on_use = on_use
         self.settings = settings
         self._lock = Lock()
-        self._opened = ExitStack()
+        self._connections = ExitStack()
         self._control = control
         self._requester: Requester | None = None
-        self._known: dict[tuple[str, bool, bool], _Known] = {}
-        self._last = LastKnown[Socket]()
+        self._cache: dict[tuple[str, bool, bool], _CachedSocket] = {}
+        """By the arguments of `socket`: name, `is_awaited` and `follows`."""
+        self._last_known = LastKnown[Socket]()
         """By address."""
-        self._revisions: dict[str, int] = {}
+        self._last_known_revisions: dict[str, int] = {}
         """By network: the revision at which all of its sockets were read."""
 
     @property
     def control(self) -> Control:
-        """The argument of services.
+        """The open database and broker, which every service takes as its first argument.
 
         Raises:
             Refused: the flow is not open.
@@ -69,7 +78,7 @@ class ClientSession(ProcessBound):
 
     @property
     def control_if_open(self) -> Control | None:
-        """The same, or None.
+        """`control`, or None if the session is not open.
 
         A known result can be read after the flow was closed, unless it is large.
         """
@@ -93,65 +102,70 @@ class ClientSession(ProcessBound):
 
         It may be `FRESH` seconds old, or older while the database is unreachable.
 
-        With `follows`, a former name of the socket is accepted, too.
+        `is_awaited` means that the caller will wait for a result, which needs the database. With
+        `follows`, a former name of the socket is accepted, too.
 
         Raises:
             NotFound: the socket does not exist.
             Refused: its result is requested, but its processor does not record results.
         """
         control = self.control
-        known = self._known.get((name, is_awaited, follows))
-        if known is not None and control.clock.monotonic() < known.until:
-            return known.socket
-        look_up = partial(self._look_up, name, is_awaited=is_awaited, follows=follows)
+        cached = self._cache.get((name, is_awaited, follows))
+        if cached is not None and control.clock.monotonic() < cached.fresh_until:
+            return cached.socket
+        look_up = partial(self._read_socket, name, is_awaited=is_awaited, follows=follows)
         if is_awaited:  # no outcome is recorded in an outage
             with needing_database(control, "a call that waits for its result"):
                 return look_up()
-        return self._last.read(control, self.address(name), look_up, f"the first send to {name}")
+        return self._last_known.read(
+            control, self.address(name), look_up, f"the first send to {name}"
+        )
 
-    def _look_up(self, name: str, *, is_awaited: bool, follows: bool) -> Socket:
+    def _read_socket(self, name: str, *, is_awaited: bool, follows: bool) -> Socket:
+        """Return the present socket, and renew the cache and the last known sockets."""
         control = self.control
-        until = control.clock.monotonic() + FRESH
+        fresh_until = control.clock.monotonic() + FRESH
         cache_key = name, is_awaited, follows
-        known = self._known.get(cache_key)
+        cached = self._cache.get(cache_key)
         # Read before the socket, so that a change in between is noticed the next time.
         revision = current_revision(control)
         # Workers report the function of a socket without a new revision.
-        if known is not None and known.revision == revision and known.socket.task:
-            socket = known.socket
+        if cached is not None and cached.revision == revision and cached.socket.task:
+            socket = cached.socket
         else:
             find = sockets.find_target if follows else sockets.find
             socket = find(control, self.address(name))
             if is_awaited:
                 calls.refuse_unrecorded(control, socket)
-        self._read_sockets(socket.network, revision)
-        self._known[cache_key] = _Known(until, revision, socket)
+        self._renew_last_known(socket.network, revision)
+        self._cache[cache_key] = _CachedSocket(fresh_until, revision, socket)
         return socket
 
     def prepare_for_outage(self) -> None:
-        """Read the sockets of all networks, as a send does for those of its own."""
-        self._read_sockets("", current_revision(self.control))
+        """Read the sockets of all networks, so that even a first send works in an outage."""
+        self._renew_last_known("", current_revision(self.control))
 
-    def _read_sockets(self, network: str, revision: int) -> None:
-        """Replace the last known sockets of a network, or of all, once for each revision."""
-        if self._revisions.get(network) == revision:
+    def _renew_last_known(self, network: str, revision: int) -> None:
+        """Replace the last known sockets of a network (empty: of all), once for each revision."""
+        if self._last_known_revisions.get(network) == revision:
             return
         present = sockets.list_sockets(self.control, network)
         queues = {socket.queue for socket in present}
-        # A sender may know a socket by another name, such as one without its network.
-        answers = {
+        # Keep the entries of other networks, and those of sockets that still exist: a sender may
+        # know a socket by another name, such as one without its network.
+        last_known = {
             name: socket
-            for name, socket in self._last.answers.copy().items()
+            for name, socket in self._last_known.answers.copy().items()
             if socket.queue in queues or network not in ("", socket.network)
         }
         for socket in present:
-            answers[socket.address] = socket
-        self._last.answers = answers
-        self._revisions[network] = revision
+            last_known[socket.address] = socket
+        self._last_known.answers = last_known
+        self._last_known_revisions[network] = revision
 
     def forget(self) -> None:
         """Clear the cache of sockets."""
-        self._known.clear()
+        self._cache.clear()
 
     def open(self) -> None:
         """Open the state; the broker is opened at its first use. Repeated calls have no effect.
@@ -163,15 +177,15 @@ class ClientSession(ProcessBound):
         self._on_use()
         with self._lock:
             if self._control is None:
-                self._control = self._open()
+                self._control = self._open_control()
 
-    def _open(self) -> Control:
+    def _open_control(self) -> Control:
         if self.settings.state.startswith("sqlite:"):
             self.settings.paths.make()
         with ExitStack() as opening:
             control = opening.enter_context(open_control(self.settings, name="flowctl-client"))
             database.make_ready(control, allow_older=True)
-            self._opened = opening.pop_all()
+            self._connections = opening.pop_all()
         return control.for_user("python")
 
     def close(self) -> None:
@@ -179,7 +193,7 @@ class ClientSession(ProcessBound):
         with self._lock:
             self._control = self._requester = None
             self.forget()
-            self._opened.close()
+            self._connections.close()
 
     def in_child(self) -> None:
         """Drop the receiver of replies after a fork; it belongs to the parent process."""
