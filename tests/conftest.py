@@ -106,6 +106,13 @@ def rabbit_server(shared_rabbit: rabbitmq.RabbitServer) -> Iterator[rabbitmq.Rab
         yield shared_rabbit
 
 
+@pytest.fixture(scope="module")
+def management_url(shared_rabbit: rabbitmq.RabbitServer) -> Iterator[str]:
+    """The URL of RabbitMQ's management API, which is enabled for this module."""
+    yield shared_rabbit.manage()
+    shared_rabbit.unmanage()
+
+
 @pytest.fixture
 def quick_ears(monkeypatch: pytest.MonkeyPatch) -> None:
     """Notice the silence of a broker within ten seconds, in connections that are made from now on."""

@@ -1,4 +1,4 @@
-"""Homes in which the command line is run."""
+"""Homes in which the command line is run, with and without daemons."""
 
 from __future__ import annotations
 
@@ -7,7 +7,15 @@ from pathlib import Path
 
 import pytest
 
+from tests.cluster import Cluster
+from tests.cluster_fixtures import start_cluster
 from tests.command import Command
+
+
+@pytest.fixture(scope="module")
+def cluster(request: pytest.FixtureRequest) -> Cluster:
+    """A running cluster on the embedded back end; a module that needs options overrides it."""
+    return start_cluster(request)
 
 
 @pytest.fixture(scope="module")

@@ -31,6 +31,7 @@ from flowctl.state.store import open_store
 from tests import account_commands, stores
 from tests.account_commands import EVERYWHERE, IN_NETWORK, OWNER, READ
 from tests.cluster import Cluster, until
+from tests.cluster_fixtures import start_cluster
 from tests.command import Command
 from tests.inbox import outgoing
 from tests.network_driver import Stage, stage
@@ -56,30 +57,28 @@ SPARE = ("shop.spare.queue", "orders.spare.queue")
 
 
 @pytest.fixture(scope="module")
-def cluster(
-    shared_rabbit: RabbitServer, postgres_module_url: str, tmp_path_factory: pytest.TempPathFactory
-) -> Iterator[Cluster]:
-    made = Cluster(
-        tmp_path_factory.mktemp("accounts"), state=postgres_module_url, broker=shared_rabbit.url, slots=16,
-        env={"FLOWCTL_MANAGEMENT": shared_rabbit.manage(), "FLOWCTL_ADAPTORS": "socket:orders/price.echo#wait=1d"},
-    )  # fmt: skip
-    try:
-        made.start()
-        with stage(made, "orders") as orders, stage(made, "shop") as shop:
-            rates = {"type": "data", "source": {"code": "EURO = 1.1"}, "sockets": {"euro": "EURO"}}
-            for net in (orders, shop):
-                net.apply(
-                    {
-                        "price": net.code_processor(CODE, "echo", "fail", concurrency=1),
-                        "rates": rates,
-                    }
-                )
-            prepare(shop)
-            shop.control.broker.declare([QueueSpec(name=name) for name in SPARE])
-            yield made
-    finally:
-        made.stop()
-        shared_rabbit.unmanage()
+def cluster(request: pytest.FixtureRequest, management_url: str) -> Iterator[Cluster]:
+    made = start_cluster(
+        request,
+        "servers",
+        slots=16,
+        env={
+            "FLOWCTL_MANAGEMENT": management_url,
+            "FLOWCTL_ADAPTORS": "socket:orders/price.echo#wait=1d",
+        },
+    )
+    with stage(made, "orders") as orders, stage(made, "shop") as shop:
+        rates = {"type": "data", "source": {"code": "EURO = 1.1"}, "sockets": {"euro": "EURO"}}
+        for net in (orders, shop):
+            net.apply(
+                {
+                    "price": net.code_processor(CODE, "echo", "fail", concurrency=1),
+                    "rates": rates,
+                }
+            )
+        prepare(shop)
+        shop.control.broker.declare([QueueSpec(name=name) for name in SPARE])
+        yield made
 
 
 def prepare(shop: Stage) -> None:

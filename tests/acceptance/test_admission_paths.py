@@ -16,7 +16,8 @@ from flowctl.model.calls.calls import Call
 from flowctl.model.calls.messages import Outgoing
 from flowctl.services.leader.flow_cache import FlowCache
 from schedulerd.queues.outbox import sweep
-from tests.cluster import Cluster, until
+from tests.cluster import until
+from tests.cluster_fixtures import start_cluster
 from tests.flows import message
 from tests.idle import until_idle, until_spare
 from tests.network_driver import Stage
@@ -48,19 +49,18 @@ CODE = "def more(number): return number + 1"
 
 
 @pytest.fixture(scope="module")
-def net(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Stage]:
+def net(
+    request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
+) -> Iterator[Stage]:
     site = tmp_path_factory.mktemp("site")
     (site / "sitecustomize.py").write_text(RULE)
     path = os.pathsep.join(filter(None, [str(site), os.environ.get("PYTHONPATH")]))
-    cluster = Cluster(tmp_path_factory.mktemp("home"), env={"PYTHONPATH": path})
-    try:
-        with cluster.start().control() as control:
-            made = Stage(cluster, control, "paths")
-            processor = made.code_processor(CODE, "more") | {"env": {}}
-            made.apply({"busy": processor, "rare": processor | {"idle_after": "1s"}})
-            yield made
-    finally:
-        cluster.stop()
+    cluster = start_cluster(request, env={"PYTHONPATH": path})
+    with cluster.control() as control:
+        made = Stage(cluster, control, "paths")
+        processor = made.code_processor(CODE, "more") | {"env": {}}
+        made.apply({"busy": processor, "rare": processor | {"idle_after": "1s"}})
+        yield made
 
 
 @pytest.fixture

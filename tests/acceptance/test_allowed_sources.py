@@ -5,13 +5,13 @@ from __future__ import annotations
 import json
 import os
 import subprocess
-from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
 import pytest
 
 from tests.cluster import TIMEOUT, Cluster, until
+from tests.cluster_fixtures import start_cluster
 from tests.needs import SERVERS, need_program
 
 CODE = "def total(n): return n + 1\n"
@@ -30,16 +30,14 @@ def repository(folder: Path, code: str) -> Path:
 
 
 @pytest.fixture(scope="module")
-def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
+def cluster(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Cluster:
     top = tmp_path_factory.mktemp("sources")
     repository(top / "allowed" / "shop", CODE)
     repository(top / "other" / "shop", CODE)
     home = top / "home"
     home.mkdir()
     env = {"FLOWCTL_ALLOWED_SOURCES": f"{top}/allowed/* https://git.example.org/shop/*"}
-    made = Cluster(home, env=env).start()
-    yield made
-    made.stop()
+    return start_cluster(request, home=home, env=env)
 
 
 def apply(cluster: Cluster, source: dict[str, Any], *options: str, **fields: Any) -> None:

@@ -47,15 +47,6 @@ LATER = {"Prefer": "respond-async"}
 
 
 @pytest.fixture(scope="module")
-def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
-    made = Cluster(tmp_path_factory.mktemp("api"))
-    try:
-        yield made.start()
-    finally:
-        made.stop()
-
-
-@pytest.fixture(scope="module")
 def shop(cluster: Cluster) -> Iterator[Stage]:
     with stage(cluster, "shop") as net:
         price = net.code_processor(CODE, *SOCKETS, concurrency=2)

@@ -10,7 +10,8 @@ import pytest
 import requests
 
 from tests.api import Api
-from tests.cluster import TIMEOUT, Cluster, until
+from tests.cluster import TIMEOUT, until
+from tests.cluster_fixtures import start_cluster
 from tests.network_driver import STEPS, Stage, stage
 
 CLIENTS = 50
@@ -19,14 +20,11 @@ STEP, GATED = (f"/v1/networks/shop/sockets/price.{name}" for name in ("step", "g
 
 
 @pytest.fixture(scope="module")
-def shop(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Stage]:
-    cluster = Cluster(tmp_path_factory.mktemp("load"))
-    try:
-        with stage(cluster.start(), "shop") as net:
-            net.apply({"price": net.code_processor(STEPS, "step", "gated")})
-            yield net
-    finally:
-        cluster.stop()
+def shop(request: pytest.FixtureRequest) -> Iterator[Stage]:
+    cluster = start_cluster(request)
+    with stage(cluster, "shop") as net:
+        net.apply({"price": net.code_processor(STEPS, "step", "gated")})
+        yield net
 
 
 @pytest.fixture(scope="module")

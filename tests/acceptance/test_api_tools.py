@@ -11,7 +11,8 @@ from pathlib import Path
 import pytest
 
 from tests.api import Api
-from tests.cluster import TIMEOUT, Cluster
+from tests.cluster import TIMEOUT
+from tests.cluster_fixtures import start_cluster
 from tests.command import ROOT
 from tests.environments import environment
 from tests.network_driver import stage
@@ -62,19 +63,16 @@ print(json.dumps({
 
 
 @pytest.fixture(scope="module")
-def api(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Api]:
+def api(request: pytest.FixtureRequest) -> Iterator[Api]:
     """A server with three sockets."""
-    cluster = Cluster(tmp_path_factory.mktemp("tools"))
-    try:
-        with stage(cluster.start(), "shop") as net:
-            price = net.code_processor(CODE, "mean", "echo", concurrency=2)
-            price["sockets"]["total"] = {"task": "total", "schema": ORDER}
-            net.apply({"price": price})
-            made = Api(cluster)
-            yield made
-            made.stop()
-    finally:
-        cluster.stop()
+    cluster = start_cluster(request)
+    with stage(cluster, "shop") as net:
+        price = net.code_processor(CODE, "mean", "echo", concurrency=2)
+        price["sockets"]["total"] = {"task": "total", "schema": ORDER}
+        net.apply({"price": price})
+        made = Api(cluster)
+        yield made
+        made.stop()
 
 
 @pytest.fixture(scope="module")

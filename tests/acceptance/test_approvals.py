@@ -16,6 +16,7 @@ from flowctl.model.calls.values import MAX_LISTED_INPUT
 from tests.api import Api
 from tests.browser import open_page, start_browser
 from tests.cluster import Cluster, until
+from tests.cluster_fixtures import BACKENDS, start_cluster
 
 RECIPE = """network: expenses
 processors:
@@ -70,28 +71,21 @@ class Office:
         return self.wait_for("mail", name.partition("<")[0])
 
 
-@pytest.fixture(scope="module", params=["embedded", "servers"])
+@pytest.fixture(scope="module", params=BACKENDS)
 def office(request, tmp_path_factory) -> Iterator[Office]:
-    urls = {}
-    if request.param == "servers":
-        urls["state"] = request.getfixturevalue("postgres_module_url")
-        urls["broker"] = request.getfixturevalue("shared_rabbit").url
     # The scheduler dies once with the first decision, which then is only in the outbox.
     home = tmp_path_factory.mktemp("approvals")
     env = {
         "FLOWCTL_FAILPOINT": f"approval.released:kill:1:{home}/killed",
         "FLOWCTL_TIME_SCALE": "0.2",
         "FLOWCTL_SWEEP_AFTER": "1",
+        "FLOWCTL_LEASE_TTL": "4",
+        "FLOWCTL_LEASE_RENEW": "1",
     }
-    cluster = Cluster(
-        home, env=env | {"FLOWCTL_LEASE_TTL": "4", "FLOWCTL_LEASE_RENEW": "1"}, **urls
-    ).start()
-    try:
-        made = Office(cluster)
-        yield made
-        made.api.stop()
-    finally:
-        cluster.stop()
+    cluster = start_cluster(request, request.param, home=home, env=env)
+    made = Office(cluster)
+    yield made
+    made.api.stop()
 
 
 def test_each_decision_moves_its_own_value_once(office: Office) -> None:

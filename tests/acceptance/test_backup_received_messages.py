@@ -15,34 +15,30 @@ from flowctl.errors import TimedOut
 from flowctl.features.backup.services import backups, received_messages
 from tests.accounts import AccountCluster
 from tests.cluster import until
+from tests.cluster_fixtures import start_cluster
 from tests.freezing import freeze
 from tests.network_driver import STEPS, Stage
-from tests.servers.postgres import PostgresServer
 from tests.servers.rabbitmq import RabbitServer
 
 QUEUE = "held.slow.step"
 
 
 @pytest.fixture(scope="module")
-def net(
-    shared_rabbit: RabbitServer,
-    shared_postgres: PostgresServer,
-    tmp_path_factory: pytest.TempPathFactory,
-) -> Iterator[Stage]:
-    """A network whose only worker, with the account of an agent, holds one message."""
+def virtual_host(shared_rabbit: RabbitServer) -> Iterator[None]:
     with shared_rabbit.virtual_host():
-        home = tmp_path_factory.mktemp("held")
-        cluster = AccountCluster(home, state=shared_postgres.database(), broker=shared_rabbit.url)
-        cluster.start()
-        try:
-            with cluster.control() as control:
-                made = Stage(cluster, control, "held")
-                made.apply({"slow": made.code_processor(STEPS, "step", rate="1/h")})
-                made.values(made.send("slow.step", [1]))
-                made.send("slow.step", [2])
-                yield made
-        finally:
-            cluster.stop()
+        yield
+
+
+@pytest.fixture(scope="module")
+def net(request: pytest.FixtureRequest, virtual_host: None) -> Iterator[Stage]:
+    """A network whose only worker, with the account of an agent, holds one message."""
+    cluster = start_cluster(request, "servers", kind=AccountCluster)
+    with cluster.control() as control:
+        made = Stage(cluster, control, "held")
+        made.apply({"slow": made.code_processor(STEPS, "step", rate="1/h")})
+        made.values(made.send("slow.step", [1]))
+        made.send("slow.step", [2])
+        yield made
 
 
 @pytest.fixture(autouse=True)

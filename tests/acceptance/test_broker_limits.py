@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from typing import Any
 
 import pytest
@@ -11,6 +10,7 @@ from agentd.worker.commit.start_counts import MAX_STARTS
 from flowctl.model.calls.call_events import STARTED
 from flowctl.model.calls.calls import Event
 from tests.cluster import Cluster, until
+from tests.cluster_fixtures import BACKENDS, start_cluster
 
 NETWORK, FIRST, SECOND, SOCKET, HOST = (letter * 63 for letter in "nfsxh")
 RECIPE = f"""
@@ -36,27 +36,15 @@ plugs:
 ENTRY = f"{FIRST}.{SOCKET}"
 
 
-@pytest.fixture(
-    scope="module",
-    params=["embedded", "servers"],
-)
-def cluster(
-    request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
-) -> Iterator[Cluster]:
+@pytest.fixture(scope="module", params=BACKENDS)
+def cluster(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Cluster:
     """A flow with the longest names, in a folder whose path is longer than that of any socket."""
-    urls = {}
-    if request.param == "servers":
-        urls["broker"] = request.getfixturevalue("rabbit_url")
-        urls["state"] = request.getfixturevalue("postgres_module_url")
     home = tmp_path_factory.mktemp("deep") / ("d" * 200) / ("e" * 200)
     home.mkdir(parents=True)
-    running = Cluster(home, agents=0, **urls).start()
-    try:
-        running.start_agent(HOST)
-        running.flowctl("apply", "-", "--wait", stdin=RECIPE)
-        yield running
-    finally:
-        running.stop()
+    running = start_cluster(request, request.param, home=home, agents=0)
+    running.start_agent(HOST)
+    running.flowctl("apply", "-", "--wait", stdin=RECIPE)
+    return running
 
 
 def calls_of(cluster: Cluster, processor: str) -> list[str]:

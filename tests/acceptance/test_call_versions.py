@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
 import pytest
 
 from tests.cluster import Cluster, until
+from tests.cluster_fixtures import start_cluster
 
 RECIPE = """
 version: 1
@@ -41,13 +41,10 @@ def total(amount):
 
 
 @pytest.fixture
-def cluster(tmp_path: Path) -> Iterator[Cluster]:
-    made = Cluster(tmp_path / "home", slots=4)
-    made.env["FLOWCTL_TIME_SCALE"] = "0.2"
-    try:
-        yield made.start()
-    finally:
-        made.stop()
+def cluster(request: pytest.FixtureRequest, tmp_path: Path) -> Cluster:
+    return start_cluster(
+        request, home=tmp_path / "home", slots=4, env={"FLOWCTL_TIME_SCALE": "0.2"}
+    )
 
 
 def items(cluster: Cluster, *words: str) -> list[dict[str, Any]]:

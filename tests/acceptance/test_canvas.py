@@ -21,6 +21,7 @@ from flowctl.model.states import CallStatus
 from flowctl.services.calls import replies
 from flowctl.system.backoff import Backoff
 from tests.cluster import TIMEOUT, Cluster, until
+from tests.cluster_fixtures import BACKENDS, start_cluster
 from tests.network_driver import STEPS, Stage, stage
 
 CODE = (
@@ -49,26 +50,14 @@ def brittle(n):
 NAMES = ("inc", "add", "total", "count", "brittle", "gated")
 
 
-@pytest.fixture(
-    scope="module",
-    params=["embedded", "servers"],
-)
-def cluster(
-    request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
-) -> Iterator[Cluster]:
-    urls = {}
-    if request.param == "servers":
-        urls["broker"] = request.getfixturevalue("rabbit_url")
-        urls["state"] = request.getfixturevalue("shared_postgres").database()
-    made = Cluster(tmp_path_factory.mktemp("canvas"), slots=8, **urls).start()
-    try:
-        with pytest.MonkeyPatch.context() as patch:
-            for name, value in made.env.items():
-                if name.startswith("FLOWCTL_"):
-                    patch.setenv(name, value)
-            yield made
-    finally:
-        made.stop()
+@pytest.fixture(scope="module", params=BACKENDS)
+def cluster(request: pytest.FixtureRequest) -> Iterator[Cluster]:
+    made = start_cluster(request, request.param, slots=8)
+    with pytest.MonkeyPatch.context() as patch:
+        for name, value in made.env.items():
+            if name.startswith("FLOWCTL_"):
+                patch.setenv(name, value)
+        yield made
 
 
 @pytest.fixture(scope="module")

@@ -15,7 +15,8 @@ from celery import Celery, exceptions
 
 from flowctl.celery.cluster import CLUSTER
 from flowctl.portable.celery.names import call_id_of
-from tests.cluster import TIMEOUT, Cluster, until
+from tests.cluster import TIMEOUT, until
+from tests.cluster_fixtures import start_cluster
 from tests.environments import environment
 
 MODULE = "celery_pools_app"
@@ -37,7 +38,9 @@ GREEN = ("patched", "sockets", "eventlet")
 
 
 @pytest.fixture(scope="module")
-def app(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Celery]:
+def app(
+    request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
+) -> Iterator[Celery]:
     programs = environment("greenlets", "gevent==26.9.0", "eventlet==0.41.4")
     (added,) = programs.parent.glob("lib/*/site-packages")
     packages = f"{added}:{Path(celery.__file__).parent.parent}"
@@ -46,7 +49,7 @@ def app(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Celery]:
     (project / "flow.yaml").write_text(RECIPE.replace("PACKAGES", packages))
     sender = Celery("pools", set_as_current=False, backend="flowctl://")
     sender.conf.broker_transport = "flowctl.celery:Transport"
-    cluster = Cluster(tmp_path_factory.mktemp("home"), slots=6).start()
+    cluster = start_cluster(request, slots=6)
     try:
         with pytest.MonkeyPatch.context() as patch:
             patch.setenv("FLOWCTL_HOME", str(cluster.home))
@@ -54,7 +57,6 @@ def app(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Celery]:
             yield sender
     finally:
         CLUSTER.close()
-        cluster.stop()
 
 
 def call(app: Celery, queue: str, task: str, *args: Any, **options: Any) -> Any:

@@ -20,13 +20,16 @@ from flowctl.celery.cluster import CLUSTER
 from flowctl.client import applications
 from flowctl.errors import Refused
 from flowctl.model.calls.call_queries import CallFilter
-from tests.cluster import TIMEOUT, Cluster, until
+from tests.cluster import TIMEOUT, until
+from tests.cluster_fixtures import start_cluster
 
 MODULE = "celery_results_app"
 
 
 @pytest.fixture(scope="module")
-def apply(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Callable[..., None]]:
+def apply(
+    request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
+) -> Iterator[Callable[..., None]]:
     """Yield a function that applies the application as a network, with further settings."""
     project = tmp_path_factory.mktemp("project")
     shutil.copy(Path(__file__).parent.parent / f"{MODULE}.py", project)
@@ -38,7 +41,7 @@ def apply(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Callable[..., No
         recipe.write_text(json.dumps({"network": network, "processors": {"celery": processor}}))
         cluster.flowctl("apply", str(recipe), "--wait")
 
-    cluster = Cluster(tmp_path_factory.mktemp("home"), slots=16).start()
+    cluster = start_cluster(request, slots=16)
     try:
         with pytest.MonkeyPatch.context() as patch:
             patch.syspath_prepend(project)
@@ -47,7 +50,6 @@ def apply(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Callable[..., No
             yield apply
     finally:
         CLUSTER.close()
-        cluster.stop()
 
 
 @pytest.fixture(scope="module")

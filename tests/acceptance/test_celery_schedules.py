@@ -7,7 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.cluster import Cluster, until
+from tests.cluster import until
+from tests.cluster_fixtures import start_cluster
 
 APPLICATION = """
 from celery import Celery
@@ -47,29 +48,26 @@ def monthly(sender, **_):
 """
 
 
-def test_schedules_run_and_sends_are_drawn(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_schedules_run_and_sends_are_drawn(
+    request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     (project := tmp_path / "project").mkdir()
     (notes := tmp_path / "notes").touch()
     (project / "shop.py").write_text(APPLICATION.format(notes=str(notes)))
     monkeypatch.chdir(project)
-    cluster = Cluster(tmp_path / "home").start()
+    cluster = start_cluster(request, home=tmp_path / "home")
 
     def sends() -> set[str]:
         return {edge["name"] for edge in cluster.json("graph", "--sockets")["edges"]}
 
-    try:
-        plan = cluster.flowctl("apply", "--celery", "shop:app", "--wait", "-o", "json")
-        subjects = [text.partition(": ")[0] for text in json.loads(plan)["warnings"]]
-        assert subjects[-2:] == ["beat_schedule own (schedule class Twice)", "task_acks_late"]
-        cluster.flowctl("schedule", "fire", "celery.first-monday")
-        expected = {
-            f"celery.{name} sends celery.shop-note" for name in ("shop-add", "first-monday")
-        }
-        until(lambda: sends() == {*expected, "celery-beat.check sends celery.shop-note"}, "sends")
-        until(lambda: notes.read_text().count("own") == 2, "both runs of the custom schedule")
-        assert set(notes.read_text().split()) == {"3", "7", "own"}
-    finally:
-        cluster.stop()
+    plan = cluster.flowctl("apply", "--celery", "shop:app", "--wait", "-o", "json")
+    subjects = [text.partition(": ")[0] for text in json.loads(plan)["warnings"]]
+    assert subjects[-2:] == ["beat_schedule own (schedule class Twice)", "task_acks_late"]
+    cluster.flowctl("schedule", "fire", "celery.first-monday")
+    expected = {f"celery.{name} sends celery.shop-note" for name in ("shop-add", "first-monday")}
+    until(lambda: sends() == {*expected, "celery-beat.check sends celery.shop-note"}, "sends")
+    until(lambda: notes.read_text().count("own") == 2, "both runs of the custom schedule")
+    assert set(notes.read_text().split()) == {"3", "7", "own"}
 
 
 STORED = """
@@ -101,28 +99,25 @@ class Stored(beat.Scheduler):
 
 
 def test_a_refused_entry_is_reported_and_the_others_run(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     (project := tmp_path / "project").mkdir()
     (notes := tmp_path / "notes").touch()
     (project / "shop.py").write_text(STORED.format(notes=str(notes)))
     monkeypatch.chdir(project)
-    cluster = Cluster(tmp_path / "home").start()
+    cluster = start_cluster(request, home=tmp_path / "home")
 
     def count(word: str) -> int:
         return notes.read_text().split().count(word)
 
-    try:
-        messages = cluster.invoke("apply", "--celery", "shop:app", "--wait").stderr
-        warnings, _, harmless = messages.partition("harmless differences from Celery:")
-        assert "warning: task_default_priority: " in warnings
-        assert "\n  task_acks_late: " in harmless
-        until(lambda: count("unknown") >= 3, "three refused sends")
-        cluster.flowctl("stop", "processor", "celery-beat", "--wait")
-        until(lambda: count("closed") == 1, "the scheduler is closed")
-        until(lambda: count("ran") == count("celery") >= 2, "each send of the other entry runs")
-        assert 'shop.note was not sent: cannot send to the queue \\"unknown' in cluster.flowctl(
-            "ls", "calls", "-o", "json"
-        )
-    finally:
-        cluster.stop()
+    messages = cluster.invoke("apply", "--celery", "shop:app", "--wait").stderr
+    warnings, _, harmless = messages.partition("harmless differences from Celery:")
+    assert "warning: task_default_priority: " in warnings
+    assert "\n  task_acks_late: " in harmless
+    until(lambda: count("unknown") >= 3, "three refused sends")
+    cluster.flowctl("stop", "processor", "celery-beat", "--wait")
+    until(lambda: count("closed") == 1, "the scheduler is closed")
+    until(lambda: count("ran") == count("celery") >= 2, "each send of the other entry runs")
+    assert 'shop.note was not sent: cannot send to the queue \\"unknown' in cluster.flowctl(
+        "ls", "calls", "-o", "json"
+    )

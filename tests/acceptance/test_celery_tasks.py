@@ -31,6 +31,7 @@ from flowctl.portable.celery.entries import sends_id
 from flowctl.portable.celery.names import call_id_of, own_call_id, task_id_of
 from flowctl.services.calls.publishing import publish
 from tests.cluster import TIMEOUT, Cluster, until
+from tests.cluster_fixtures import start_cluster
 
 MODULE = "celery_tasks_app"
 RECIPE = f"""
@@ -56,11 +57,13 @@ def start(): subprocess.run([sys.executable, "-c", "import parent; parent.job.de
 
 
 @pytest.fixture(scope="module")
-def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
+def cluster(
+    request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
+) -> Iterator[Cluster]:
     project = tmp_path_factory.mktemp("project")
     shutil.copy(Path(__file__).parent.parent / f"{MODULE}.py", project)
     (project / "flow.yaml").write_text(RECIPE)
-    started = Cluster(tmp_path_factory.mktemp("home")).start()
+    started = start_cluster(request)
     try:
         with pytest.MonkeyPatch.context() as patch:
             patch.syspath_prepend(project)
@@ -71,7 +74,6 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
             yield started
     finally:
         CLUSTER.close()
-        started.stop()
 
 
 @pytest.fixture

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from tests.acceptance.test_django_tasks import programs_of
-from tests.cluster import Cluster
+from tests.cluster_fixtures import start_cluster
 from tests.projects import write
 
 SETTINGS = """
@@ -55,7 +55,7 @@ def ask_celery(x):
 
 
 def test_tasks_of_both_kinds_send_each_other(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     (of_django,) = programs_of("django_tasks").parent.glob("lib/*/site-packages")
     backport = tmp_path / "packages"
@@ -70,12 +70,11 @@ def test_tasks_of_both_kinds_send_each_other(
         "orders/tasks.py": TASKS,
     }
     monkeypatch.chdir(write(tmp_path / "project", files))
-    cluster = Cluster(tmp_path / "home", env={"PYTHONPATH": str(backport)}, slots=9).start()
-    try:
-        done = cluster.invoke("apply", "--celery", "shop", "--django", "shop.settings", "--wait")
-        assert done.returncode == 0, done.stderr
-        assert "django.tasks" not in done.stderr
-        assert json.loads(cluster.flowctl("call", "celery.ask_django", "4")) == [[4], 8]
-        assert json.loads(cluster.flowctl("call", "default.orders-tasks-ask_celery", "4")) == 11
-    finally:
-        cluster.stop()
+    cluster = start_cluster(
+        request, home=tmp_path / "home", env={"PYTHONPATH": str(backport)}, slots=9
+    )
+    done = cluster.invoke("apply", "--celery", "shop", "--django", "shop.settings", "--wait")
+    assert done.returncode == 0, done.stderr
+    assert "django.tasks" not in done.stderr
+    assert json.loads(cluster.flowctl("call", "celery.ask_django", "4")) == [[4], 8]
+    assert json.loads(cluster.flowctl("call", "default.orders-tasks-ask_celery", "4")) == 11

@@ -6,12 +6,12 @@ import json
 import shlex
 import subprocess
 from collections import Counter
-from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
 from tests.cluster import TIMEOUT, Cluster, until
+from tests.cluster_fixtures import start_cluster
 from tests.network_driver import Stage, stage
 from tests.warm_cli import flowctl
 
@@ -41,10 +41,8 @@ OTHER = "def double(n):\n    return n * 1000\n"
 
 
 @pytest.fixture(scope="module")
-def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
-    made = Cluster(tmp_path_factory.mktemp("tasks"), slots=8).start()
-    yield made
-    made.stop()
+def cluster(request: pytest.FixtureRequest) -> Cluster:
+    return start_cluster(request, slots=8)
 
 
 def shell(net: Stage, line: str) -> subprocess.CompletedProcess[str]:

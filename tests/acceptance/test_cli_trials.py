@@ -9,7 +9,8 @@ import pytest
 
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.services.queues import queues
-from tests.cluster import Cluster, until
+from tests.cluster import until
+from tests.cluster_fixtures import start_cluster
 from tests.command import Command
 
 SHOP = """\
@@ -56,25 +57,24 @@ def test_the_calls_are_printed_as_a_tree(tmp_path: Path, recipe: Path) -> None:
     assert not list((tmp_path / "home").rglob("*.db"))
 
 
-def test_a_failed_call_is_tried_again_with_a_repaired_recipe(tmp_path: Path, recipe: Path) -> None:
-    cluster = Cluster(tmp_path / "cluster").start()
-    try:
-        cluster.flowctl("apply", str(recipe), "--wait", "-y")
-        assert cluster.invoke("call", "price.total", '{"item": "pot"}').returncode == 1
-        with cluster.control() as control:
-            (failed,), _ = control.store.traffic.calls.page(CallFilter())
-        recipe.write_text(SHOP.replace('"tea": 4', '"tea": 4, "pot": 30'))
-        result = cluster.flowctl("try", str(recipe), "--from", failed.id)
-        assert '│  result  {"item":"pot","amount":30}\n' in result
-        assert "30" in cluster.flowctl("run", str(recipe), "--local", "--from", failed.id)
-        with cluster.control() as control:
-            assert control.store.traffic.calls.page(CallFilter()) == ([failed], 1)
-            until(
-                lambda: queues.count_waiting(control, ["shop.price.total.dead"]),
-                "its dead letter stays",
-            )
-    finally:
-        cluster.stop()
+def test_a_failed_call_is_tried_again_with_a_repaired_recipe(
+    request: pytest.FixtureRequest, tmp_path: Path, recipe: Path
+) -> None:
+    cluster = start_cluster(request, home=tmp_path / "cluster")
+    cluster.flowctl("apply", str(recipe), "--wait", "-y")
+    assert cluster.invoke("call", "price.total", '{"item": "pot"}').returncode == 1
+    with cluster.control() as control:
+        (failed,), _ = control.store.traffic.calls.page(CallFilter())
+    recipe.write_text(SHOP.replace('"tea": 4', '"tea": 4, "pot": 30'))
+    result = cluster.flowctl("try", str(recipe), "--from", failed.id)
+    assert '│  result  {"item":"pot","amount":30}\n' in result
+    assert "30" in cluster.flowctl("run", str(recipe), "--local", "--from", failed.id)
+    with cluster.control() as control:
+        assert control.store.traffic.calls.page(CallFilter()) == ([failed], 1)
+        until(
+            lambda: queues.count_waiting(control, ["shop.price.total.dead"]),
+            "its dead letter stays",
+        )
 
 
 def test_a_time_limit_ends_the_run_and_shows_its_calls(tmp_path: Path, recipe: Path) -> None:

@@ -13,6 +13,7 @@ import pytest
 
 from flowctl import CallFailed, Flow, TimedOut
 from tests.cluster import TIMEOUT, Cluster, until
+from tests.cluster_fixtures import BACKENDS, start_cluster
 
 pytestmark = pytest.mark.quick("embedded")
 
@@ -64,27 +65,15 @@ class Shop:
 '''
 
 
-@pytest.fixture(
-    scope="module",
-    params=["embedded", "servers"],
-)
-def cluster(
-    request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
-) -> Iterator[Cluster]:
+@pytest.fixture(scope="module", params=BACKENDS)
+def cluster(request: pytest.FixtureRequest) -> Iterator[Cluster]:
     """A cluster of one agent whose settings are in the environment, as a program has them."""
-    urls = {}
-    if request.param == "servers":
-        urls["broker"] = request.getfixturevalue("rabbit_url")
-        urls["state"] = request.getfixturevalue("shared_postgres").database()
-    made = Cluster(tmp_path_factory.mktemp("client"), slots=4, **urls).start()
-    try:
-        with pytest.MonkeyPatch.context() as patch:
-            for name, value in made.env.items():
-                if name.startswith("FLOWCTL_"):
-                    patch.setenv(name, value)
-            yield made
-    finally:
-        made.stop()
+    made = start_cluster(request, request.param, slots=4)
+    with pytest.MonkeyPatch.context() as patch:
+        for name, value in made.env.items():
+            if name.startswith("FLOWCTL_"):
+                patch.setenv(name, value)
+        yield made
 
 
 @pytest.fixture(scope="module")

@@ -17,6 +17,7 @@ import pytest
 from flowctl.model.networks.flow import NetworkSpec, ProcessorSpec
 from flowctl.recipe.load.parse import parse
 from tests.cluster import Cluster
+from tests.cluster_fixtures import start_cluster
 from tests.terminal import Tmux
 
 EDITOR = "sh -c 'echo editing; cat > \"$0\"'"
@@ -59,12 +60,8 @@ def first_flow() -> NetworkSpec:
 
 
 @pytest.fixture
-def cluster(tmp_path: Path) -> Iterator[Cluster]:
-    made = Cluster(tmp_path / "home")
-    try:
-        yield made.start()
-    finally:
-        made.stop()
+def cluster(request: pytest.FixtureRequest, tmp_path: Path) -> Cluster:
+    return start_cluster(request, home=tmp_path / "home")
 
 
 @contextmanager

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import json
 import sysconfig
-from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
 import pytest
 
 from tests.cluster import Cluster, until
+from tests.cluster_fixtures import start_cluster
 from tests.projects import write
 
 SETTINGS = """
@@ -143,16 +143,13 @@ def project(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 
 @pytest.fixture(scope="module")
-def cluster(project: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
-    made = Cluster(tmp_path_factory.mktemp("home"), slots=14).start()
-    try:
-        with pytest.MonkeyPatch.context() as patch:
-            patch.chdir(project)
-            made.flowctl("apply", "blog:app", "--wait")
-            made.flowctl("apply", "old.yaml", "--wait")
-        yield made
-    finally:
-        made.stop()
+def cluster(request: pytest.FixtureRequest, project: Path) -> Cluster:
+    made = start_cluster(request, slots=14)
+    with pytest.MonkeyPatch.context() as patch:
+        patch.chdir(project)
+        made.flowctl("apply", "blog:app", "--wait")
+        made.flowctl("apply", "old.yaml", "--wait")
+    return made
 
 
 def send(cluster: Cluster, socket: str, *values: str) -> str:

@@ -11,7 +11,8 @@ from decimal import Decimal
 import pytest
 
 from flowctl import CallFailed, parallel
-from tests.cluster import TIMEOUT, Cluster, until
+from tests.cluster import TIMEOUT, until
+from tests.cluster_fixtures import BACKENDS, start_cluster
 from tests.composing_app import SOURCE
 
 FURTHER_TASKS = """
@@ -38,15 +39,11 @@ def prices(items: list[str]) -> Composition[list[Decimal]]:
 """
 
 
-@pytest.fixture(scope="module", params=["embedded", "servers"])
-def cluster(request, tmp_path_factory):
-    urls = {}
+@pytest.fixture(scope="module", params=BACKENDS)
+def cluster(request):
     if request.param == "servers":
-        urls["state"] = request.getfixturevalue("postgres_module_url")
-        urls["broker"] = request.getfixturevalue("rabbit_server").url
-    made = Cluster(tmp_path_factory.mktemp("home"), slots=8, **urls).start()
-    yield made
-    made.stop()
+        request.getfixturevalue("rabbit_server")  # a separate virtual host
+    return start_cluster(request, request.param, slots=8)
 
 
 @pytest.fixture(scope="module")

@@ -7,11 +7,12 @@ import os
 import pty
 import subprocess
 import sys
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 
 import pytest
 
 from tests.cluster import Cluster, until
+from tests.cluster_fixtures import start_cluster
 from tests.network_driver import stage
 
 SEQUENCES = ("\x1b]2;", "\x1b[2J", "\x9b", "\x07")
@@ -76,10 +77,8 @@ for words in json.loads(sys.argv[1]):
 
 
 @pytest.fixture(scope="module")
-def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
-    made = Cluster(tmp_path_factory.mktemp("sequences"), slots=8).start()
-    yield made
-    made.stop()
+def cluster(request: pytest.FixtureRequest) -> Cluster:
+    return start_cluster(request, slots=8)
 
 
 def terminal_output(cluster: Cluster, looks: Sequence[Sequence[str]]) -> list[str]:

@@ -20,10 +20,10 @@ from flowctl.services.calls.run_progress import RunProgress
 from flowctl.services.networks import webhook_addresses
 from tests.api import Api
 from tests.cluster import Cluster, until
+from tests.cluster_fixtures import start_cluster
 from tests.idle import PIDS, until_idle, until_spare
 from tests.network_driver import Stage, stage
 from tests.servers.postgres import PostgresServer
-from tests.servers.rabbitmq import RabbitServer
 
 ROLES = {"agentd": "agent", "schedulerd": "scheduler", "flowapi": "api"}
 CODE = """
@@ -58,19 +58,15 @@ class DaemonAccountCluster(Cluster):
 
 
 @pytest.fixture(scope="module")
-def shop(
-    shared_rabbit: RabbitServer, postgres_module_url: str, tmp_path_factory: pytest.TempPathFactory
-) -> Iterator[Stage]:
-    cluster = DaemonAccountCluster(
-        tmp_path_factory.mktemp("daemons"), state=postgres_module_url, broker=shared_rabbit.url,
-        env={"FLOWCTL_MANAGEMENT": shared_rabbit.manage()},
-    )  # fmt: skip
-    try:
-        with stage(cluster.start(), "shop") as net:
-            yield net
-    finally:
-        cluster.stop()
-        shared_rabbit.unmanage()
+def shop(request: pytest.FixtureRequest, management_url: str) -> Iterator[Stage]:
+    cluster = start_cluster(
+        request,
+        "servers",
+        kind=DaemonAccountCluster,
+        env={"FLOWCTL_MANAGEMENT": management_url},
+    )
+    with stage(cluster, "shop") as net:
+        yield net
 
 
 def test_daemons_with_accounts_run_and_scale_flows(

@@ -6,7 +6,6 @@ import itertools
 import os
 import signal
 from collections import Counter
-from collections.abc import Iterator
 from datetime import datetime
 
 import psutil
@@ -15,6 +14,7 @@ import pytest
 from flowctl.model.states import CallStatus, ProcessorStatus
 from flowctl.services.calls import schedules
 from tests.cluster import Cluster, has_ended, until
+from tests.cluster_fixtures import start_cluster
 from tests.network_driver import STEPS, Stage, stage
 
 TICKS = """
@@ -24,15 +24,18 @@ def tick(_payload, context=None):
 
 
 @pytest.fixture(scope="module")
-def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
-    made = Cluster(
-        tmp_path_factory.mktemp("daemons"), slots=16, schedulers=2,
-        env={"FLOWCTL_CLAIM_AFTER": "1", "FLOWCTL_CLAIM_LEASE": "10", "FLOWCTL_LEASE_TTL": "4", "FLOWCTL_LEASE_RENEW": "1"},
-    )  # fmt: skip
-    try:
-        yield made.start()
-    finally:
-        made.stop()
+def cluster(request: pytest.FixtureRequest) -> Cluster:
+    return start_cluster(
+        request,
+        slots=16,
+        schedulers=2,
+        env={
+            "FLOWCTL_CLAIM_AFTER": "1",
+            "FLOWCTL_CLAIM_LEASE": "10",
+            "FLOWCTL_LEASE_TTL": "4",
+            "FLOWCTL_LEASE_RENEW": "1",
+        },
+    )
 
 
 def kill(pid: int) -> None:

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import time
 from collections import Counter
-from collections.abc import Iterator
 from datetime import UTC, datetime, timedelta
 from itertools import pairwise
 
@@ -19,6 +18,7 @@ from flowctl.state.db.rows import exactly, update
 from flowctl.state.db.tables import SocketRow
 from flowctl.state.networks.flows import Flows
 from tests.cluster import Cluster, until
+from tests.cluster_fixtures import BACKENDS, start_cluster
 from tests.network_driver import STEPS, Stage, stage
 from tests.servers.rabbitmq import RabbitServer
 
@@ -44,25 +44,11 @@ class Tool:
 )
 
 
-@pytest.fixture(
-    scope="module",
-    params=[
-        "embedded",
-        "servers",
-    ],
-)
-def cluster(
-    request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
-) -> Iterator[Cluster]:
-    urls = {}
+@pytest.fixture(scope="module", params=BACKENDS)
+def cluster(request: pytest.FixtureRequest) -> Cluster:
     if request.param == "servers":
-        urls["broker"] = request.getfixturevalue("rabbit_server").url
-        urls["state"] = request.getfixturevalue("postgres_module_url")
-    made = Cluster(tmp_path_factory.mktemp("promises"), agents=2, slots=8, **urls)
-    try:
-        yield made.start()
-    finally:
-        made.stop()
+        request.getfixturevalue("rabbit_server")  # a separate virtual host
+    return start_cluster(request, request.param, agents=2, slots=8)
 
 
 def wait_until_drained(net: Stage, socket: str) -> None:

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import json
 import sysconfig
-from collections.abc import Iterator
 from pathlib import Path
 from urllib.parse import urlsplit
 
 import pytest
 
 from tests.cluster import Cluster
+from tests.cluster_fixtures import start_cluster
 from tests.projects import write
 from tests.servers.postgres import PostgresServer
 
@@ -121,10 +121,8 @@ def project(
 
 
 @pytest.fixture
-def cluster(tmp_path: Path) -> Iterator[Cluster]:
-    made = Cluster(tmp_path / "home", slots=9).start()
-    yield made
-    made.stop()
+def cluster(request: pytest.FixtureRequest, tmp_path: Path) -> Cluster:
+    return start_cluster(request, home=tmp_path / "home", slots=9)
 
 
 @pytest.mark.usefixtures("project")

@@ -6,15 +6,14 @@ import json
 import os
 import subprocess
 import sys
-from collections.abc import Iterator
 from pathlib import Path
-from typing import Any
 
 import pytest
 
 from agentd.provisioning.interpreters import find_interpreter
 from flowctl.errors import BuildFailed
 from tests.cluster import TIMEOUT, Cluster
+from tests.cluster_fixtures import start_cluster
 from tests.django_tasks_project import files
 from tests.environments import BUILD, environment
 from tests.needs import need
@@ -46,17 +45,14 @@ def cluster(
     tmp_path: Path,
     monkeypatch: pytest.MonkeyPatch,
     postgres_server: PostgresServer,
-) -> Iterator[Cluster]:
+) -> Cluster:
     """A cluster whose commands run in the project, with its environment activated."""
-    urls: dict[str, Any] = {}
-    if request.param == "django_tasks":
-        urls["state"] = request.getfixturevalue("postgres_empty_url")
-        urls["broker"] = request.getfixturevalue("rabbit_server").url
+    backend = "servers" if request.param == "django_tasks" else "embedded"
+    if backend == "servers":
+        request.getfixturevalue("rabbit_server")  # a separate virtual host
     path = f"{programs_of(request.param)}:{os.environ['PATH']}"
     monkeypatch.chdir(write(tmp_path / "project", files(request.param, postgres_server.url)))
-    made = Cluster(tmp_path / "home", env={"PATH": path}, **urls).start()
-    yield made
-    made.stop()
+    return start_cluster(request, backend, home=tmp_path / "home", env={"PATH": path})
 
 
 def test_tasks_are_calls_with_results(

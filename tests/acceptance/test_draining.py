@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-
 import pytest
 
 from flowctl.model.ids import CallId
 from flowctl.model.states import CallStatus
 from tests.cluster import Cluster, until
+from tests.cluster_fixtures import start_cluster
 from tests.network_driver import STEPS, Stage, stage
 
 CODE = f"""{STEPS}
@@ -21,12 +20,8 @@ def work(n):
 
 
 @pytest.fixture(scope="module")
-def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
-    made = Cluster(
-        tmp_path_factory.mktemp("draining"), env={"FLOWCTL_DRAIN_TIMEOUT": "0.1"}
-    ).start()
-    yield made
-    made.stop()
+def cluster(request: pytest.FixtureRequest) -> Cluster:
+    return start_cluster(request, env={"FLOWCTL_DRAIN_TIMEOUT": "0.1"})
 
 
 def has_status(net: Stage, call_id: CallId, status: CallStatus) -> bool:

@@ -13,15 +13,6 @@ from tests.cluster import TIMEOUT, Cluster, until
 from tests.network_driver import Stage, stage
 
 
-@pytest.fixture(scope="module")
-def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
-    made = Cluster(tmp_path_factory.mktemp("edited"), slots=4)
-    try:
-        yield made.start()
-    finally:
-        made.stop()
-
-
 @pytest.fixture
 def net(cluster: Cluster, tmp_path: Path) -> Iterator[Stage]:
     with stage(cluster, "edited") as made:

@@ -11,6 +11,7 @@ import pytest
 
 from flowctl.model.states import CallStatus
 from tests.cluster import Cluster, until
+from tests.cluster_fixtures import BACKENDS, start_cluster
 from tests.network_driver import STEPS, Stage, stage
 
 COUNT = 200
@@ -45,20 +46,9 @@ BILLING = [
 PLUGS = ["mail.step -> pay.take", "pay.take -> mail.receipt", "pay.take !> mail.failed"]
 
 
-@pytest.fixture(
-    scope="module",
-    params=["embedded", "servers"],
-)
-def cluster(
-    request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
-) -> Iterator[Cluster]:
-    urls = {}
-    if request.param == "servers":
-        urls["broker"] = request.getfixturevalue("rabbit_url")
-        urls["state"] = request.getfixturevalue("shared_postgres").database()
-    running = Cluster(tmp_path_factory.mktemp("embedded"), slots=12, **urls)
-    yield running.start()
-    running.stop()
+@pytest.fixture(scope="module", params=BACKENDS)
+def cluster(request: pytest.FixtureRequest) -> Cluster:
+    return start_cluster(request, request.param, slots=12)
 
 
 def till(made: Stage, code: str = CODE) -> dict[str, object]:

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
 from tests.cluster import Cluster, until
+from tests.cluster_fixtures import start_cluster
 from tests.extension_packages import from_guide, install_example
 
 CODE = """\
@@ -28,21 +28,18 @@ processors:
 
 
 @pytest.fixture(scope="module")
-def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
+def cluster(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Cluster:
     """Three agents in different zones; a3 is in maintenance."""
     home = tmp_path_factory.mktemp("extensions")
     install_example(home / "site")
     (home / "price.py").write_text(CODE)
     env = {"PYTHONPATH": str(home / "site"), "FLOWCTL_TIME_SCALE": "0.2"}
-    found = Cluster(home, agents=0, env=env).start()
-    try:
-        (home / "a3.notice").touch()
-        for name, zone in (("a1", "east"), ("a2", "west"), ("a3", "north")):
-            found.env = found.env | {"ZONE": zone, "MAINTENANCE_FILE": str(home / f"{name}.notice")}
-            found.start_agent(name)
-        yield found
-    finally:
-        found.stop()
+    found = start_cluster(request, home=home, agents=0, env=env)
+    (home / "a3.notice").touch()
+    for name, zone in (("a1", "east"), ("a2", "west"), ("a3", "north")):
+        found.env = found.env | {"ZONE": zone, "MAINTENANCE_FILE": str(home / f"{name}.notice")}
+        found.start_agent(name)
+    return found
 
 
 def apply(cluster: Cluster, text: str) -> None:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator
 
 import pytest
 
@@ -12,6 +11,7 @@ from flowctl.model.networks.flow import NetworkSpec
 from tests import stores
 from tests.api import Api
 from tests.cluster import Cluster, until
+from tests.cluster_fixtures import start_cluster
 
 APP = """
 from flowctl import App
@@ -34,23 +34,19 @@ def nightly() -> None:
 
 
 @pytest.fixture(scope="module")
-def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
+def cluster(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Cluster:
     """Run an app whose processor and network were renamed after the key `order-1` was used."""
     project = tmp_path_factory.mktemp("project")
     (project / "requirements.txt").touch()
     (project / "shop.py").write_text(APP)
-    made = Cluster(tmp_path_factory.mktemp("former"))
-    try:
-        made.start()
-        with pytest.MonkeyPatch.context() as patch:
-            patch.chdir(project)
-            made.flowctl("apply", "shop:app", "--wait", "--timeout", "120s")
-        made.flowctl("call", "pay.charge", "1", "--key", "order-1")
-        made.flowctl("rename", "processor", "pay", "bank")
-        made.flowctl("rename", "network", "shop", "mall", "--wait", "--timeout", "120s")
-        yield made
-    finally:
-        made.stop()
+    made = start_cluster(request)
+    with pytest.MonkeyPatch.context() as patch:
+        patch.chdir(project)
+        made.flowctl("apply", "shop:app", "--wait", "--timeout", "120s")
+    made.flowctl("call", "pay.charge", "1", "--key", "order-1")
+    made.flowctl("rename", "processor", "pay", "bank")
+    made.flowctl("rename", "network", "shop", "mall", "--wait", "--timeout", "120s")
+    return made
 
 
 def test_a_function_repeats_a_key_under_the_name_in_its_code(cluster: Cluster) -> None:

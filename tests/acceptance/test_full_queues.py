@@ -12,6 +12,7 @@ from flowctl import Flow
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.states import CallStatus
 from tests.cluster import Cluster, until
+from tests.cluster_fixtures import BACKENDS, start_cluster
 
 CODE = """
 from flowctl import App, Context, Composition
@@ -46,23 +47,14 @@ def mail(n: int) -> int: return n
 ORDERS = 120
 
 
-@pytest.fixture(scope="module", params=["embedded", "servers"])
-def cluster(
-    request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
-) -> Iterator[Cluster]:
-    state = broker = ""
-    if request.param == "servers":
-        state = request.getfixturevalue("postgres_module_url")
-        broker = request.getfixturevalue("shared_rabbit").url
+@pytest.fixture(scope="module", params=BACKENDS)
+def cluster(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Cluster:
     project = tmp_path_factory.mktemp("project")
     (project / "narrow.py").write_text(CODE)
-    made = Cluster(tmp_path_factory.mktemp("narrow"), state=state, broker=broker)
-    try:
-        with chdir(project):
-            made.start().flowctl("apply", "narrow:app", "-y", "--wait")
-        yield made
-    finally:
-        made.stop()
+    made = start_cluster(request, request.param)
+    with chdir(project):
+        made.flowctl("apply", "narrow:app", "-y", "--wait")
+    return made
 
 
 @pytest.fixture

@@ -3,25 +3,13 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator
 from typing import Any
-
-import pytest
 
 from tests.cluster import Cluster, until
 from tests.network_driver import stage
 
 QUICK = "def take(n): return n"
 SLOW = "import time\n\ndef score(n):\n    time.sleep(0.1)\n    return n\n"
-
-
-@pytest.fixture(scope="module")
-def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
-    made = Cluster(tmp_path_factory.mktemp("physics"), slots=4)
-    try:
-        yield made.start()
-    finally:
-        made.stop()
 
 
 def test_the_processor_that_limits_a_flow_is_marked(cluster: Cluster) -> None:

@@ -7,14 +7,13 @@ from base64 import b64encode
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
-from typing import Any
 
 import pytest
 
 from flowctl.config.settings import load
 from flowctl.render.basics.kinds import KINDS, plural_of
 from tests.api import Api
-from tests.cluster import Cluster
+from tests.cluster_fixtures import BACKENDS, start_cluster
 from tests.command import Command
 from tests.network_driver import stage
 from tests.payload_markers import (
@@ -50,18 +49,13 @@ ROLES = {
 ON_SERVERS = pytest.mark.parametrize("vault", ["servers"], indirect=True)
 
 
-@pytest.fixture(scope="module", params=["embedded", "servers"])
-def vault(request, tmp_path_factory) -> Iterator[Vault]:
+@pytest.fixture(scope="module", params=BACKENDS)
+def vault(request) -> Iterator[Vault]:
+    env = {}
+    if request.param == "servers":
+        env["FLOWCTL_MANAGEMENT"] = request.getfixturevalue("management_url")
+    cluster = start_cluster(request, request.param, slots=8, env=env)
     with ExitStack() as stack:
-        options: dict[str, Any] = {}
-        if request.param == "servers":
-            rabbit = request.getfixturevalue("shared_rabbit")
-            options["state"] = request.getfixturevalue("postgres_module_url")
-            options["broker"] = rabbit.url
-            options["env"] = {"FLOWCTL_MANAGEMENT": rabbit.manage()}
-            stack.callback(rabbit.unmanage)
-        cluster = Cluster(tmp_path_factory.mktemp("guarded"), slots=8, **options).start()
-        stack.callback(cluster.stop)
         other = stack.enter_context(stage(cluster, "other"))
         other.apply({"gate": {"type": "gate", "sockets": {"in": {}}}})
         own = stack.enter_context(stage(cluster, "vault"))

@@ -17,6 +17,7 @@ import pytest
 from flowctl import __version__
 from flowctl.features.hosts.services import host_keys
 from tests.cluster import TIMEOUT, Cluster, until
+from tests.cluster_fixtures import start_cluster
 from tests.needs import need
 from tests.servers import sshd
 from tests.servers.ports import free_port
@@ -55,15 +56,22 @@ def server(tmp_path: Path) -> Iterator[SshServer]:
 
 @pytest.fixture
 def cluster(
-    server: SshServer, rabbit_url: str, postgres_empty_url: str, tmp_path: Path
-) -> Iterator[Cluster]:
+    request: pytest.FixtureRequest,
+    server: SshServer,
+    rabbit_url: str,
+    postgres_empty_url: str,
+    tmp_path: Path,
+) -> Cluster:
     """Servers that nobody serves yet."""
-    made = Cluster(
-        tmp_path / "here", state=postgres_empty_url, broker=rabbit_url, agents=0, schedulers=0,
+    return start_cluster(
+        request,
+        home=tmp_path / "here",
+        state=postgres_empty_url,
+        broker=rabbit_url,
+        agents=0,
+        schedulers=0,
         env=server.environment,
-    )  # fmt: skip
-    yield made.start()
-    made.stop()
+    )
 
 
 def processes_of(place: Path) -> dict[int, list[str]]:

@@ -9,7 +9,6 @@ import json
 import os
 import signal
 from collections import Counter
-from collections.abc import Iterator
 from pathlib import Path
 
 import psutil
@@ -17,31 +16,16 @@ import pytest
 
 from flowctl.model.states import DeploymentStatus, ProcessorStatus, WorkerStatus
 from tests.cluster import Cluster, has_ended, until
+from tests.cluster_fixtures import BACKENDS, start_cluster
 from tests.idle import IDLE, PIDS, until_idle, until_spare
 from tests.network_driver import STEPS, stage
 
 SLOW_START = STEPS + "\ntime.sleep(float(os.environ['START_SECONDS']))\n"
 
 
-@pytest.fixture(
-    scope="module",
-    params=[
-        "embedded",
-        "servers",
-    ],
-)
-def cluster(
-    request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
-) -> Iterator[Cluster]:
-    urls = {}
-    if request.param == "servers":
-        urls["broker"] = request.getfixturevalue("rabbit_url")
-        urls["state"] = request.getfixturevalue("postgres_module_url")
-    made = Cluster(tmp_path_factory.mktemp("idle"), slots=8, **urls)
-    try:
-        yield made.start()
-    finally:
-        made.stop()
+@pytest.fixture(scope="module", params=BACKENDS)
+def cluster(request: pytest.FixtureRequest) -> Cluster:
+    return start_cluster(request, request.param, slots=8)
 
 
 def test_idle_processor_serves_the_next_call_and_reports_correct_status(cluster: Cluster) -> None:
@@ -156,20 +140,17 @@ def test_a_worker_that_dies_while_it_starts_loses_nothing(cluster: Cluster) -> N
 
 @pytest.mark.parametrize("point", ["agent.journaled:kill:2", "agent.spawned:kill:2"])
 def test_an_agent_that_dies_while_it_starts_a_worker_loses_nothing(
-    point: str, tmp_path: Path
+    request: pytest.FixtureRequest, point: str, tmp_path: Path
 ) -> None:
     mark = tmp_path / "killed"
-    cluster = Cluster(tmp_path, env={"FLOWCTL_FAILPOINT": f"{point}:{mark}"}).start()
-    try:
-        with stage(cluster, "shop") as net:
-            net.apply({"a": net.code_processor(STEPS, "step", idle_after="1s")})
-            until_idle(net)
-            sent = net.send("a.step", [1, 2, 3])
-            assert net.values(sent) == [1, 2, 3]
-            assert mark.exists()
-            assert net.executions() == ["1", "2", "3"]
-    finally:
-        cluster.stop()
+    cluster = start_cluster(request, home=tmp_path, env={"FLOWCTL_FAILPOINT": f"{point}:{mark}"})
+    with stage(cluster, "shop") as net:
+        net.apply({"a": net.code_processor(STEPS, "step", idle_after="1s")})
+        until_idle(net)
+        sent = net.send("a.step", [1, 2, 3])
+        assert net.values(sent) == [1, 2, 3]
+        assert mark.exists()
+        assert net.executions() == ["1", "2", "3"]
 
 
 def test_a_change_of_the_code_is_tried_at_once(cluster: Cluster) -> None:

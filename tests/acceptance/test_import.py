@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import json
 import subprocess
-from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
 from tests.cluster import Cluster
+from tests.cluster_fixtures import start_cluster
 from tests.needs import SERVERS, need_program
 from tests.network_driver import Stage
 
@@ -146,10 +146,8 @@ def repository(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 
 @pytest.fixture(scope="module")
-def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
-    running = Cluster(tmp_path_factory.mktemp("import"), agents=2, slots=6)
-    yield running.start()
-    running.stop()
+def cluster(request: pytest.FixtureRequest) -> Cluster:
+    return start_cluster(request, agents=2, slots=6)
 
 
 def recipe(cluster: Cluster, repository: Path, description: str) -> Path:

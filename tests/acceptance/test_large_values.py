@@ -15,6 +15,7 @@ from flowctl.portable.formats.references import LARGE
 from flowctl.services.values import collection
 from tests.api import Api
 from tests.cluster import Cluster, until
+from tests.cluster_fixtures import start_cluster
 
 # Functions run with the interpreter of the system, which need not have numpy.
 RECIPE = """network: big
@@ -68,13 +69,10 @@ SIZE = LARGE + 1
 
 
 @pytest.fixture(scope="module")
-def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
-    made = Cluster(tmp_path_factory.mktemp("values"))
-    try:
-        made.start().flowctl("apply", "-", "-y", "--wait", stdin=RECIPE)
-        yield made
-    finally:
-        made.stop()
+def cluster(request: pytest.FixtureRequest) -> Cluster:
+    made = start_cluster(request)
+    made.flowctl("apply", "-", "-y", "--wait", stdin=RECIPE)
+    return made
 
 
 @pytest.fixture
@@ -226,20 +224,19 @@ def test_cancelled_calls_do_not_wait_for_a_store_that_is_gone(
 
 @pytest.mark.parametrize("point", ["value.written", "value.stored"])
 def test_a_worker_that_is_killed_while_it_stores_loses_nothing(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, point: str
+    request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, point: str
 ) -> None:
     monkeypatch.setattr(collection, "LEAST_AGE", 0.0)
-    cluster = Cluster(tmp_path, env={"FLOWCTL_FAILPOINT": f"{point}:kill:1:{tmp_path / 'killed'}"})
-    try:
-        cluster.start().flowctl("apply", "-", "-y", stdin=RECIPE)
-        with Flow("big", state=cluster.settings.state, broker=cluster.settings.broker) as flow:
-            sent = flow.p.source.send(SIZE)
-            assert result_at(flow, sent.id, "p.size") == SIZE
-            files = cluster.settings.paths.data / "values"
-            assert len(list(files.iterdir())) == 2
-            with cluster.control() as control:
-                assert collection.collect_now(control) == 1
-            assert len(list(files.iterdir())) == 1
-            assert sent.result(60) == b"x" * SIZE
-    finally:
-        cluster.stop()
+    cluster = start_cluster(
+        request, home=tmp_path, env={"FLOWCTL_FAILPOINT": f"{point}:kill:1:{tmp_path / 'killed'}"}
+    )
+    cluster.flowctl("apply", "-", "-y", stdin=RECIPE)
+    with Flow("big", state=cluster.settings.state, broker=cluster.settings.broker) as flow:
+        sent = flow.p.source.send(SIZE)
+        assert result_at(flow, sent.id, "p.size") == SIZE
+        files = cluster.settings.paths.data / "values"
+        assert len(list(files.iterdir())) == 2
+        with cluster.control() as control:
+            assert collection.collect_now(control) == 1
+        assert len(list(files.iterdir())) == 1
+        assert sent.result(60) == b"x" * SIZE

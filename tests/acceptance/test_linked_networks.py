@@ -9,6 +9,7 @@ import pytest
 from flowctl.model.calls.calls import Call
 from flowctl.model.states import CallStatus
 from tests.cluster import TIMEOUT, Cluster, until
+from tests.cluster_fixtures import BACKENDS, start_cluster
 from tests.network_driver import STEPS, Stage, stage
 
 COUNT = 200
@@ -25,20 +26,9 @@ def brittle(n):
 )
 
 
-@pytest.fixture(
-    scope="module",
-    params=["embedded", "servers"],
-)
-def cluster(
-    request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
-) -> Iterator[Cluster]:
-    urls = {}
-    if request.param == "servers":
-        urls["broker"] = request.getfixturevalue("rabbit_url")
-        urls["state"] = request.getfixturevalue("shared_postgres").database()
-    running = Cluster(tmp_path_factory.mktemp("linked"), slots=8, **urls)
-    yield running.start()
-    running.stop()
+@pytest.fixture(scope="module", params=BACKENDS)
+def cluster(request: pytest.FixtureRequest) -> Cluster:
+    return start_cluster(request, request.param, slots=8)
 
 
 @pytest.fixture(scope="module")

@@ -12,7 +12,6 @@ import select
 import shutil
 import subprocess
 import sys
-from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
@@ -24,6 +23,7 @@ from flowctl.services.control import Control, open_control
 from flowctl.services.local import local, run_recipe
 from flowctl.services.networks import recipes
 from tests.cluster import TIMEOUT, Cluster, until
+from tests.cluster_fixtures import start_cluster
 from tests.command import Command
 from tests.wheels import wheel
 
@@ -197,10 +197,8 @@ FLOWS: dict[str, tuple[dict[str, Any], list[Any], list[str]]] = {
 
 
 @pytest.fixture(scope="module")
-def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
-    made = Cluster(tmp_path_factory.mktemp("local"), slots=16).start()
-    yield made
-    made.stop()
+def cluster(request: pytest.FixtureRequest) -> Cluster:
+    return start_cluster(request, slots=16)
 
 
 def outcome(control: Control, harvest: run_recipe.RunResults) -> dict[str, Any]:

@@ -7,7 +7,7 @@ import sys
 
 import pytest
 
-from tests.cluster import Cluster
+from tests.cluster_fixtures import start_cluster
 from tests.page_reader import Prompt, Shell, save
 from tests.pages import COMMAND, DOCS, FENCE, GENERATED, order_flow, with_long_timeouts
 
@@ -33,7 +33,7 @@ def cases():
 
 
 @pytest.fixture
-def project(page, tmp_path, monkeypatch):
+def project(request, page, tmp_path, monkeypatch):
     """A folder with the order flow; commands and sends go to a cluster if the page needs one."""
     folder = tmp_path / "orders"
     folder.mkdir()
@@ -46,14 +46,11 @@ def project(page, tmp_path, monkeypatch):
         monkeypatch.setenv("FLOWCTL_HOME", str(tmp_path / "home"))
         yield folder
         return
-    cluster = Cluster(tmp_path / "home", slots=4).start()
-    try:
-        for name, value in cluster.env.items():
-            if name.startswith("FLOWCTL_") or name == "TMPDIR":
-                monkeypatch.setenv(name, value)
-        yield folder
-    finally:
-        cluster.stop()
+    cluster = start_cluster(request, home=tmp_path / "home", slots=4)
+    for name, value in cluster.env.items():
+        if name.startswith("FLOWCTL_") or name == "TMPDIR":
+            monkeypatch.setenv(name, value)
+    yield folder
 
 
 @pytest.fixture

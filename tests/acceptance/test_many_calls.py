@@ -15,6 +15,7 @@ from flowctl import CallFailed, Flow
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.states import CallStatus
 from tests.cluster import Cluster, until
+from tests.cluster_fixtures import start_cluster
 
 APP = """
 import asyncio, contextvars, os, time
@@ -59,14 +60,13 @@ def hang() -> None:
 
 
 @pytest.fixture(scope="module")
-def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
-    made = Cluster(tmp_path_factory.mktemp("many"), slots=1)
+def cluster(request: pytest.FixtureRequest) -> Iterator[Cluster]:
+    made = start_cluster(request, slots=1)
     try:
-        apply(made.start(), APP)
+        apply(made, APP)
         yield made
     finally:
         (made.home / "gate").touch()
-        made.stop()
 
 
 @pytest.fixture

@@ -15,6 +15,7 @@ from flowctl.features.monitoring.jobs import otlp
 from flowctl.model.ids import derived_id
 from tests.api import Api
 from tests.cluster import Cluster, until
+from tests.cluster_fixtures import start_cluster
 from tests.network_driver import STEPS, Stage, stage
 
 CODE = (
@@ -64,14 +65,10 @@ def collector() -> Iterator[Collector]:
 
 
 @pytest.fixture(scope="module")
-def cluster(tmp_path_factory: pytest.TempPathFactory, collector: Collector) -> Iterator[Cluster]:
+def cluster(request: pytest.FixtureRequest, collector: Collector) -> Cluster:
     address = f"http://127.0.0.1:{collector.server_port}"
     env = {"OTEL_EXPORTER_OTLP_ENDPOINT": address, "FLOWCTL_TIME_SCALE": "0.1"}
-    made = Cluster(tmp_path_factory.mktemp("metrics"), env=env)
-    try:
-        yield made.start()
-    finally:
-        made.stop()
+    return start_cluster(request, env=env)
 
 
 @pytest.fixture(scope="module")

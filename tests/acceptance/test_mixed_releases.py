@@ -16,6 +16,7 @@ from flowctl.model.calls.commits import Claim
 from flowctl.model.calls.messages import Outgoing
 from flowctl.model.ids import CallId
 from tests.cluster import Cluster, Daemon, until
+from tests.cluster_fixtures import prepare_cluster
 from tests.network_driver import STEPS, Stage, stage
 from tests.previous_release import PREVIOUS, PreviousRelease
 from tests.stores import NOON
@@ -42,29 +43,34 @@ def previous(tmp_path: Path) -> PreviousRelease:
 
 @pytest.fixture
 def net(
-    previous: PreviousRelease, rabbit_url: str, postgres_empty_url: str, tmp_path: Path
+    request: pytest.FixtureRequest,
+    previous: PreviousRelease,
+    rabbit_url: str,
+    postgres_empty_url: str,
+    tmp_path: Path,
 ) -> Iterator[Stage]:
     """A network that only the previous release has served so far, with one executor on the agent `old`."""
-    cluster = Cluster(
-        tmp_path / "home", state=postgres_empty_url, broker=rabbit_url, slots=1,
+    cluster = prepare_cluster(
+        request,
+        home=tmp_path / "home",
+        state=postgres_empty_url,
+        broker=rabbit_url,
+        slots=1,
         env={"FLOWCTL_CLAIM_AFTER": "1"},
-    )  # fmt: skip
+    )
     previous.flowctl(cluster.env, "db", "migrate")
     daemons = {"s1": ["schedulerd"], "old": ["agentd", "--cpus", "1", "--stop-workers"]}
-    try:
-        for name, words in daemons.items():
-            command = [*previous.python, "-m", *words, "--name", name]
-            log = cluster.settings.paths.logs / f"{name}.log"
-            cluster.daemons[name] = Daemon(command, previous.env(cluster.env), log)
-        with stage(cluster, "mixed") as made:
-            recipe = made.write({"p": made.code_processor(CODE, "held", concurrency=2)})
-            previous.flowctl(cluster.env, "apply", str(recipe), "-y")
-            try:
-                yield made
-            finally:
-                finish(made, 1, 2)
-    finally:
-        cluster.stop()
+    for name, words in daemons.items():
+        command = [*previous.python, "-m", *words, "--name", name]
+        log = cluster.settings.paths.logs / f"{name}.log"
+        cluster.daemons[name] = Daemon(command, previous.env(cluster.env), log)
+    with stage(cluster, "mixed") as made:
+        recipe = made.write({"p": made.code_processor(CODE, "held", concurrency=2)})
+        previous.flowctl(cluster.env, "apply", str(recipe), "-y")
+        try:
+            yield made
+        finally:
+            finish(made, 1, 2)
 
 
 @pytest.fixture

@@ -16,6 +16,7 @@ import pytest
 from flowctl.model.states import AgentStatus, Desired
 from tests.accounts import AccountCluster
 from tests.cluster import Cluster, until
+from tests.cluster_fixtures import start_cluster
 from tests.network_driver import STEPS, Stage, stage
 
 LEDGER = """
@@ -28,17 +29,16 @@ BATCH = 10
 
 
 @pytest.fixture(scope="module")
-def cluster(
-    rabbit_url: str, postgres_module_url: str, tmp_path_factory: pytest.TempPathFactory
-) -> Iterator[Cluster]:
-    made = AccountCluster(
-        tmp_path_factory.mktemp("moving"), state=postgres_module_url, broker=rabbit_url, agents=2,
-        slots=8, env={"FLOWCTL_BALANCE_AFTER": "1", "FLOWCTL_LEASE_TTL": "4", "FLOWCTL_LEASE_RENEW": "1"},
-    )  # fmt: skip
-    try:
-        yield made.start()
-    finally:
-        made.stop()
+def cluster(request: pytest.FixtureRequest, rabbit_url: str, postgres_module_url: str) -> Cluster:
+    return start_cluster(
+        request,
+        kind=AccountCluster,
+        state=postgres_module_url,
+        broker=rabbit_url,
+        agents=2,
+        slots=8,
+        env={"FLOWCTL_BALANCE_AFTER": "1", "FLOWCTL_LEASE_TTL": "4", "FLOWCTL_LEASE_RENEW": "1"},
+    )
 
 
 def load(net: Stage) -> Counter[str]:

@@ -4,7 +4,7 @@ import json
 
 import psutil
 
-from tests.cluster import Cluster
+from tests.cluster_fixtures import start_cluster
 
 
 def write_project(folder, tasks):
@@ -19,22 +19,19 @@ def write_project(folder, tasks):
     return str(folder / "shop.yaml")
 
 
-def test_calls_of_a_new_task_wait_until_its_project_is_built(tmp_path):
+def test_calls_of_a_new_task_wait_until_its_project_is_built(request, tmp_path):
     (tmp_path / "project").mkdir()
     (tmp_path / "home").mkdir()
-    cluster = Cluster(tmp_path / "home").start()
+    cluster = start_cluster(request, home=tmp_path / "home")
+    cluster.flowctl("apply", write_project(tmp_path, ["pay"]), "--wait")
+    with cluster.control() as control:
+        agent = psutil.Process(control.store.fleet.agent("a1").pid)
+    agent.suspend()  # so that the worker learns of the task first
     try:
-        cluster.flowctl("apply", write_project(tmp_path, ["pay"]), "--wait")
-        with cluster.control() as control:
-            agent = psutil.Process(control.store.fleet.agent("a1").pid)
-        agent.suspend()  # so that the worker learns of the task first
-        try:
-            cluster.flowctl("apply", write_project(tmp_path, ["pay", "ship"]), "-y")
-            call = cluster.flowctl("send", "p.ship", "1").strip()
-            early = cluster.invoke("result", call, "--wait", "--timeout", "2")
-        finally:
-            agent.resume()
-        assert "failed" not in early.stderr
-        assert cluster.flowctl("result", call, "--wait", "--timeout", "60").strip() == '"ship"'
+        cluster.flowctl("apply", write_project(tmp_path, ["pay", "ship"]), "-y")
+        call = cluster.flowctl("send", "p.ship", "1").strip()
+        early = cluster.invoke("result", call, "--wait", "--timeout", "2")
     finally:
-        cluster.stop()
+        agent.resume()
+    assert "failed" not in early.stderr
+    assert cluster.flowctl("result", call, "--wait", "--timeout", "60").strip() == '"ship"'

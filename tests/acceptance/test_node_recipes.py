@@ -8,7 +8,6 @@ import sqlite3
 import subprocess
 import sys
 from collections import Counter
-from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path
 
@@ -16,27 +15,15 @@ import pytest
 
 from flowctl.model.states import CallStatus
 from tests.cluster import TIMEOUT, Cluster, until
+from tests.cluster_fixtures import BACKENDS, start_cluster
 from tests.network_driver import Stage, stage
 
 RECIPES = Path(__file__).parents[2] / "recipes"
 
 
-@pytest.fixture(
-    scope="module",
-    params=["embedded", "servers"],
-)
-def cluster(
-    request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
-) -> Iterator[Cluster]:
-    urls = {}
-    if request.param == "servers":
-        names = {"broker": "rabbit_url", "state": "postgres_module_url"}
-        urls = {key: request.getfixturevalue(name) for key, name in names.items()}
-    made = Cluster(tmp_path_factory.mktemp(f"recipes-{request.param}"), slots=16, **urls)
-    try:
-        yield made.start()
-    finally:
-        made.stop()
+@pytest.fixture(scope="module", params=BACKENDS)
+def cluster(request: pytest.FixtureRequest) -> Cluster:
+    return start_cluster(request, request.param, slots=16)
 
 
 def apply_recipe(net: Stage, old: str = "", new: str = "") -> None:

@@ -15,6 +15,7 @@ from flowctl.model.calls.messages import Message, Outgoing
 from flowctl.model.ids import CallId, new_id
 from flowctl.model.states import CallStatus
 from tests.cluster import Cluster, until
+from tests.cluster_fixtures import start_cluster
 from tests.network_driver import Stage, stage
 
 CODE = '''
@@ -49,12 +50,8 @@ def price(row): return row["price"] * 2
 
 
 @pytest.fixture(scope="module")
-def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
-    made = Cluster(tmp_path_factory.mktemp("nodes"), slots=24)
-    try:
-        yield made.start()
-    finally:
-        made.stop()
+def cluster(request: pytest.FixtureRequest) -> Cluster:
+    return start_cluster(request, slots=24)
 
 
 @contextlib.contextmanager

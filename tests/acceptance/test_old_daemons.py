@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 
 from tests.cluster import Cluster, Daemon, until
+from tests.cluster_fixtures import prepare_cluster
 from tests.previous_release import PreviousRelease
 from tests.released.table import RELEASES
 
@@ -33,13 +34,10 @@ def old(tmp_path: Path) -> PreviousRelease:
 
 
 @pytest.fixture
-def cluster(tmp_path: Path) -> Iterator[Cluster]:
-    made = Cluster(tmp_path / "home")
-    try:
-        yield made
-    finally:
-        made.invoke("down", "--force")
-        made.stop()
+def cluster(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Cluster]:
+    made = prepare_cluster(request, home=tmp_path / "home")
+    yield made
+    made.invoke("down", "--force")
 
 
 def apply(release: PreviousRelease, cluster: Cluster) -> None:

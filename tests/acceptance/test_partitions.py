@@ -11,6 +11,7 @@ from agentd.worker.intake.partition_demand import INTAKE_PREFETCH
 from flowctl import Flow
 from flowctl.model.calls.held_calls import HeldQuery
 from tests.cluster import Cluster, until
+from tests.cluster_fixtures import start_cluster
 
 RECIPE = """network: crm
 processors:
@@ -40,13 +41,10 @@ processors:
 
 
 @pytest.fixture(scope="module")
-def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
-    made = Cluster(tmp_path_factory.mktemp("partitions"))
-    try:
-        made.start().flowctl("apply", "-", "-y", "--wait", stdin=RECIPE)
-        yield made
-    finally:
-        made.stop()
+def cluster(request: pytest.FixtureRequest) -> Cluster:
+    made = start_cluster(request)
+    made.flowctl("apply", "-", "-y", "--wait", stdin=RECIPE)
+    return made
 
 
 @pytest.fixture

@@ -10,6 +10,7 @@ import pytest
 
 from flowctl import Flow
 from tests.cluster import Cluster, until
+from tests.cluster_fixtures import BACKENDS, start_cluster
 
 RECIPE = """network: paused
 processors:
@@ -43,20 +44,11 @@ plugs:
 COUNT = 200
 
 
-@pytest.fixture(scope="module", params=["embedded", "servers"])
-def cluster(
-    request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
-) -> Iterator[Cluster]:
-    state = broker = ""
-    if request.param == "servers":
-        state = request.getfixturevalue("postgres_module_url")
-        broker = request.getfixturevalue("shared_rabbit").url
-    made = Cluster(tmp_path_factory.mktemp("paused"), state=state, broker=broker)
-    try:
-        made.start().flowctl("apply", "-", "-y", "--wait", stdin=RECIPE)
-        yield made
-    finally:
-        made.stop()
+@pytest.fixture(scope="module", params=BACKENDS)
+def cluster(request: pytest.FixtureRequest) -> Cluster:
+    made = start_cluster(request, request.param)
+    made.flowctl("apply", "-", "-y", "--wait", stdin=RECIPE)
+    return made
 
 
 @pytest.fixture

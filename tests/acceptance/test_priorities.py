@@ -10,6 +10,7 @@ import pytest
 
 from flowctl import CallFailed, Flow
 from tests.cluster import Cluster, until
+from tests.cluster_fixtures import start_cluster
 
 RECIPE = """network: desk
 processors:
@@ -42,13 +43,10 @@ plugs:
 
 
 @pytest.fixture(scope="module")
-def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
-    made = Cluster(tmp_path_factory.mktemp("priorities"))
-    try:
-        made.start().flowctl("apply", "-", "-y", "--wait", stdin=RECIPE)
-        yield made
-    finally:
-        made.stop()
+def cluster(request: pytest.FixtureRequest) -> Cluster:
+    made = start_cluster(request)
+    made.flowctl("apply", "-", "-y", "--wait", stdin=RECIPE)
+    return made
 
 
 @pytest.fixture

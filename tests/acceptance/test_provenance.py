@@ -16,6 +16,7 @@ import pytest
 from flowctl.model.states import CallStatus
 from flowctl.services.queues import queues
 from tests.cluster import Cluster, until
+from tests.cluster_fixtures import start_cluster
 from tests.network_driver import STEPS, Stage, stage
 from tests.warm_cli import flowctl
 
@@ -41,12 +42,8 @@ def pair(left, right):
 
 
 @pytest.fixture(scope="module")
-def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
-    made = Cluster(tmp_path_factory.mktemp("provenance"), slots=8)
-    try:
-        yield made.start()
-    finally:
-        made.stop()
+def cluster(request: pytest.FixtureRequest) -> Cluster:
+    return start_cluster(request, slots=8)
 
 
 def items(net: Stage, *words: str) -> list[dict[str, Any]]:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
@@ -10,6 +9,7 @@ import pytest
 from flowctl.features.monitoring.services import why
 from flowctl.services.queues import queues
 from tests.cluster import Cluster, until
+from tests.cluster_fixtures import start_cluster
 from tests.command import Command
 
 SENT = 60
@@ -29,10 +29,8 @@ processors:
 
 
 @pytest.fixture
-def cluster(tmp_path: Path) -> Iterator[Cluster]:
-    made = Cluster(tmp_path / "home").start()
-    yield made
-    made.stop()
+def cluster(request: pytest.FixtureRequest, tmp_path: Path) -> Cluster:
+    return start_cluster(request, home=tmp_path / "home")
 
 
 def test_calls_behind_a_rate_limit_are_seen_and_purged(cluster: Cluster, tmp_path: Path) -> None:

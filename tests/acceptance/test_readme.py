@@ -7,13 +7,13 @@ from pathlib import Path
 
 import pytest
 
-from tests.cluster import Cluster
+from tests.cluster_fixtures import start_cluster
 from tests.pages import FENCE, ROOT
 
 pytestmark = pytest.mark.quick
 
 
-def test_the_first_flow_runs_as_shown(tmp_path: Path) -> None:
+def test_the_first_flow_runs_as_shown(request: pytest.FixtureRequest, tmp_path: Path) -> None:
     (kind, code), (_, session) = FENCE.findall((ROOT / "README.md").read_text())
     assert kind == "python"
     folder = tmp_path / "first"
@@ -22,15 +22,12 @@ def test_the_first_flow_runs_as_shown(tmp_path: Path) -> None:
     (start, _), *steps = re.findall(r"^\$ (.*)\n((?:[^$].*\n)*)", session, re.MULTILINE)
     assert start == "flowctl up -d"
     assert sum(bool(expected) for _, expected in steps) == 2
-    cluster = Cluster(tmp_path / "home").start()
+    cluster = start_cluster(request, home=tmp_path / "home")
     env = {**cluster.env, "PATH": f"{Path(sys.executable).parent}:{cluster.env['PATH']}"}
-    try:
-        for command, expected in steps:
-            done = subprocess.run(
-                ["sh", "-c", command], cwd=folder, env=env, text=True, capture_output=True,
-                check=False, timeout=120,
-            )  # fmt: skip
-            assert done.returncode == 0, done.stderr
-            assert not expected or done.stdout == expected
-    finally:
-        cluster.stop()
+    for command, expected in steps:
+        done = subprocess.run(
+            ["sh", "-c", command], cwd=folder, env=env, text=True, capture_output=True,
+            check=False, timeout=120,
+        )  # fmt: skip
+        assert done.returncode == 0, done.stderr
+        assert not expected or done.stdout == expected

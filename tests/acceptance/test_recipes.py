@@ -18,7 +18,8 @@ import psutil
 import pytest
 
 from flowctl.model.states import CallStatus
-from tests.cluster import TIMEOUT, Cluster, has_ended, until
+from tests.cluster import TIMEOUT, has_ended, until
+from tests.cluster_fixtures import start_cluster
 from tests.network_driver import STEPS, Stage
 
 RECIPES = Path(__file__).parents[2] / "recipes"
@@ -107,34 +108,28 @@ def test_weblog_of_full_size(home: Path) -> None:
     check_weblog(home, 100_000)
 
 
-def test_watch(tmp_path: Path) -> None:
+def test_watch(request: pytest.FixtureRequest, tmp_path: Path) -> None:
     shutil.copytree(RECIPES / "watch", tmp_path / "watch")
     recipe = tmp_path / "watch" / "recipe.yaml"
     alerts = tmp_path / "alerts.log"
     text = recipe.read_text().replace("every: 10s", "every: 1s")
     recipe.write_text(text.replace("/tmp/flowctl-alerts.log", str(alerts)))
-    cluster = Cluster(tmp_path / "home")
-    try:
-        cluster.start()
-        with cluster.control() as control:
-            net = Stage(cluster, control, "watch")
-            cluster.flowctl("apply", str(recipe.parent), "-y", "--wait", "--timeout", "120s")
-            net.wait_for_finished("host.threshold", 2)
-            (sample, *_) = net.calls("host.sample", CallStatus.FINISHED)
-            assert set(net.value(sample.id)) == {"cpu", "memory", "disk"}
-            low = {"disk": 50, "limits": {"disk": 40}}
-            (sent,) = net.send("host.threshold", [low])
-            run = until(
-                lambda: [
-                    c for c in control.store.traffic.calls.run(sent) if c.socket == "alert.write"
-                ],
-                "an alert is sent",
-            )
-            (written,) = net.values([run[0].id])
-            assert written == {"written": True, "alert": {"over": {"disk": 50}, "run": sent}}
-            assert f'{{"over":{{"disk":50}},"run":"{sent}"}}' in alerts.read_text()
-    finally:
-        cluster.stop()
+    cluster = start_cluster(request, home=tmp_path / "home")
+    with cluster.control() as control:
+        net = Stage(cluster, control, "watch")
+        cluster.flowctl("apply", str(recipe.parent), "-y", "--wait", "--timeout", "120s")
+        net.wait_for_finished("host.threshold", 2)
+        (sample, *_) = net.calls("host.sample", CallStatus.FINISHED)
+        assert set(net.value(sample.id)) == {"cpu", "memory", "disk"}
+        low = {"disk": 50, "limits": {"disk": 40}}
+        (sent,) = net.send("host.threshold", [low])
+        run = until(
+            lambda: [c for c in control.store.traffic.calls.run(sent) if c.socket == "alert.write"],
+            "an alert is sent",
+        )
+        (written,) = net.values([run[0].id])
+        assert written == {"written": True, "alert": {"over": {"disk": 50}, "run": sent}}
+        assert f'{{"over":{{"disk":50}},"run":"{sent}"}}' in alerts.read_text()
 
 
 @contextlib.contextmanager

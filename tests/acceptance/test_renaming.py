@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-
 import pytest
 
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.states import CallStatus, Desired
 from tests.cluster import Cluster, until
+from tests.cluster_fixtures import start_cluster
 from tests.network_driver import STEPS, Stage
 
 COUNT = 300
@@ -16,10 +15,8 @@ PAIR = "def pair(left, right): return left + right"
 
 
 @pytest.fixture(scope="module")
-def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
-    running = Cluster(tmp_path_factory.mktemp("renaming"), slots=12)
-    yield running.start()
-    running.stop()
+def cluster(request: pytest.FixtureRequest) -> Cluster:
+    return start_cluster(request, slots=12)
 
 
 def finished_calls(net: Stage, socket: str) -> list[str]:

@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-
 import pytest
 
 from tests.cluster import Cluster, until
+from tests.cluster_fixtures import BACKENDS, start_cluster
 from tests.network_driver import STEPS, Stage, stage
 
 COUNT = 60
@@ -26,20 +25,9 @@ def total(numbers):
 )
 
 
-@pytest.fixture(
-    scope="module",
-    params=["embedded", "servers"],
-)
-def cluster(
-    request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
-) -> Iterator[Cluster]:
-    urls = {}
-    if request.param == "servers":
-        urls["broker"] = request.getfixturevalue("rabbit_url")
-        urls["state"] = request.getfixturevalue("shared_postgres").database()
-    running = Cluster(tmp_path_factory.mktemp("in_use"), slots=8, **urls)
-    yield running.start()
-    running.stop()
+@pytest.fixture(scope="module", params=BACKENDS)
+def cluster(request: pytest.FixtureRequest) -> Cluster:
+    return start_cluster(request, request.param, slots=8)
 
 
 def test_plugs_and_canvases_of_another_network_lose_and_repeat_nothing(cluster: Cluster) -> None:

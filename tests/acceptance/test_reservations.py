@@ -6,12 +6,12 @@ import json
 import os
 import re
 import signal
-from collections.abc import Iterator
 
 import psutil
 import pytest
 
 from tests.cluster import TIMEOUT, Cluster, until
+from tests.cluster_fixtures import start_cluster
 from tests.gpus import nvidia_smi
 
 CODE = """
@@ -26,14 +26,12 @@ NONE = "-1"
 
 
 @pytest.fixture(scope="module")
-def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
+def cluster(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Cluster:
     home = tmp_path_factory.mktemp("reservations")
     programs = nvidia_smi(home / "bin", "GPU-a", "GPU-b")
-    made = Cluster(home, env={"PATH": f"{programs}{os.pathsep}{os.environ['PATH']}"})
-    try:
-        yield made.start()
-    finally:
-        made.stop()
+    return start_cluster(
+        request, home=home, env={"PATH": f"{programs}{os.pathsep}{os.environ['PATH']}"}
+    )
 
 
 def apply(cluster: Cluster, *options: str, **reserved: dict[str, object]) -> None:

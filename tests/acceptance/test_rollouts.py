@@ -15,6 +15,7 @@ from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.states import CallStatus
 from tests.api import Api
 from tests.cluster import Cluster, until
+from tests.cluster_fixtures import start_cluster
 
 RECIPE = """
 network: shop
@@ -27,10 +28,8 @@ processors:
 
 
 @pytest.fixture
-def cluster(tmp_path: Path) -> Iterator[Cluster]:
-    started = Cluster(tmp_path, env={"FLOWCTL_TIME_SCALE": "0.2"}).start()
-    yield started
-    started.stop()
+def cluster(request: pytest.FixtureRequest, tmp_path: Path) -> Cluster:
+    return start_cluster(request, home=tmp_path, env={"FLOWCTL_TIME_SCALE": "0.2"})
 
 
 @pytest.fixture

@@ -19,6 +19,7 @@ import pytest
 from agentd.execution.os_user import OsUser, check_access
 from flowctl.errors import Denied
 from tests.cluster import TIMEOUT, Cluster, Daemon, until
+from tests.cluster_fixtures import prepare_cluster
 from tests.needs import SERVERS, need_program
 
 pytestmark = [
@@ -61,24 +62,27 @@ def python_for(user: OsUser) -> tuple[str, dict[str, str]]:
 
 
 @pytest.fixture(scope="module")
-def cluster() -> Iterator[Cluster]:
-    user = OsUser("nobody", NOBODY.pw_uid, NOBODY.pw_gid, (NOBODY.pw_gid,), "/", "")
-    python, env = python_for(user)
-    # Folders of pytest are closed to other users.
+def open_home() -> Iterator[Path]:
+    """A home that other users can enter, unlike the folders of pytest."""
     home = Path(tempfile.mkdtemp(prefix="run-as-"))
     home.chmod(0o711)
-    made = Cluster(home, agents=0, env={**env, "FLOWCTL_ALLOWED_USERS": "nobody no-such-user"})
-    (home / "tmp").chmod(0o1777)
-    try:
-        made.start()
-        command = [python, "-m", "agentd", "--name", "a1", "--slots", "4", "--stop-workers"]
-        made.daemons["a1"] = Daemon(command, made.env, made.settings.paths.logs / "a1.log")
-        yield made
-    finally:
-        made.stop()
-        left = list((home / "tmp").glob("flowctl-*"))
-        shutil.rmtree(home)
-        assert not left
+    yield home
+    left = list((home / "tmp").glob("flowctl-*"))
+    shutil.rmtree(home)
+    assert not left
+
+
+@pytest.fixture(scope="module")
+def cluster(request: pytest.FixtureRequest, open_home: Path) -> Cluster:
+    user = OsUser("nobody", NOBODY.pw_uid, NOBODY.pw_gid, (NOBODY.pw_gid,), "/", "")
+    python, env = python_for(user)
+    env = {**env, "FLOWCTL_ALLOWED_USERS": "nobody no-such-user"}
+    made = prepare_cluster(request, home=open_home, agents=0, env=env)
+    (open_home / "tmp").chmod(0o1777)
+    made.start()
+    command = [python, "-m", "agentd", "--name", "a1", "--slots", "4", "--stop-workers"]
+    made.daemons["a1"] = Daemon(command, made.env, made.settings.paths.logs / "a1.log")
+    return made
 
 
 def apply(cluster: Cluster, *options: str, **fields: Any) -> None:

@@ -6,7 +6,8 @@ from collections import Counter
 import pytest
 
 from flowctl.model.states import CallStatus
-from tests.cluster import Cluster, Daemon, until
+from tests.cluster import Daemon, until
+from tests.cluster_fixtures import prepare_cluster
 from tests.network_driver import STEPS, stage
 from tests.previous_release import PREVIOUS, PreviousRelease
 from tests.released.table import RELEASES
@@ -49,32 +50,29 @@ PLUGS = [
     ("version", "restarted"),
     [("0.5.0", ""), (PREVIOUS.version, "last"), (PREVIOUS.version, "early paused")],
 )
-def test_gathers_joins_and_streams_complete(tmp_path, version, restarted):
+def test_gathers_joins_and_streams_complete(request, tmp_path, version, restarted):
     (release,) = (release for release in RELEASES if release.version == version)
     previous = PreviousRelease(tmp_path / "previous", release)
     agent = ["agentd", "--cpus", "4"]
     if release != PREVIOUS:
         agent.append("--stop-workers")
-    cluster = Cluster(tmp_path / "home")
+    cluster = prepare_cluster(request, home=tmp_path / "home")
     previous.flowctl(cluster.env, "db", "migrate")
-    try:
-        for name, words in {"s1": ["schedulerd"], "a1": agent}.items():
-            command = [*previous.python, "-m", *words, "--name", name]
-            log = cluster.settings.paths.logs / f"{name}.log"
-            cluster.daemons[name] = Daemon(command, previous.env(cluster.env), log)
-        with stage(cluster, "n") as net:
-            begin_runs(previous, net)
-            upgrade(net, restarted.split())
-            net.open_gate()
-            net.command("resume", "paused")
-            net.command("errors", "retry", "--all")
-            net.send("early.fork", [3])
-            assert results(net, "last.table", 1) == [[[10, 20], [], [30]]]
-            assert results(net, "last.list", 1) == [[1, 2, 3]]
-            assert results(net, "last.pair", 3) == [[1, 10], [2, 20], [3, 30]]
-            assert net.control.store.dump()["slot"] == []
-    finally:
-        cluster.stop()
+    for name, words in {"s1": ["schedulerd"], "a1": agent}.items():
+        command = [*previous.python, "-m", *words, "--name", name]
+        log = cluster.settings.paths.logs / f"{name}.log"
+        cluster.daemons[name] = Daemon(command, previous.env(cluster.env), log)
+    with stage(cluster, "n") as net:
+        begin_runs(previous, net)
+        upgrade(net, restarted.split())
+        net.open_gate()
+        net.command("resume", "paused")
+        net.command("errors", "retry", "--all")
+        net.send("early.fork", [3])
+        assert results(net, "last.table", 1) == [[[10, 20], [], [30]]]
+        assert results(net, "last.list", 1) == [[1, 2, 3]]
+        assert results(net, "last.pair", 3) == [[1, 10], [2, 20], [3, 30]]
+        assert net.control.store.dump()["slot"] == []
 
 
 def begin_runs(previous, net):

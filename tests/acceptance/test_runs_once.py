@@ -10,7 +10,6 @@ import os
 import signal
 import threading
 from collections import Counter
-from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 
@@ -21,6 +20,7 @@ from flowctl.model.states import CallStatus
 from flowctl.services.calls import calls, publishing, queued
 from flowctl.services.networks import sockets
 from tests.cluster import Cluster, until
+from tests.cluster_fixtures import BACKENDS, start_cluster
 from tests.network_driver import STEPS, Stage, stage
 
 CODE = (
@@ -56,25 +56,9 @@ def slow(n):
 """
 
 
-@pytest.fixture(
-    scope="module",
-    params=[
-        "embedded",
-        "servers",
-    ],
-)
-def cluster(
-    request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
-) -> Iterator[Cluster]:
-    urls = {}
-    if request.param == "servers":
-        urls["broker"] = request.getfixturevalue("rabbit_url")
-        urls["state"] = request.getfixturevalue("postgres_module_url")
-    made = Cluster(tmp_path_factory.mktemp("once"), agents=2, slots=8, **urls)
-    try:
-        yield made.start()
-    finally:
-        made.stop()
+@pytest.fixture(scope="module", params=BACKENDS)
+def cluster(request: pytest.FixtureRequest) -> Cluster:
+    return start_cluster(request, request.param, agents=2, slots=8)
 
 
 def wait_until_drained(net: Stage, socket: str) -> None:

@@ -35,15 +35,6 @@ SECOND = "sk_live_second_77ab"
 
 
 @pytest.fixture(scope="module")
-def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
-    made = Cluster(tmp_path_factory.mktemp("secrets"))
-    try:
-        yield made.start()
-    finally:
-        made.stop()
-
-
-@pytest.fixture(scope="module")
 def shop(cluster: Cluster) -> Iterator[Stage]:
     """`pay` uses a secret that has no value yet, `other` uses none."""
     with stage(cluster, "shop") as net:

@@ -13,7 +13,8 @@ import pytest
 from flowctl import Flow
 from flowctl.errors import SchemaMismatch
 from flowctl.features.hosts.services.worker_replacement import replace_workers
-from tests.cluster import Cluster, Daemon, until
+from tests.cluster import Daemon, until
+from tests.cluster_fixtures import BACKENDS, prepare_cluster
 from tests.network_driver import STEPS, Stage, stage
 from tests.previous_release import PREVIOUS, PreviousRelease
 
@@ -34,32 +35,25 @@ def previous(tmp_path: Path) -> PreviousRelease:
     return PreviousRelease(tmp_path / "previous")
 
 
-@pytest.fixture(params=["embedded", "servers"])
+@pytest.fixture(params=BACKENDS)
 def net(
     request: pytest.FixtureRequest, previous: PreviousRelease, tmp_path: Path
 ) -> Iterator[Stage]:
     """A network that daemons of the previous release serve, on its schema."""
-    urls = {}
-    if request.param == "servers":
-        urls["state"] = request.getfixturevalue("postgres_empty_url")
-        urls["broker"] = request.getfixturevalue("rabbit_url")
-    cluster = Cluster(tmp_path / "home", **urls)
+    cluster = prepare_cluster(request, request.param, home=tmp_path / "home")
     previous.flowctl(cluster.env, "db", "migrate")
-    try:
-        for name, words in {"s1": ["schedulerd"], "a1": ["agentd", "--cpus", "4"]}.items():
-            command = [*previous.python, "-m", *words, "--name", name]
-            log = cluster.settings.paths.logs / f"{name}.log"
-            cluster.daemons[name] = Daemon(command, previous.env(cluster.env), log)
-        with stage(cluster, "senders") as made:
-            processors = {
-                "first": made.code_processor(CODE, "step", "gated"),
-                "last": made.code_processor(CODE, "size", "names", "cells", python=sys.executable),
-            }
-            recipe = made.write(processors)
-            previous.flowctl(cluster.env, "apply", str(recipe), "-y", "--wait")
-            yield made
-    finally:
-        cluster.stop()
+    for name, words in {"s1": ["schedulerd"], "a1": ["agentd", "--cpus", "4"]}.items():
+        command = [*previous.python, "-m", *words, "--name", name]
+        log = cluster.settings.paths.logs / f"{name}.log"
+        cluster.daemons[name] = Daemon(command, previous.env(cluster.env), log)
+    with stage(cluster, "senders") as made:
+        processors = {
+            "first": made.code_processor(CODE, "step", "gated"),
+            "last": made.code_processor(CODE, "size", "names", "cells", python=sys.executable),
+        }
+        recipe = made.write(processors)
+        previous.flowctl(cluster.env, "apply", str(recipe), "-y", "--wait")
+        yield made
 
 
 def open_flow(net: Stage) -> Flow:

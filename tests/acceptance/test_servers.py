@@ -10,7 +10,6 @@ import signal
 import subprocess
 import sys
 from collections import Counter
-from collections.abc import Iterator
 from pathlib import Path
 
 import psutil
@@ -21,6 +20,7 @@ from flowctl.model.cluster.requests import FOR_AGENTS
 from flowctl.model.states import AgentStatus
 from tests.accounts import AccountCluster
 from tests.cluster import TIMEOUT, Cluster, until
+from tests.cluster_fixtures import start_cluster
 from tests.network_driver import STEPS, Stage, stage
 from tests.servers.rabbitmq import PASSWORD
 
@@ -40,21 +40,24 @@ main()
 
 
 @pytest.fixture(scope="module")
-def cluster(
-    rabbit_url: str, postgres_module_url: str, tmp_path_factory: pytest.TempPathFactory
-) -> Iterator[Cluster]:
-    made = AccountCluster(
-        tmp_path_factory.mktemp("servers"), state=postgres_module_url, broker=rabbit_url, agents=2, slots=6,
+def cluster(request: pytest.FixtureRequest, rabbit_url: str, postgres_module_url: str) -> Cluster:
+    return start_cluster(
+        request,
+        kind=AccountCluster,
+        state=postgres_module_url,
+        broker=rabbit_url,
+        agents=2,
+        slots=6,
         schedulers=2,
         env={
-            "FLOWCTL_LEASE_TTL": "4", "FLOWCTL_LEASE_RENEW": "1", "FLOWCTL_SUSPECT_AFTER": "6",
-            "FLOWCTL_LOST_AFTER": "12", "FLOWCTL_CLAIM_AFTER": "1", "FLOWCTL_CLAIM_LEASE": "10",
+            "FLOWCTL_LEASE_TTL": "4",
+            "FLOWCTL_LEASE_RENEW": "1",
+            "FLOWCTL_SUSPECT_AFTER": "6",
+            "FLOWCTL_LOST_AFTER": "12",
+            "FLOWCTL_CLAIM_AFTER": "1",
+            "FLOWCTL_CLAIM_LEASE": "10",
         },
-    )  # fmt: skip
-    try:
-        yield made.start()
-    finally:
-        made.stop()
+    )
 
 
 def placement(net: Stage) -> Counter[str]:

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import time
 from collections.abc import Iterator
-from typing import Any
 
 import pytest
 
 from flowctl import Flow
 from flowctl.model.calls.tags import tags_text
-from tests.cluster import Cluster, until
+from tests.cluster import until
+from tests.cluster_fixtures import BACKENDS, start_cluster
 
 RECIPE = """network: shop
 processors:
@@ -39,21 +39,12 @@ plugs:
 STORED = 1_500_000
 
 
-@pytest.fixture(params=["embedded", "servers"])
-def flow(
-    request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
-) -> Iterator[Flow]:
-    urls: dict[str, Any] = {}
-    if request.param == "servers":
-        urls["state"] = request.getfixturevalue("postgres_module_url")
-        urls["broker"] = request.getfixturevalue("shared_rabbit").url
-    cluster = Cluster(tmp_path_factory.mktemp("home"), **urls)
-    try:
-        cluster.start().flowctl("apply", "-", "-y", "--wait", "--timeout", "3m", stdin=RECIPE)
-        with Flow("shop", state=cluster.settings.state, broker=cluster.settings.broker) as opened:
-            yield opened
-    finally:
-        cluster.stop()
+@pytest.fixture(params=BACKENDS)
+def flow(request: pytest.FixtureRequest) -> Iterator[Flow]:
+    cluster = start_cluster(request, request.param)
+    cluster.flowctl("apply", "-", "-y", "--wait", "--timeout", "3m", stdin=RECIPE)
+    with Flow("shop", state=cluster.settings.state, broker=cluster.settings.broker) as opened:
+        yield opened
 
 
 def rows(id_: object, name: str = "", size: int = STORED) -> list[object]:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 from collections import defaultdict
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
@@ -16,6 +16,7 @@ from flowctl.services.leader.flow_cache import FlowCache
 from flowctl.state.store import Store
 from schedulerd.queues import outbox
 from tests.cluster import Cluster, until
+from tests.cluster_fixtures import prepare_cluster
 from tests.released import files
 from tests.released.listings import Rows, held_in, joins_in, queued_in
 from tests.released.table import RELEASES, Release
@@ -37,11 +38,11 @@ def postgres_state(request: pytest.FixtureRequest, database: str) -> str:
 
 
 @pytest.fixture
-def cluster(tmp_path: Path, postgres_state: str) -> Iterator[Cluster]:
+def cluster(request: pytest.FixtureRequest, tmp_path: Path, postgres_state: str) -> Cluster:
     """An empty cluster whose daemons have not started."""
-    made = Cluster(tmp_path, state=postgres_state, slots=5, env={"FLOWCTL_NETWORK": NETWORK})
-    yield made
-    made.stop()
+    return prepare_cluster(
+        request, home=tmp_path, state=postgres_state, slots=5, env={"FLOWCTL_NETWORK": NETWORK}
+    )
 
 
 @pytest.fixture

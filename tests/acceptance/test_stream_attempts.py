@@ -15,7 +15,8 @@ from agentd.worker.commit.streams import MAX_WAITING
 from flowctl import Flow
 from flowctl.errors import CallFailed, TimedOut
 from flowctl.model.states import CallStatus
-from tests.cluster import TIMEOUT, Cluster, until
+from tests.cluster import TIMEOUT, until
+from tests.cluster_fixtures import BACKENDS, start_cluster
 from tests.network_driver import STEPS, Stage, stage
 
 CODE = (
@@ -85,22 +86,13 @@ def apply(net: Stage, *, streams: bool = True) -> None:
     net.apply({"source": source, "target": target}, plugs)
 
 
-@pytest.fixture(scope="module", params=["embedded", "servers"])
-def net(
-    request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
-) -> Iterator[Stage]:
-    urls: dict[str, Any] = {}
-    if request.param == "servers":
-        urls["state"] = request.getfixturevalue("postgres_module_url")
-        urls["broker"] = request.getfixturevalue("shared_rabbit").url
-    cluster = Cluster(tmp_path_factory.mktemp("attempts"), **urls)
-    try:
-        with cluster.start().control() as control:
-            made = Stage(cluster, control, "attempts")
-            apply(made)
-            yield made
-    finally:
-        cluster.stop()
+@pytest.fixture(scope="module", params=BACKENDS)
+def net(request: pytest.FixtureRequest) -> Iterator[Stage]:
+    cluster = start_cluster(request, request.param)
+    with cluster.control() as control:
+        made = Stage(cluster, control, "attempts")
+        apply(made)
+        yield made
 
 
 @pytest.fixture

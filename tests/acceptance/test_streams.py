@@ -19,7 +19,8 @@ from flowctl import Flow
 from flowctl.errors import CallFailed, Refused, TimedOut
 from flowctl.model.states import CallStatus
 from tests.api import Api
-from tests.cluster import TIMEOUT, Cluster, until
+from tests.cluster import TIMEOUT, until
+from tests.cluster_fixtures import start_cluster
 from tests.network_driver import STEPS, Stage
 
 CODE = (
@@ -75,31 +76,28 @@ STREAMS = ("steps", "tokens", "flaky", "endless", "many", "mixed", "plain")
 
 
 @pytest.fixture(scope="module")
-def net(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Stage]:
-    cluster = Cluster(tmp_path_factory.mktemp("streams"), slots=8)
-    try:
-        with cluster.start().control() as control:
-            made = Stage(cluster, control, "streams")
-            source = made.code_processor(CODE, "same", retry={"max": 1, "backoff": "10ms"})
-            source["sockets"] |= {name: {"stream": True} for name in STREAMS}
-            source["sockets"]["endless"]["timeout"] = "3s"
-            processors = {
-                "source": source,
-                "shared": source | {"calls_per_executor": 20, "concurrency": 20},
-                "sink": made.code_processor(CODE, "step", "same"),
-                "whole": made.code_processor(CODE, "same"),
-                "slow": made.code_processor(CODE, "same"),
-            }
-            plugs = [{"from": "source.many", "to": "source.same"}]
-            for name in ("source", "shared"):
-                plugs.append({"from": f"{name}.endless", "to": "slow.same", "name": name})
-                for socket in (f"{name}.steps", f"{name}.flaky"):
-                    plugs.append({"from": socket, "to": "sink.step"})
-                    plugs.append({"from": socket, "to": "whole.same", "gather": socket})
-            made.apply(processors, plugs)
-            yield made
-    finally:
-        cluster.stop()
+def net(request: pytest.FixtureRequest) -> Iterator[Stage]:
+    cluster = start_cluster(request, slots=8)
+    with cluster.control() as control:
+        made = Stage(cluster, control, "streams")
+        source = made.code_processor(CODE, "same", retry={"max": 1, "backoff": "10ms"})
+        source["sockets"] |= {name: {"stream": True} for name in STREAMS}
+        source["sockets"]["endless"]["timeout"] = "3s"
+        processors = {
+            "source": source,
+            "shared": source | {"calls_per_executor": 20, "concurrency": 20},
+            "sink": made.code_processor(CODE, "step", "same"),
+            "whole": made.code_processor(CODE, "same"),
+            "slow": made.code_processor(CODE, "same"),
+        }
+        plugs = [{"from": "source.many", "to": "source.same"}]
+        for name in ("source", "shared"):
+            plugs.append({"from": f"{name}.endless", "to": "slow.same", "name": name})
+            for socket in (f"{name}.steps", f"{name}.flaky"):
+                plugs.append({"from": socket, "to": "sink.step"})
+                plugs.append({"from": socket, "to": "whole.same", "gather": socket})
+        made.apply(processors, plugs)
+        yield made
 
 
 @pytest.fixture(scope="module")

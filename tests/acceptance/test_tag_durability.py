@@ -6,7 +6,6 @@ import os
 import signal
 import subprocess
 import sys
-from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
@@ -15,6 +14,7 @@ from flowctl import Flow
 from flowctl.model.calls.call_queries import CallFilter
 from tests.api import Api
 from tests.cluster import Cluster, until
+from tests.cluster_fixtures import start_cluster
 
 RECIPE = """network: shop
 processors:
@@ -34,13 +34,10 @@ with Flow("shop") as flow:
 
 
 @pytest.fixture(scope="module")
-def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
-    made = Cluster(tmp_path_factory.mktemp("tags"))
-    try:
-        made.start().flowctl("apply", "-", "-y", "--wait", stdin=RECIPE)
-        yield made
-    finally:
-        made.stop()
+def cluster(request: pytest.FixtureRequest) -> Cluster:
+    made = start_cluster(request)
+    made.flowctl("apply", "-", "-y", "--wait", stdin=RECIPE)
+    return made
 
 
 def found(cluster: Cluster, *selector: str) -> list[tuple[str, str]]:

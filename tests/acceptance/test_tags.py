@@ -11,6 +11,7 @@ from flowctl import Flow, exit_codes
 from flowctl.services.records import tags
 from tests.api import Api
 from tests.cluster import Cluster, until
+from tests.cluster_fixtures import start_cluster
 
 RECIPE = """network: shop
 processors:
@@ -41,13 +42,10 @@ plugs: [p.take -> ship.take]
 
 
 @pytest.fixture(scope="module")
-def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
-    made = Cluster(tmp_path_factory.mktemp("tags"), slots=5)
-    try:
-        made.start().flowctl("apply", "-", "-y", "--wait", stdin=RECIPE)
-        yield made
-    finally:
-        made.stop()
+def cluster(request: pytest.FixtureRequest) -> Cluster:
+    made = start_cluster(request, slots=5)
+    made.flowctl("apply", "-", "-y", "--wait", stdin=RECIPE)
+    return made
 
 
 @pytest.fixture

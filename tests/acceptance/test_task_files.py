@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
@@ -44,13 +43,6 @@ assert os.environ["FLOWCTL_PARENT_NETWORK"] == "books"
 with open(os.environ["FLOWCTL_FILES"] + "/entries", "a") as file:
     file.write("x")
 """
-
-
-@pytest.fixture(scope="module")
-def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
-    made = Cluster(tmp_path_factory.mktemp("files")).start()
-    yield made
-    made.stop()
 
 
 def test_a_celery_application_runs_in_place_and_follows_its_configuration(

@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 import re
 from collections import Counter
-from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
@@ -14,6 +13,7 @@ import pytest
 from flowctl.model.calls.calls import Call
 from flowctl.model.states import CallStatus
 from tests.cluster import Cluster, until
+from tests.cluster_fixtures import BACKENDS, start_cluster
 
 APP = """
 import os, sys
@@ -75,23 +75,16 @@ def misuse(how: str) -> None:
 SENT = ["attempt 2 2030", "keyed 1", "thread 1"]
 
 
-@pytest.fixture(scope="module", params=["embedded", "servers"])
-def cluster(
-    request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
-) -> Iterator[Cluster]:
+@pytest.fixture(scope="module", params=BACKENDS)
+def cluster(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Cluster:
     """A cluster with the app, on each pair of database and broker."""
-    urls: dict[str, Any] = {}
     if request.param == "servers":
-        urls["state"] = request.getfixturevalue("postgres_module_url")
-        urls["broker"] = request.getfixturevalue("rabbit_server").url
-    made = Cluster(tmp_path_factory.mktemp("home"), **urls).start()
-    try:
-        with pytest.MonkeyPatch.context() as patch:
-            patch.chdir(write_project(tmp_path_factory.mktemp("project")))
-            made.flowctl("apply", "shop_app:app", "--wait")
-        yield made
-    finally:
-        made.stop()
+        request.getfixturevalue("rabbit_server")  # a separate virtual host
+    made = start_cluster(request, request.param)
+    with pytest.MonkeyPatch.context() as patch:
+        patch.chdir(write_project(tmp_path_factory.mktemp("project")))
+        made.flowctl("apply", "shop_app:app", "--wait")
+    return made
 
 
 def write_project(folder: Path) -> Path:

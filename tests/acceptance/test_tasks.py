@@ -13,6 +13,7 @@ import pytest
 from flowctl import CallFailed, Flow
 from flowctl.errors import InvalidArguments, NotFound
 from tests.cluster import Cluster
+from tests.cluster_fixtures import start_cluster
 
 LIMITS = """
 import time
@@ -40,9 +41,11 @@ def flaky(context: Context) -> int:
 
 
 @pytest.fixture
-def cluster(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Cluster]:
+def cluster(
+    request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> Iterator[Cluster]:
     """A cluster, and a program with its settings in the folder of a project."""
-    made = Cluster(tmp_path, slots=4).start()
+    made = start_cluster(request, home=tmp_path, slots=4)
     try:
         for name, value in made.env.items():
             if name.startswith("FLOWCTL_"):
@@ -55,7 +58,6 @@ def cluster(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Cluster
         for name in [name for name in sys.modules if name.partition(".")[0] == "shop"]:
             if app := getattr(sys.modules.pop(name), "app", None):
                 app.close()
-        made.stop()
 
 
 def test_limits_of_one_task_leave_the_others_alone(cluster: Cluster) -> None:

@@ -17,6 +17,7 @@ from flowctl.model.cluster.rollouts import Rollout
 from flowctl.services.control import Control
 from flowctl.services.networks import applying, canaries, recipes
 from tests.cluster import TIMEOUT, Cluster, until
+from tests.cluster_fixtures import start_cluster
 
 RECIPE = """
 network: shop
@@ -80,19 +81,16 @@ class Shop:
 
 
 @pytest.fixture
-def shop(tmp_path: Path) -> Iterator[Shop]:
+def shop(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Shop]:
     (folder := tmp_path / "project").mkdir()
     (folder / "shop.yaml").write_text(RECIPE)
-    cluster = Cluster(tmp_path / "home").start()
-    try:
-        settings = cluster.settings
-        with (
-            cluster.control() as control,
-            Flow("shop", state=settings.state, broker=settings.broker) as flow,
-        ):
-            yield Shop(cluster, control.for_user("cli"), flow, folder)
-    finally:
-        cluster.stop()
+    cluster = start_cluster(request, home=tmp_path / "home")
+    settings = cluster.settings
+    with (
+        cluster.control() as control,
+        Flow("shop", state=settings.state, broker=settings.broker) as flow,
+    ):
+        yield Shop(cluster, control.for_user("cli"), flow, folder)
 
 
 def test_runs_stay_on_their_side_until_the_rollout_ends(shop: Shop) -> None:

@@ -10,6 +10,7 @@ import pytest
 from flowctl.model.calls.calls import Call
 from flowctl.model.states import CallStatus, DeploymentStatus, ProcessorStatus
 from tests.cluster import Cluster, until
+from tests.cluster_fixtures import start_cluster
 from tests.network_driver import Stage, stage
 
 MISCHIEF = '''
@@ -89,12 +90,8 @@ NAMES = (
 
 
 @pytest.fixture(scope="module")
-def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
-    made = Cluster(tmp_path_factory.mktemp("code"), slots=16)
-    try:
-        yield made.start()
-    finally:
-        made.stop()
+def cluster(request: pytest.FixtureRequest) -> Cluster:
+    return start_cluster(request, slots=16)
 
 
 @pytest.fixture(scope="module")

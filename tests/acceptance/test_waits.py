@@ -13,6 +13,7 @@ import pytest
 from flowctl.client.local_flow import LocalFlow
 from flowctl.errors import CallFailed, InvalidInput
 from tests.cluster import Cluster, until
+from tests.cluster_fixtures import BACKENDS, start_cluster
 
 RECIPE = """
 version: 1
@@ -49,20 +50,11 @@ plugs:
 """
 
 
-@pytest.fixture(scope="module", params=["embedded", "servers"])
-def cluster(
-    request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
-) -> Iterator[Cluster]:
-    urls: dict[str, Any] = {}
-    if request.param == "servers":
-        urls["state"] = request.getfixturevalue("postgres_module_url")
-        urls["broker"] = request.getfixturevalue("shared_rabbit").url
-    made = Cluster(tmp_path_factory.mktemp("home"), slots=6, **urls).start()
-    try:
-        made.flowctl("apply", "-", "-y", "--wait", "--timeout", "3m", stdin=RECIPE)
-        yield made
-    finally:
-        made.stop()
+@pytest.fixture(scope="module", params=BACKENDS)
+def cluster(request: pytest.FixtureRequest) -> Cluster:
+    made = start_cluster(request, request.param, slots=6)
+    made.flowctl("apply", "-", "-y", "--wait", "--timeout", "3m", stdin=RECIPE)
+    return made
 
 
 def items(cluster: Cluster, *arguments: str) -> list[dict[str, Any]]:

@@ -21,7 +21,7 @@ import requests
 from flowctl import Flow, LocalFlow
 from tests.api import Api
 from tests.browser import open_page, start_browser
-from tests.cluster import Cluster
+from tests.cluster_fixtures import start_cluster
 
 RECIPE = """network: shop
 processors:
@@ -62,15 +62,12 @@ def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[int]:
 
 
 @pytest.fixture(scope="module")
-def api(tmp_path_factory: pytest.TempPathFactory, site: int) -> Iterator[Api]:
-    cluster = Cluster(tmp_path_factory.mktemp("webhooks"))
-    try:
-        cluster.start().flowctl("apply", "-", "-y", stdin=RECIPE)
-        made = Api(cluster, "--max-body", "100K", "--cors", f"http://127.0.0.1:{site}/")
-        yield made
-        made.stop()
-    finally:
-        cluster.stop()
+def api(request: pytest.FixtureRequest, site: int) -> Iterator[Api]:
+    cluster = start_cluster(request)
+    cluster.flowctl("apply", "-", "-y", stdin=RECIPE)
+    made = Api(cluster, "--max-body", "100K", "--cors", f"http://127.0.0.1:{site}/")
+    yield made
+    made.stop()
 
 
 def address(api: Api, socket: str) -> str:

@@ -15,7 +15,8 @@ import pytest
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.states import CallStatus
 from flowctl.services.calls import calls
-from tests.cluster import TIMEOUT, Cluster, until
+from tests.cluster import TIMEOUT, until
+from tests.cluster_fixtures import start_cluster
 from tests.environments import added_packages
 from tests.pages import ROOT
 
@@ -62,21 +63,20 @@ def test_its_tests_pass(packages: dict[str, str]) -> None:
     assert "8 passed" in run(sys.executable, "-m", "pytest", *plugins, env=os.environ | packages)
 
 
-def test_two_agents_run_it_without_its_directory(tmp_path: Path, packages: dict[str, str]) -> None:
+def test_two_agents_run_it_without_its_directory(
+    request: pytest.FixtureRequest, tmp_path: Path, packages: dict[str, str]
+) -> None:
     copy = shutil.copytree(SHOP, tmp_path / "copy", ignore=shutil.ignore_patterns(".venv"))
-    cluster = Cluster(tmp_path / "home", agents=0, slots=1).start()
-    try:
-        with contextlib.chdir(copy):
-            cluster.flowctl("apply", "webshop.tasks:app", "-y")
-        shutil.rmtree(copy)
-        cluster.start_agent("a1")
-        cluster.start_agent("a2")
-        with cluster.control() as control:
-            until(lambda: sum(w.executors for w in cluster.workers(control)) == 2, "both serve")
-            assert {worker.agent for worker in cluster.workers(control)} == {"a1", "a2"}
-            answers = run(sys.executable, "-c", CUSTOMERS, env=cluster.env | packages)
-            assert answers == "200 18.90\n200 18.90\n402 None\n"
-            mails = CallFilter(socket="tasks.mail", status=(CallStatus.FINISHED,))
-            until(lambda: len(calls.page(control, mails)[0]) == 2, "both orders are confirmed")
-    finally:
-        cluster.stop()
+    cluster = start_cluster(request, home=tmp_path / "home", agents=0, slots=1)
+    with contextlib.chdir(copy):
+        cluster.flowctl("apply", "webshop.tasks:app", "-y")
+    shutil.rmtree(copy)
+    cluster.start_agent("a1")
+    cluster.start_agent("a2")
+    with cluster.control() as control:
+        until(lambda: sum(w.executors for w in cluster.workers(control)) == 2, "both serve")
+        assert {worker.agent for worker in cluster.workers(control)} == {"a1", "a2"}
+        answers = run(sys.executable, "-c", CUSTOMERS, env=cluster.env | packages)
+        assert answers == "200 18.90\n200 18.90\n402 None\n"
+        mails = CallFilter(socket="tasks.mail", status=(CallStatus.FINISHED,))
+        until(lambda: len(calls.page(control, mails)[0]) == 2, "both orders are confirmed")

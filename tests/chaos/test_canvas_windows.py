@@ -7,7 +7,8 @@ import pytest
 from tests.chaos.canvases import CANVASES, Canvases, has_ended, judge, recipe
 from tests.chaos.pairs import Servers, pair
 from tests.chaos.runner import wreak
-from tests.cluster import Cluster, until
+from tests.cluster import until
+from tests.cluster_fixtures import start_cluster
 
 WINDOWS = ("worker.executed", "worker.committed", "worker.published")
 
@@ -25,22 +26,20 @@ def test_canvases_finish_correctly_whichever_process_is_killed(
 
 
 @pytest.mark.parametrize("point", WINDOWS)
-def test_a_crash_window_loses_no_branch(point: str, tmp_path: Path) -> None:
+def test_a_crash_window_loses_no_branch(
+    request: pytest.FixtureRequest, point: str, tmp_path: Path
+) -> None:
     """The worker that passes the window for the fifth time ends there, with canvases in its hands."""
     mark = tmp_path / "killed"
     env = {"FLOWCTL_FAILPOINT": f"{point}:kill:5:{mark}"}
-    cluster = Cluster(tmp_path, slots=8, env=env)
+    cluster = start_cluster(request, home=tmp_path, slots=8, env=env)
     (tmp_path / "recipe.yaml").write_text(recipe(tmp_path / "journal", concurrency=1))
-    try:
-        cluster.start()
-        cluster.flowctl("apply", str(tmp_path / "recipe.yaml"), "-y", "--wait")
-        with cluster.control() as control:
-            producer = Canvases(control, rate=1.0)
-            for number in range(12):
-                producer.send(number)
-            until(mark.exists, f"{point} is reached")
-            until(lambda: has_ended(control, producer), "canvases end")
-            verdict = judge(control, producer, tmp_path / "journal")
-    finally:
-        cluster.stop()
+    cluster.flowctl("apply", str(tmp_path / "recipe.yaml"), "-y", "--wait")
+    with cluster.control() as control:
+        producer = Canvases(control, rate=1.0)
+        for number in range(12):
+            producer.send(number)
+        until(mark.exists, f"{point} is reached")
+        until(lambda: has_ended(control, producer), "canvases end")
+        verdict = judge(control, producer, tmp_path / "journal")
     assert (verdict.lost, verdict.doubled, verdict.wrong) == ([], [], []), verdict.sentence()

@@ -12,6 +12,7 @@ from tests.chaos.checker import judge
 from tests.chaos.messages import PLUGS, STAGES, count_finished, drain, recipe, results
 from tests.chaos.runner import running_processors
 from tests.cluster import Cluster, until
+from tests.cluster_fixtures import start_cluster
 
 CALLS = 200
 WINDOWS = [p for p in POINTS if p.startswith(("worker.", "agent.")) or p == "scheduler.placed"]
@@ -41,10 +42,12 @@ def send(cluster: Cluster) -> dict[str, int]:
 
 @pytest.mark.quick("worker.committed")
 @pytest.mark.parametrize("point", WINDOWS)
-def test_no_crash_window_loses_or_duplicates_messages(point: str, tmp_path: Path) -> None:
+def test_no_crash_window_loses_or_duplicates_messages(
+    request: pytest.FixtureRequest, point: str, tmp_path: Path
+) -> None:
     mark = tmp_path / "killed"
     env = {"FLOWCTL_FAILPOINT": f"{point}:kill:1:{mark}", "FLOWCTL_CLAIM_AFTER": "1"}
-    cluster = Cluster(tmp_path, agents=1, slots=8, env=env)
+    cluster = start_cluster(request, home=tmp_path, agents=1, slots=8, env=env)
     journal = tmp_path / "journal"
     text, plugs = recipe(journal, concurrency=1), PLUGS
     if point == "worker.claimed":
@@ -56,18 +59,14 @@ def test_no_crash_window_loses_or_duplicates_messages(point: str, tmp_path: Path
     if point in ("worker.held", "worker.taken"):
         text = text.replace("{step: step}", "{step: {limit: {concurrency: 1}}}")
     (tmp_path / "recipe.yaml").write_text(text)
-    try:
-        cluster.start()
-        cluster.flowctl("apply", str(tmp_path / "recipe.yaml"), "-y")
-        with cluster.control() as control:
-            until(lambda: running_processors(control) >= set(STAGES), "all stages serve")
-            numbers = send(cluster)
-            until(mark.exists, f"{point} is reached")
-            until(lambda: count_finished(control) >= CALLS, "all calls end")
-            drain(control)
-            verdict = judge(numbers, {}, results(control), plugs, journal)
-    finally:
-        cluster.stop()
+    cluster.flowctl("apply", str(tmp_path / "recipe.yaml"), "-y")
+    with cluster.control() as control:
+        until(lambda: running_processors(control) >= set(STAGES), "all stages serve")
+        numbers = send(cluster)
+        until(mark.exists, f"{point} is reached")
+        until(lambda: count_finished(control) >= CALLS, "all calls end")
+        drain(control)
+        verdict = judge(numbers, {}, results(control), plugs, journal)
     assert (verdict.lost, verdict.doubled, verdict.wrong) == ([], [], []), verdict.sentence()
     # Only what ran when its worker was killed may have run again; after an ack one more may have come.
     most = {"worker.executed": 64, "worker.streamed": 64, "worker.acked": 2}.get(point, 1)

@@ -14,7 +14,8 @@ from flowctl import Flow, pipeline
 from flowctl.broker.base import Depth
 from flowctl.model.calls.call_queries import CallFilter
 from tests.chaos.pairs import pair
-from tests.cluster import Cluster, until
+from tests.cluster import until
+from tests.cluster_fixtures import start_cluster
 from tests.inbox import depth
 
 CODE = """
@@ -94,11 +95,8 @@ def network(name, servers, tmp_path):
 
 @pytest.fixture
 def embedded(tmp_path, request):
-    cluster = Cluster(tmp_path, env=getattr(request, "param", {}))
-    try:
-        yield from open_flow(cluster.start())
-    finally:
-        cluster.stop()
+    cluster = start_cluster(request, home=tmp_path, env=getattr(request, "param", {}))
+    yield from open_flow(cluster)
 
 
 @pytest.fixture

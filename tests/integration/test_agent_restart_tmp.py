@@ -13,6 +13,7 @@ from pathlib import Path
 import pytest
 
 from tests.cluster import TIMEOUT, Cluster, until
+from tests.cluster_fixtures import start_cluster
 from tests.needs import need
 
 pytestmark = pytest.mark.slow("systemd")
@@ -83,17 +84,18 @@ class Agent:
 
 
 @pytest.fixture
-def cluster() -> Iterator[Cluster]:
+def home_outside_tmp() -> Iterator[Path]:
+    home = Path(tempfile.mkdtemp(prefix="flowctl-", dir="/var/tmp"))
+    yield home
+    shutil.rmtree(home)
+
+
+@pytest.fixture
+def cluster(request: pytest.FixtureRequest, home_outside_tmp: Path) -> Cluster:
     """A scheduler whose files are not in /tmp."""
     can = subprocess.run([*NAMESPACE, "true"], capture_output=True, check=False).returncode == 0
     need(can, "the right to run unshare --mount", "")
-    home = tempfile.mkdtemp(prefix="flowctl-", dir="/var/tmp")
-    cluster = Cluster(Path(home), agents=0, env={"TMPDIR": "/tmp"})
-    try:
-        yield cluster.start()
-    finally:
-        cluster.stop()
-        shutil.rmtree(home)
+    return start_cluster(request, home=home_outside_tmp, agents=0, env={"TMPDIR": "/tmp"})
 
 
 @pytest.mark.parametrize("private", [False, True], ids=["unit", "unit-with-PrivateTmp"])

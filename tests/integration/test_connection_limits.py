@@ -20,7 +20,8 @@ from flowctl.services.cluster import connections
 from flowctl.services.control import open_control
 from flowctl.state.store import Store, open_store
 from tests import stores
-from tests.cluster import TIMEOUT, Cluster, until
+from tests.cluster import TIMEOUT, until
+from tests.cluster_fixtures import start_cluster
 from tests.needs import need
 from tests.servers import pgbouncer
 from tests.servers.postgres import PostgresServer
@@ -130,27 +131,24 @@ def test_a_plan_needs_one_connection_for_the_workers_of_each_agent(
 
 
 def test_a_cluster_at_the_limit_reports_it_and_can_be_operated(
-    shared_postgres: PostgresServer, name: str, tmp_path: Path
+    request: pytest.FixtureRequest, shared_postgres: PostgresServer, name: str, tmp_path: Path
 ) -> None:
     shared_postgres.query(f"ALTER ROLE {name} CONNECTION LIMIT 6")
     processor = '{source: {code: "def f(x): return x"}, sockets: {f: f}}'
     recipe = "version: 1\nnetwork: n\nprocessors:\n" + "".join(
         f"  {letter}: {processor}\n" for letter in "abc"
     )
-    cluster = Cluster(tmp_path, state=url_of(name, shared_postgres.port)).start()
-    try:
-        assert "allows 6" in cluster.invoke("apply", "-", "-y", stdin=recipe).stderr
-        until(lambda: "allows 6" in cluster.invoke("status").stdout, "status names the limit")
-        assert "the workers of 1 agent may have to wait" in cluster.invoke("doctor").stdout
-        shared_postgres.query(f"ALTER ROLE {name} CONNECTION LIMIT 9")
+    cluster = start_cluster(request, home=tmp_path, state=url_of(name, shared_postgres.port))
+    assert "allows 6" in cluster.invoke("apply", "-", "-y", stdin=recipe).stderr
+    until(lambda: "allows 6" in cluster.invoke("status").stdout, "status names the limit")
+    assert "the workers of 1 agent may have to wait" in cluster.invoke("doctor").stdout
+    shared_postgres.query(f"ALTER ROLE {name} CONNECTION LIMIT 9")
+    for letter in "abc":
+        assert cluster.flowctl("call", f"{letter}.f", "7") == "7\n"
+    with cluster.control() as control:
+        workers = cluster.workers(control)
+    cluster.daemons["a1"].kill()
+    for worker in workers:  # one of them has the connection
+        os.kill(worker.pid, signal.SIGKILL)
         for letter in "abc":
-            assert cluster.flowctl("call", f"{letter}.f", "7") == "7\n"
-        with cluster.control() as control:
-            workers = cluster.workers(control)
-        cluster.daemons["a1"].kill()
-        for worker in workers:  # one of them has the connection
-            os.kill(worker.pid, signal.SIGKILL)
-            for letter in "abc":
-                assert cluster.flowctl("call", f"{letter}.f", "8") == "8\n"
-    finally:
-        cluster.stop()
+            assert cluster.flowctl("call", f"{letter}.f", "8") == "8\n"

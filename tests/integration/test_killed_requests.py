@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
@@ -12,6 +11,7 @@ from flowctl.errors import Refused
 from flowctl.services.requested_queues import RequestedQueues
 from tests.accounts import AccountCluster
 from tests.cluster import Cluster
+from tests.cluster_fixtures import start_cluster
 from tests.inbox import publish
 from tests.servers.rabbitmq import RabbitServer
 
@@ -26,19 +26,25 @@ def marker(tmp_path: Path) -> Path:
 
 @pytest.fixture
 def cluster(
-    shared_rabbit: RabbitServer, postgres_empty_url: str, tmp_path: Path, marker: Path
-) -> Iterator[Cluster]:
-    made = AccountCluster(
-        tmp_path / "home", state=postgres_empty_url, broker=shared_rabbit.url, agents=0,
+    request: pytest.FixtureRequest,
+    shared_rabbit: RabbitServer,
+    postgres_empty_url: str,
+    tmp_path: Path,
+    marker: Path,
+) -> Cluster:
+    return start_cluster(
+        request,
+        home=tmp_path / "home",
+        kind=AccountCluster,
+        state=postgres_empty_url,
+        broker=shared_rabbit.url,
+        agents=0,
         env={
             "FLOWCTL_FAILPOINT": f"scheduler.answering:kill:1:{marker}",
-            "FLOWCTL_LEASE_TTL": "4", "FLOWCTL_LEASE_RENEW": "1",
+            "FLOWCTL_LEASE_TTL": "4",
+            "FLOWCTL_LEASE_RENEW": "1",
         },
-    )  # fmt: skip
-    try:
-        yield made.start()
-    finally:
-        made.stop()
+    )
 
 
 def test_a_killed_scheduler_leaves_no_request_without_an_answer(
