@@ -1,1 +1,1 @@
-"""Dumps of the database, excerpts for reports, and restoring."""
+"""Dumps of the database, and their restoring."""

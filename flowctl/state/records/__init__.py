@@ -1,1 +1,1 @@
-"""Events, alerts and totals, and the removal of old records."""
+"""Events, tags, totals and large values, and the removal of old records."""
