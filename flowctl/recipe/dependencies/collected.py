@@ -5,7 +5,7 @@ from __future__ import annotations
 import posixpath
 import re
 import tomllib
-from collections.abc import Callable, Collection, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from enum import StrEnum
 from functools import lru_cache
@@ -18,6 +18,8 @@ from flowctl.errors import InvalidInput, NotText
 from flowctl.model.networks.naming import nearest
 
 Table = Mapping[str, Any]
+Entries = Mapping[str, Sequence[Table]]
+"""The entries of a lock file by name; a package may have several versions or sources."""
 OWN_NAMES = ("flowctl", "flowctl-cluster")
 _FLOWCTL = re.compile(
     r"flowctl([-_.]cluster)?(?![\w.-])|\S*#egg=flowctl[-_]cluster"
@@ -40,6 +42,13 @@ class Tool(StrEnum):
     PIP = "pip"
     UV_PIP = "uv pip"  # a requirements file whose project or packages have settings of uv
     ANY = "any"  # standard metadata, which means the same to pip and uv
+
+
+class Need(NamedTuple):
+    """A package of a lock file, or one of its extras."""
+
+    name: str
+    extra: str = ""
 
 
 class Line(NamedTuple):

@@ -1,13 +1,23 @@
 """Detect an outdated lock file: one that does not meet a requirement of pyproject.toml.
 
-A range of versions that has only become wider is still met. Only the first difference is reported.
+Hosts install a lock file as it is, so only this check keeps tasks from starting without a package
+that they need. It reports the first difference.
+
+`uv lock --check` and `poetry check --lock` cannot replace it:
+
+- They fail whenever locking would change the file: after a wider range, or an edit of a group that
+  hosts do not install. Hosts can use such a lock file.
+- Offline and with an empty cache, uv reports a package that is not cached instead of the
+  difference. Poetry compares only a hash, and names no package.
+- uv runs the build backend of a project with dynamic dependencies, even with `--no-build`. It also
+  needs the local packages outside the project, which neither an upload nor a repository has.
+- The machine that makes a plan may have neither tool.
 """
 
 from __future__ import annotations
 
 import posixpath
-from collections.abc import Iterable, Mapping, Sequence
-from contextlib import suppress
+from collections.abc import Iterable, Sequence
 from urllib.parse import parse_qsl, unquote, urlsplit
 
 from packaging.requirements import Requirement
@@ -17,9 +27,12 @@ from packaging.utils import canonicalize_name
 from flowctl.recipe.dependencies import pyproject
 from flowctl.recipe.dependencies.collected import (
     Dependencies,
+    Entries,
+    Need,
     Table,
     dig,
     is_flowctl,
+    is_outside,
     name_in,
     normal,
 )
@@ -27,81 +40,71 @@ from flowctl.recipe.dependencies.collected import (
 
 def of_uv(
     dependencies: Dependencies,
-    used: Sequence[tuple[Table, str]],
-    chosen: Mapping[str, Sequence[Table]],
+    entries: Entries,
+    project: Table,
+    needs: Iterable[Need],
     groups: Sequence[str],
 ) -> str:
     """Return a message if uv.lock is outdated, else an empty text.
 
-    `used` has the lock entry of each needed package, once without an extra and once with each
-    needed extra; the project itself is first. `chosen` has all entries of the lock file by name.
-    `groups` are the selected groups of the project.
+    `project` is the entry of the project, and `groups` are its selected groups. Of the packages in
+    `needs`, the local ones are compared with their pyproject.toml.
     """
-    for package, extra in used:
-        kind, path = next(iter(package["source"].items()))
-        is_local = kind in ("editable", "virtual", "directory")
-        if not is_local or "metadata" not in package:
-            continue
-        folder = posixpath.normpath(posixpath.join(posixpath.dirname(dependencies.file), path))
-        is_outside = folder.startswith(("/", ".."))
-        table = {} if is_outside else dependencies.table(pyproject.file_in(folder))
-        is_project = package is used[0][0]
-        # First without extras and groups: an unknown one would hide the main requirements.
-        difference = _first_unmet(dependencies, table, package, chosen, extras=(), groups=())
-        if not difference:
-            difference = _first_unmet(
-                dependencies,
-                table,
-                package,
-                chosen,
-                extras=[extra] if extra else (),
-                groups=groups if is_project else (),
-            )
-        if difference:
-            return _message(dependencies, difference, "uv")
+    for need in needs:
+        for package in entries.get(need.name, ()):
+            extras = [need.extra] if need.extra else []
+            own_groups = groups if package is project else ()
+            # First without extras and groups: an unknown one would hide the main requirements.
+            difference = _first_unmet(dependencies, entries, package, extras=(), groups=())
+            if not difference:
+                difference = _first_unmet(dependencies, entries, package, extras, own_groups)
+            if difference:
+                return _message(dependencies, difference, "uv")
     return ""
 
 
 def _first_unmet(
     dependencies: Dependencies,
-    table: Table,
+    entries: Entries,
     package: Table,
-    entries_by_name: Mapping[str, Sequence[Table]],
-    *,
     extras: Sequence[str],
     groups: Sequence[str],
 ) -> str:
-    """Return the first requirement of a local package that uv.lock does not meet; empty if none.
-
-    `table` is the pyproject.toml of the package, and `package` its lock entry. A range of versions
-    that is unchanged since locking counts as met, because an override may have replaced it.
-    """
-    table = {**table, "tool": {"uv": dig(table, "tool", "uv")}}  # uv ignores the tables of Poetry
+    """Return the first requirement of a local package that uv.lock does not meet; empty if none."""
+    table = _pyproject_of(dependencies, package)
+    try:
+        requirements = pyproject.requirements(dependencies, table, extras, groups)
+    except ValueError:  # extras that only a build backend knows
+        return ""
     recorded = _recorded_requirements(package, extras, groups)
-    needed: list[Requirement] = []
-    with suppress(ValueError):  # extras that only a build backend knows
-        needed = pyproject.requirements(dependencies, table, extras, groups)
-    sources = list(pyproject.sources_of(table))
-    for requirement in needed:
+    for requirement in requirements:
         if is_flowctl(requirement.name):
             continue
         name = canonicalize_name(requirement.name)
         records = [record for record in recorded if record["name"] == name]
-        recorded_extras = {extra for record in records for extra in record.get("extras", ())}
-        entries = entries_by_name.get(name, [])
-        package_sources = [keys for source_name, keys in sources if source_name == name]
-        has_new_range = all(
-            SpecifierSet(record.get("specifier", "")) != requirement.specifier for record in records
-        )
-        if not records or not recorded_extras.issuperset(normal(requirement.extras)):
+        if not _is_recorded(requirement, records):
             return _lacking_text(requirement)
-        if has_new_range and _is_excluded(requirement, _from_registries(entries)):
-            return _other_version_text(requirement, entries[-1])
-        if missing_refs := _git_refs(requirement, package_sources, dependencies) - _locked_refs(
-            records
-        ):
+        # An override may have replaced a range, so one that is unchanged counts as met.
+        if _has_new_range(requirement, records):
+            locked = entries.get(name, [])
+            if _is_excluded(requirement, _from_registries(locked)):
+                return _other_version_text(requirement, locked[-1])
+        missing_refs = _git_refs(dependencies, table, requirement) - _locked_refs(records)
+        if missing_refs:
             return f"lacks {min(missing_refs)} of {requirement.name}"
     return ""
+
+
+def _pyproject_of(dependencies: Dependencies, package: Table) -> Table:
+    """Return what uv reads of the pyproject.toml of an entry; empty if the code lacks that file."""
+    kind, path = next(iter(package["source"].items()))
+    if kind not in ("editable", "virtual", "directory") or "metadata" not in package:
+        return {}
+    folder = posixpath.join(dependencies.top, path)
+    if is_outside(folder):
+        return {}
+    table = dependencies.table(pyproject.file_in(folder))
+    return {**table, "tool": {"uv": dig(table, "tool", "uv")}}  # uv ignores the tables of Poetry
 
 
 def _recorded_requirements(
@@ -116,16 +119,52 @@ def _recorded_requirements(
     return records
 
 
+def _is_recorded(requirement: Requirement, records: Sequence[Table]) -> bool:
+    """Return whether a package was required with these extras when uv locked it."""
+    recorded_extras = {extra for record in records for extra in record.get("extras", ())}
+    return bool(records) and recorded_extras.issuperset(normal(requirement.extras))
+
+
+def _has_new_range(requirement: Requirement, records: Sequence[Table]) -> bool:
+    recorded_ranges = [SpecifierSet(record.get("specifier", "")) for record in records]
+    return requirement.specifier not in recorded_ranges
+
+
 def _from_registries(entries: Sequence[Table]) -> list[Table]:
     """Return the entries of uv.lock that come from an index, not from git, a URL or a path."""
     return [entry for entry in entries if "registry" in entry["source"]]
+
+
+def _git_refs(dependencies: Dependencies, table: Table, requirement: Requirement) -> set[str]:
+    """Return the tags, branches and commits that a pyproject.toml names for a requirement."""
+    name = canonicalize_name(requirement.name)
+    sources = [
+        source
+        for source_name, source in pyproject.sources_of(table)
+        if source_name == name and dependencies.applies(source.get("marker", ""))
+    ]
+    if not sources and requirement.url and requirement.url.startswith("git+"):
+        ref = urlsplit(requirement.url).path.partition("@")[2]
+        return {unquote(ref)} if ref else set()
+    refs: set[str] = set()
+    for source in sources:
+        if "extra" not in source and "group" not in source:
+            refs.update(source[key] for key in ("rev", "tag", "branch") if key in source)
+    return refs
+
+
+def _locked_refs(records: Iterable[Table]) -> set[str]:
+    """Return the tags, branches and commits in the git URLs that uv has recorded."""
+    return {
+        ref for record in records for _, ref in parse_qsl(urlsplit(record.get("git", "")).query)
+    }
 
 
 def of_poetry(
     dependencies: Dependencies,
     table: Table,
     needed: Iterable[Requirement],
-    locked: Mapping[str, Sequence[Table]],
+    locked: Entries,
 ) -> str:
     """Return a message if poetry.lock is outdated, else an empty text.
 
@@ -152,9 +191,7 @@ def of_poetry(
     return ""
 
 
-def _has_extras(
-    requirement: Requirement, package: Table, locked: Mapping[str, Sequence[Table]]
-) -> bool:
+def _has_extras(requirement: Requirement, package: Table, locked: Entries) -> bool:
     """Return whether Poetry has locked what the extras of a requirement need on every platform."""
     if "groups" not in package:
         return True  # before version 2.1 of the format, extras are listed without their markers
@@ -184,21 +221,3 @@ def _lacking_text(requirement: Requirement) -> str:
 
 def _other_version_text(requirement: Requirement, package: Table) -> str:
     return f"has {requirement.name} {package['version']} instead of {requirement.specifier}"
-
-
-def _git_refs(
-    requirement: Requirement, sources: Iterable[Table], dependencies: Dependencies
-) -> set[str]:
-    """Return the tags, branches and commits that a requirement names."""
-    applicable = [keys for keys in sources if dependencies.applies(keys.get("marker", ""))]
-    if not applicable and requirement.url and requirement.url.startswith("git+"):
-        return {unquote(urlsplit(requirement.url).path.partition("@")[2])} - {""}
-    unconditional = (keys for keys in applicable if not keys.keys() & {"extra", "group"})
-    return {keys[key] for keys in unconditional for key in ("rev", "tag", "branch") if key in keys}
-
-
-def _locked_refs(records: Iterable[Table]) -> set[str]:
-    """Return the tags, branches and commits in the git URLs that uv has recorded."""
-    return {
-        ref for record in records for _, ref in parse_qsl(urlsplit(record.get("git", "")).query)
-    }

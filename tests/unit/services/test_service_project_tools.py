@@ -7,6 +7,7 @@ import os
 import re
 import shutil
 import subprocess
+import tomllib
 from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
@@ -16,14 +17,14 @@ import pytest
 
 from agentd.environments import build
 from agentd.provisioning.installers import find_uv
-from flowctl.errors import BuildFailed
+from flowctl.errors import BuildFailed, Refused
 from flowctl.services.access import secret_values
 from flowctl.services.control import Control
 from flowctl.services.editing import copies
 from tests.needs import need_program
 from tests.package_index import PASSWORD, USER, Indexes, digest, serving
 from tests.projects import write
-from tests.unit.services.test_service_projects import TASKS, apply, assignment, built
+from tests.unit.services.test_service_projects import TASKS, apply, assignment, built, plan
 from tests.wheels import wheel
 
 ORIGINS = """
@@ -111,6 +112,68 @@ def test_uv_takes_a_locked_wheel_from_the_folder_of_the_project(
     allowed = replace(control.settings, allowed_sources=("project", "pypi:own"))
     assert build(assignment(control), settings=allowed).python
     assert origins(control) == {"own": "1.0 private"}
+
+
+@pytest.mark.parametrize(
+    ("requirements", "difference"),
+    [
+        (["base<2", "top"], "has base 2.0 instead of <2"),
+        (["base>=1", "top", "own"], "lacks own"),
+        (["base>=1", "top[fast]"], "lacks top[fast]"),
+    ],
+)
+@pytest.mark.slow
+def test_a_lock_file_of_uv_that_does_not_meet_an_edit_is_refused(
+    control: Control, project: Path, indexes: Indexes, requirements: list[str], difference: str
+) -> None:
+    uv_lock(write(project, {"pyproject.toml": pyproject("base>=1", "top")}), indexes)
+    write(project, {"pyproject.toml": pyproject(*requirements)})
+    with pytest.raises(Refused, match=re.escape(f"outdated and {difference}; run `uv lock`")):
+        plan(control, project)
+
+
+@pytest.mark.slow
+def test_a_lock_file_that_meets_an_edit_is_installed_although_uv_would_change_it(
+    control: Control, project: Path, indexes: Indexes
+) -> None:
+    uv_lock(write(project, {"pyproject.toml": pyproject("base<2")}), indexes)
+    edited = pyproject("base<3", more='[dependency-groups]\ndev = ["own"]')
+    write(project, {"pyproject.toml": edited})
+    with pytest.raises(subprocess.CalledProcessError):
+        uv_lock(project, indexes, UV_LOCKED="1")
+    assert not apply(control, project).warnings
+    assert origins(control) == {"base": "1.0 public"}
+
+
+@pytest.mark.parametrize("extra", ["cpu", "gpu"])
+@pytest.mark.slow
+def test_of_conflicting_local_packages_the_one_that_uv_selects_is_imported(
+    control: Control, project: Path, indexes: Indexes, extra: str
+) -> None:
+    settings = """
+    optional-dependencies = {cpu = ["engine"], gpu = ["engine"]}
+    [tool.uv]
+    conflicts = [[{extra = "cpu"}, {extra = "gpu"}]]
+    sources.engine = [{path = "libs/cpu", extra = "cpu"}, {path = "libs/gpu", extra = "gpu"}]
+    sources.model = {path = "libs/model"}
+    """
+    files = {
+        "pyproject.toml": pyproject("model", more=settings),
+        "libs/model/pyproject.toml": pyproject("engine", name="model"),
+        "libs/cpu/pyproject.toml": pyproject(name="engine"),
+        "libs/gpu/pyproject.toml": pyproject(name="engine"),
+    }
+    indexes.add("public", "engine", "1")
+    uv_lock(write(project, files), indexes)
+    export = [find_uv(), "export", "--frozen", "--format=pylock.toml", f"--extra={extra}"]
+    exported = tomllib.loads(subprocess.check_output(export, cwd=project, text=True))
+    selected = {package["directory"]["path"] for package in exported["packages"]}
+    source = {"project": ".", "module": "shop.tasks", "extras": [extra]}
+    apply(control, project, {"source": source})
+    imported = {
+        f"libs/{Path(path).name}" for path in built(control).paths if Path(path).match("libs/*")
+    }
+    assert imported == selected == {"libs/model", f"libs/{extra}"}
 
 
 @pytest.mark.slow
@@ -327,6 +390,9 @@ def test_poetry_installs_with_and_without_its_lock_file(
     subprocess.run([poetry, "lock", "-q"], cwd=project, env=variables, check=True)
     indexes.add("public", "base", "2.5")
     shutil.rmtree(os.environ["XDG_CACHE_HOME"])
+    write(project, {"pyproject.toml": pyproject("orm[pg]>=2", "own", more=settings)})
+    with pytest.raises(Refused, match=r"has orm 1\.0 instead of >=2; run `poetry lock`"):
+        plan(control, project)
     write(project, {"pyproject.toml": pyproject("orm[pg]>=1", "own", more=settings)})
     apply(control, project)
     with pytest.raises(BuildFailed, match=r"`own==1.0`.*\(index: http.*/private\); give the login"):
