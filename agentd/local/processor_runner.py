@@ -26,7 +26,6 @@ from agentd.execution.identity import Identity
 from agentd.execution.variables import executor_variables
 from agentd.host import lasting_folders
 from agentd.local.contained import ContainedCode
-from agentd.local.ignored_settings import ignored_settings
 from agentd.local.module_isolation import ModuleSwitcher, ProcessorContext, packages_of
 from agentd.local.shared_process import SharedPython, SharedSwitcher, installed_for_code
 from agentd.machine.inputs import BuiltEnvironment
@@ -57,7 +56,7 @@ from flowctl.model.networks.flow import Processor, SourceKind, Task
 from flowctl.model.states import DeploymentStatus, Desired
 from flowctl.portable.tasks import sending
 from flowctl.portable.tasks.lasting_folder import FILES_VARIABLE
-from flowctl.services.control import Control
+from flowctl.services.control import Control, current_user
 from flowctl.services.local.imported_code import is_imported
 
 NAME = "local"
@@ -352,7 +351,7 @@ def _runner(
     python = partial(SharedPython, context=context) if is_shared else Python
     with _installed(sending.Refusing(), switcher):
         source, tasks = _load(assignment, identity, control, python)
-    ignored = ignored_settings(assignment, has_executor=isinstance(source, ContainedCode))
+    ignored = _ignored_settings(assignment, has_executor=isinstance(source, ContainedCode))
     if not is_shared:  # a test gets warnings
         sys.stderr.writelines(f"{sentence}\n" for sentence in ignored)
     return ProcessorRunner(
@@ -482,3 +481,20 @@ def _interrupt_after(seconds: float, wire: Wire) -> Iterator[None]:
             signal.setitimer(signal.ITIMER_REAL, *timer)  # a test may have its own
         for number, handler in zip(numbers, before, strict=True):
             signal.signal(number, handler)
+
+
+def _ignored_settings(assignment: Assignment, *, has_executor: bool) -> list[str]:
+    """Return a sentence for each setting that a local run does not apply.
+
+    Code with its own executor has its limit of memory.
+    """
+    spec = assignment.processor.spec
+    sentences = []
+    if spec.run_as and spec.run_as != current_user().partition("@")[0]:
+        sentences.append(f"processor {spec.name} runs as you in local runs, not as {spec.run_as}")
+    if spec.memory and not has_executor:
+        sentences.append(f"the `memory` of processor {spec.name} is not enforced in local runs")
+    limited = [f"processor {spec.name}"] if spec.rate else []
+    limited += [socket.name for socket in assignment.sockets if socket.spec.rate]
+    sentences += [f"the `rate` of {name} delays no calls in local runs" for name in limited]
+    return sentences

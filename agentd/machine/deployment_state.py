@@ -95,7 +95,7 @@ class DeploymentState:
     environment_version: Version | None = None
     building: Version | None = None
     rollout: str = ""
-    """The rollout whose canary is being built, or is in `canary`: see `canaries`."""
+    """The rollout whose canary is being built, or is in `canary`: see `follow_canary`."""
     canary: CanaryBuild | None = None
     retry_at: float = 0.0
     failures: int = 0

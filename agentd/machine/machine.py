@@ -13,8 +13,15 @@ from collections.abc import Callable, Iterator
 from functools import singledispatchmethod
 from math import inf
 
-from agentd.machine.canaries import follow_canary, record_build
-from agentd.machine.daemon_actions import Command, Exit, ReportAgent, ReportDeployment, ReportWorker
+from agentd.machine.daemon_actions import (
+    BuildCanary,
+    Command,
+    Exit,
+    OfferCanary,
+    ReportAgent,
+    ReportDeployment,
+    ReportWorker,
+)
 from agentd.machine.deployment_state import (
     DeploymentState,
     Timeouts,
@@ -212,7 +219,7 @@ class Machine:
     @_handle.register
     def _canary_build(self, event: CanaryBuild, now: float) -> None:
         if state := self.deployments.get(event.key):
-            record_build(state, event)
+            _record_canary_build(state, event)
 
     @_handle.register
     def _inputs_changed(self, event: BuildInputsChanged, now: float) -> None:
@@ -426,3 +433,25 @@ def _worker_status(worker: WorkerProcess | None) -> WorkerStatus:
     if worker.is_draining:
         return WorkerStatus.DRAINING
     return worker.report.status if worker.report else WorkerStatus.STARTING
+
+
+def follow_canary(state: DeploymentState) -> Iterator[Command]:
+    """Yield what a canary needs now: it is built beside the stable code, and offered once."""
+    assignment = state.assignment
+    worker = state.worker
+    if assignment is None or assignment.canary is None or state.must_stop:
+        state.rollout = ""
+        state.canary = None
+    elif state.rollout != assignment.canary.rollout:
+        state.rollout = assignment.canary.rollout
+        state.canary = None
+        yield BuildCanary(state.key, state.rollout, assignment.of_canary())
+    elif state.canary and worker and worker.pid and worker.offered_canary != state.rollout:
+        worker.offered_canary = state.rollout
+        yield OfferCanary(state.canary)
+
+
+def _record_canary_build(state: DeploymentState, build: CanaryBuild) -> None:
+    """Keep the result of a build, unless its rollout has ended."""
+    if build.rollout == state.rollout:
+        state.canary = build

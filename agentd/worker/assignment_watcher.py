@@ -19,9 +19,9 @@ from agentd.execution.worker_timeouts import current
 from agentd.host.hidden_gpus import hide_gpus
 from agentd.worker.agent_signs import AgentSigns
 from agentd.worker.backup_reports import BackupReporter
-from agentd.worker.provided_queues import provide
 from flowctl.broker.base import QueueSpec
-from flowctl.errors import FlowError, Unavailable
+from flowctl.errors import BrokerUnavailable, FlowError, Unavailable
+from flowctl.model.cluster.access import Role
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.cluster.reports import Confirmation
 from flowctl.model.networks.flow import Plug, Task
@@ -228,7 +228,7 @@ class AssignmentWatcher:
             names = {spec.name for spec in needed}
             if names == self._control.broker.depth(names).keys():
                 return False
-        if other := provide(self._control, needed):
+        if other := provide_queues(self._control, needed):
             log.warning(
                 "%s; the worker keeps its present queues until the scheduler replaces this one",
                 other,
@@ -289,3 +289,20 @@ def needed_queues(assignment: Assignment) -> list[QueueSpec]:
     sockets = (*assignment.sockets, *assignment.targets)
     specs = queues.specs_of(sockets, (*assignment.inbound, *assignment.outbound))
     return list({spec.name: spec for spec in specs}.values())
+
+
+def provide_queues(control: Control, specs: Sequence[QueueSpec]) -> str:
+    """Declare queues; return a message if one exists with other limits.
+
+    Accounts of agents may not declare queues: the scheduler does it.
+
+    Raises:
+        BrokerUnavailable: the scheduler has not declared one of them yet.
+    """
+    account = control.store.accounts.current()
+    if account is None or account.role is not Role.AGENT:
+        return queues.declare(control, specs)
+    names = {spec.name for spec in specs}
+    if missing := names - control.broker.depth(names).keys():
+        raise BrokerUnavailable(f"waiting until a scheduler declares queue {min(missing)}")
+    return ""

@@ -1,13 +1,18 @@
-"""Work that other threads hand to the worker's main thread."""
+"""How other threads and the agent reach the worker's main thread: with work, or a wake-up."""
 
 from __future__ import annotations
 
+import os
+import selectors
 from collections import deque
 from collections.abc import Callable
 from functools import partial
+from pathlib import Path
 from typing import ParamSpec, TypeVar
 
+from flowctl.process import wakeup
 from flowctl.process.turns import Turn
+from flowctl.system.waker import Waker
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -72,3 +77,40 @@ class Inbox:
         """Run the work that was posted so far; in the main thread."""
         for _ in range(len(self._posted)):
             self._posted.popleft()()
+
+
+class Wakeup:
+    """A `Waker` for threads of this process and a named pipe for the agent."""
+
+    def __init__(
+        self, selector: selectors.BaseSelector, pipe: str, on_wakeup: Callable[[], None]
+    ) -> None:
+        self._waker = Waker()
+        selector.register(self._waker, selectors.EVENT_READ, None)
+        self._on_wakeup = on_wakeup
+        self._pipe = wakeup.try_open_pipe(Path(pipe)) if pipe else -1
+        if self.is_connected:
+            selector.register(self._pipe, selectors.EVENT_READ, None)
+
+    @property
+    def is_connected(self) -> bool:
+        """Whether the agent can wake this worker."""
+        return self._pipe >= 0
+
+    def ring(self) -> None:
+        """Wake the worker's thread; may be called from any thread and from a signal handler."""
+        self._waker.wake()
+
+    def handle_events(self, number: int) -> None:
+        """Read pending wake-ups from one of the two."""
+        if number == self._pipe:
+            wakeup.drain(number)
+            self._on_wakeup()
+        else:
+            self._waker.drain()
+
+    def close(self) -> None:
+        """Close both; `ring` does nothing from now on."""
+        self._waker.close()
+        if self.is_connected:
+            os.close(self._pipe)

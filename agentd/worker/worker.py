@@ -21,9 +21,9 @@ from agentd.worker.call.joins import is_gathered
 from agentd.worker.call.streams import Stream
 from agentd.worker.commit.batches import CommitterCallbacks, commit_of, delay_commits, unrun_commits
 from agentd.worker.commit.committer import Committer
-from agentd.worker.commit.lingering import Lingering
 from agentd.worker.commit.long_calls import CLAIMED_AFTER, LongCalls
 from agentd.worker.commit.requests import CallRequest
+from agentd.worker.commit.work_queue import Lingering
 from agentd.worker.executors import executor_setup
 from agentd.worker.executors.batch_manager import BatchManager
 from agentd.worker.executors.executor import EndedCall, Executor, ExecutorCallbacks
@@ -32,7 +32,7 @@ from agentd.worker.executors.loaded_files import LoadedCode
 from agentd.worker.executors.paused_calls import withdraw_paused
 from agentd.worker.executors.sides import Sides
 from agentd.worker.idle_timer import IdleTimer, idle_tick
-from agentd.worker.inbox import Inbox
+from agentd.worker.inbox import Inbox, Wakeup
 from agentd.worker.intake.admission import Admission, Decisions
 from agentd.worker.intake.consumer import CALLS, GATHERS, MAX_GATHERED, Consumer, Tag
 from agentd.worker.intake.handover import Handover
@@ -47,7 +47,6 @@ from agentd.worker.intake.triage import Key, Triage, key_of
 from agentd.worker.shutdown import Shutdown
 from agentd.worker.status_report import StatusReporter, is_paused, snapshot
 from agentd.worker.value_transfers import ValueTransfers
-from agentd.worker.wakeup import Wakeup
 from flowctl import __version__
 from flowctl.broker.base import Broken, Delivery
 from flowctl.model.calls.held_calls import TakenCall

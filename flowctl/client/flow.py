@@ -12,11 +12,11 @@ from typing import TYPE_CHECKING, Literal, Self
 
 from flowctl.client import local
 from flowctl.client import rollouts as rollout_handles
-from flowctl.client.durations import Duration, delay_seconds, timeout_seconds
 from flowctl.client.handles import Handle, recorded_call
 from flowctl.client.patterns import Pattern
 from flowctl.client.session import ClientSession
 from flowctl.client.sockets import Processor, Socket
+from flowctl.client.values import Duration, delay_seconds, timeout_seconds
 from flowctl.clock import within
 from flowctl.config.cluster_use import note_use
 from flowctl.config.settings import load

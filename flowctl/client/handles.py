@@ -12,10 +12,9 @@ from datetime import datetime
 from functools import partial
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from flowctl.client.durations import Duration, timeout_seconds
 from flowctl.client.session import ClientSession
 from flowctl.client.threads import in_thread
-from flowctl.client.values import value_of
+from flowctl.client.values import Duration, timeout_seconds, value_of
 from flowctl.clock import within
 from flowctl.errors import InvalidInput, Malformed, NotFound, Refused, TimedOut, Unavailable
 from flowctl.model.addresses import address_of

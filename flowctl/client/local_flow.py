@@ -16,13 +16,21 @@ from typing import Any, Self, TypeVar
 from msgspec.structs import replace
 
 from flowctl.client.compositions import app_of, canvas_of
-from flowctl.client.durations import Duration, delay_seconds, options_of, timeout_seconds
 from flowctl.client.handles import Approval, Handle, Trace, approvals_of, recorded_call
 from flowctl.client.local import read_one
 from flowctl.client.local_warnings import warn_once, warn_test
 from flowctl.client.session import ClientSession
 from flowctl.client.tasks import converters_of
-from flowctl.client.values import arguments, payload, payload_of, value_of
+from flowctl.client.values import (
+    Duration,
+    arguments,
+    delay_seconds,
+    options_of,
+    payload,
+    payload_of,
+    timeout_seconds,
+    value_of,
+)
 from flowctl.config import cluster_use
 from flowctl.errors import CallFailed, InvalidInput, Refused, TimedOut
 from flowctl.model.addresses import address_of, split_name

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from flowctl.client.durations import Duration, timeout_seconds
 from flowctl.client.session import ClientSession
+from flowctl.client.values import Duration, timeout_seconds
 from flowctl.model.cluster.evidence import Sides
 from flowctl.model.cluster.rollouts import Rollout, RolloutState
 from flowctl.planning import rollout_reports

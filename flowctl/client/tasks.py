@@ -7,11 +7,10 @@ from collections.abc import Sequence
 from functools import partial
 from typing import Any
 
-from flowctl.client.durations import options_of, timeout_seconds
 from flowctl.client.handles import Handle, recorded_call
 from flowctl.client.session import ClientSession
 from flowctl.client.threads import in_thread
-from flowctl.client.values import payload, payload_of
+from flowctl.client.values import options_of, payload, payload_of, timeout_seconds
 from flowctl.clock import within
 from flowctl.config.settings import load
 from flowctl.errors import NotFound

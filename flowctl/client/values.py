@@ -1,22 +1,26 @@
-"""Python values as the bodies of messages, and the bodies of results as Python values.
+"""Converts the values and durations that callers give, and the results that they get.
 
 None, booleans, numbers, text, lists and dictionaries with text as keys are sent as JSON; a tuple
 becomes a list. Bytes, files, arrays and tables are sent in their own formats, also as parts
 of a value. Values that JSON would change are refused.
+
+A duration is seconds, text, a `timedelta`, or the `datetime` of its end.
 """
 
 from __future__ import annotations
 
 import json
 from collections.abc import Iterable, Iterator
-from typing import Any
+from datetime import datetime, timedelta
+from typing import Any, overload
 
 from flowctl.errors import InvalidInput, Malformed
 from flowctl.model.calls.inputs import ARGUMENTS
-from flowctl.model.calls.messages import ObjectPayload, Payload
+from flowctl.model.calls.messages import ObjectPayload, Payload, SendOptions
 from flowctl.model.calls.values import BYTES, JSON, Value
 from flowctl.portable.formats.references import MARK
 from flowctl.portable.formats.unset_marks import without_marks
+from flowctl.portable.tasks.durations import to_delay, to_seconds
 from flowctl.portable.tasks.sending import Request
 from flowctl.services.calls import json_text
 from flowctl.services.control import Control
@@ -24,6 +28,9 @@ from flowctl.services.values import payloads
 
 _REMEDY = "send JSON values, bytes, files, numpy arrays, or pandas, polars or Arrow tables"
 _encode = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":")).encode
+Duration = float | str | timedelta | datetime
+"""Text is as in recipes, such as `1h30m`. A `datetime` without a time zone is local time."""
+INSTANT = 1e-6
 
 
 def payload(value: object, argument: str = "") -> Payload:
@@ -149,3 +156,47 @@ def value_of(result: Value, control: Control | None = None, *, keeps_marks: bool
                 "the result is nested too deeply for Python", remedy="read it with flowctl result"
             ) from error
     return body.decode(errors="replace") if content_type.startswith("text/") else body
+
+
+@overload
+def timeout_seconds(timeout: Duration) -> float: ...
+@overload
+def timeout_seconds(timeout: None) -> None: ...
+def timeout_seconds(timeout: Duration | None) -> float | None:
+    """Return the seconds of a time limit.
+
+    A past time is not 0, which some methods take for no limit.
+
+    >>> timeout_seconds(timedelta(minutes=1)), timeout_seconds(2), timeout_seconds(None)
+    (60.0, 2.0, None)
+
+    Raises:
+        InvalidInput: it is no duration.
+    """
+    if timeout is None:
+        return None
+    try:
+        seconds = to_seconds(timeout, "timeout")
+    except ValueError as error:
+        raise InvalidInput(str(error)) from error
+    return max(seconds, INSTANT) if isinstance(timeout, datetime) else seconds
+
+
+def options_of(request: Request) -> SendOptions:
+    """Return the options for the call of a task; raises `InvalidInput`."""
+    options = SendOptions(
+        key=request.key, delay=delay_seconds(request.delay), is_checked=True, tags=request.tags
+    )
+    return options.with_urgency(request.priority, request.expires)
+
+
+def delay_seconds(delay: Duration) -> float:
+    """Return the seconds of a delay; 0 for a past time.
+
+    Raises:
+        InvalidInput: it is no duration, negative, or longer than 100 years.
+    """
+    try:
+        return to_delay(delay)
+    except ValueError as error:
+        raise InvalidInput(str(error)) from error

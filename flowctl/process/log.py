@@ -1,4 +1,7 @@
-"""Logging of the daemons to stderr: by default text on a terminal, and JSON lines otherwise."""
+"""Logging of the daemons to stderr, and the rotation of the file to which it is redirected.
+
+The default format is text on a terminal, and JSON lines otherwise.
+"""
 
 from __future__ import annotations
 
@@ -8,18 +11,21 @@ import os
 import signal
 import sys
 from collections.abc import Callable
+from contextlib import suppress
 from datetime import UTC, datetime
 from pathlib import Path
+from stat import S_IMODE
 from typing import Any
 
 from flowctl.errors import FlowError
-from flowctl.process.log_files import LogFile, file_of_stderr
 from flowctl.text.formatting import harmless
 
 _PLAIN = set(vars(logging.makeLogRecord({}))) | {"message", "asctime", "taskName"}
 _PRIORITIES = ((logging.CRITICAL, 2), (logging.ERROR, 3), (logging.WARNING, 4), (logging.INFO, 6))
 """The lowest level of each priority of syslog; everything below is 7."""
 _QUIET = ("pika", "apscheduler", "paramiko", "urllib3", "peewee", "uvicorn")
+MAX_LOG_SIZE = 8_000_000
+"""Bytes from which a log is renamed to `NAME.1`, which replaces the one before."""
 
 
 class JsonFormatter(logging.Formatter):
@@ -131,3 +137,48 @@ def reload_on_hangup(read_level: Callable[[], str]) -> None:
             logging.getLogger(__name__).warning("keeping the log level: %s", error)
 
     signal.signal(signal.SIGHUP, reload)
+
+
+class LogFile:
+    """The file to which some descriptors of this process append."""
+
+    def __init__(self, path: Path, descriptors: list[int]) -> None:
+        self._path = path
+        self._descriptors = descriptors
+        self._opened = os.fstat(descriptors[0])
+
+    def follow(self) -> None:
+        """Let the descriptors write to the file that has the name now; rotate it if too large."""
+        with suppress(OSError):
+            present = self._path.stat()
+            if os.path.samestat(present, self._opened) and present.st_size <= MAX_LOG_SIZE:
+                return
+        try:
+            self._open_again()
+        except OSError:  # such as a new file of another user; the old one must still not grow
+            with suppress(OSError):
+                if os.fstat(self._descriptors[0]).st_size > MAX_LOG_SIZE:
+                    os.ftruncate(self._descriptors[0], 0)
+
+    def _open_again(self) -> None:
+        with suppress(FileNotFoundError):
+            if self._path.stat().st_size > MAX_LOG_SIZE:
+                self._path.replace(f"{self._path}.1")
+        self._path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
+        flags = os.O_WRONLY | os.O_CREAT | os.O_APPEND
+        opened = os.open(self._path, flags, S_IMODE(self._opened.st_mode))
+        try:
+            for descriptor in self._descriptors:
+                os.dup2(opened, descriptor, inheritable=os.get_inheritable(descriptor))
+            self._opened = os.fstat(opened)
+        finally:
+            os.close(opened)
+
+
+def file_of_stderr(folder: Path) -> LogFile | None:
+    """Return the file in this folder to which stderr, and perhaps stdout, is redirected."""
+    with suppress(OSError):
+        path = Path("/proc/self/fd/2").readlink()
+        if path.is_relative_to(folder.resolve()) and path.is_file():
+            return LogFile(path, [2, 1] if os.path.sameopenfile(1, 2) else [2])
+    return None

@@ -15,9 +15,9 @@ from functools import cached_property
 from typing import Any
 
 import msgspec
+from msgspec import structs
 
 from agentd.worker.call.collected_sends import NONE_COLLECTED, Collected, reason_for_drop
-from agentd.worker.call.failure_hints import with_hint
 from agentd.worker.call.retries import next_attempt
 from agentd.worker.call.sent_calls import (
     NoTarget,
@@ -467,7 +467,7 @@ def _route_failure(
 ) -> Finished:
     failure = outcome.failure
     assert failure is not None
-    failure = with_hint(failure, message, route.socket)
+    failure = _with_hint(failure, message, route.socket)
     failure = failure_document(failure, message, route.socket.name, route.worker, outcome.input)
     tickets = _unfinished_tickets(route, message, outcome)
     plugs = [plug for plug in route.outbound if plug.spec.kind is PlugKind.ERROR]
@@ -634,3 +634,15 @@ def call_event(call: Call, action: str, note: str, at: datetime) -> Event:
 
 def _summary(failure: Failure | None) -> str:
     return f"{failure.type}: {failure.message}" if failure else ""
+
+
+def _with_hint(failure: Failure, message: Message, socket: Socket) -> Failure:
+    """Return a failure that explains why `context.due_at` is None, if that has caused it."""
+    if message.due or "NoneType" not in failure.message or "due_at" not in failure.traceback:
+        return failure
+    hint = "context.due_at is None, because no schedule started this run"
+    if hint in failure.message:  # that of a step
+        return failure
+    if socket.spec.schedule:
+        hint += f"; use flowctl schedule fire {socket.name}"
+    return structs.replace(failure, message=f"{failure.message} ({hint})")

@@ -14,15 +14,24 @@ import msgspec
 
 from agentd.runtime.wire import AT_ONCE
 from agentd.worker.call.active_call import ActiveCall
-from agentd.worker.call.sent_calls import NoTarget, Send, Sends, target_of
-from agentd.worker.commit.celery_requests import remote_control
-from agentd.worker.commit.early_sends import commit_sends
+from agentd.worker.call.django_entries import input_entries
+from agentd.worker.call.sent_calls import (
+    NoTarget,
+    Send,
+    Sends,
+    further_calls,
+    sent_calls,
+    target_of,
+)
+from agentd.worker.call.tags import sent_tags
+from agentd.worker.commit.recording import record_tags
 from flowctl import decoding
-from flowctl.errors import Denied, FlowError, Refused, Unavailable
+from flowctl.errors import Denied, FlowError, Refused, StateDenied, Unavailable
 from flowctl.model.addresses import queue_prefix
+from flowctl.model.calls.commits import Finished
 from flowctl.model.calls.inputs import ARGUMENTS, as_json
 from flowctl.model.calls.messages import Outgoing
-from flowctl.model.calls.values import Value
+from flowctl.model.calls.values import Value, check_size
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.ids import CallId
 from flowctl.portable.celery.entries import Entry
@@ -195,7 +204,7 @@ def _check(_serving: Serving, request: CallRequest) -> str:
 
 def _send(serving: Serving, request: CallRequest) -> None:
     sends = decoding.convert(request.head, Sends)
-    serving.publish(commit_sends(serving.control, serving.assignment, request.call, sends))
+    serving.publish(_commit_sends(serving.control, serving.assignment, request.call, sends))
 
 
 def _send_at_once(serving: Serving, request: CallRequest) -> None:
@@ -204,7 +213,7 @@ def _send_at_once(serving: Serving, request: CallRequest) -> None:
     running = request.running
     calls = (running.members or [running]) if running else ()
     parent = next((call for call in calls if call.message.id == parent_id), None)
-    serving.publish(commit_sends(serving.control, serving.assignment, parent, sends))
+    serving.publish(_commit_sends(serving.control, serving.assignment, parent, sends))
 
 
 _HANDLERS: dict[str, Callable[[Serving, CallRequest], object]] = {
@@ -217,5 +226,53 @@ _HANDLERS: dict[str, Callable[[Serving, CallRequest], object]] = {
     "check": _check,
     "send": _send,
     AT_ONCE: _send_at_once,
-    "control": lambda serving, request: remote_control(serving.control, request.call, request.head),
+    "control": lambda serving, request: _celery_control(
+        serving.control, request.call, request.head
+    ),
 }
+
+
+def _commit_sends(
+    control: Control, assignment: Assignment, call: ActiveCall | None, sends: Sends
+) -> list[Outgoing]:
+    """Record what a running call, or code outside of all calls, has sent.
+
+    Return the messages from the outbox.
+    """
+    network = assignment.processor.network
+    now = control.clock.now()
+    parent = call.message if call else None
+    sent = sent_calls(parent, sends, network, assignment.queues, now, names=assignment.names)
+    if not sent:
+        return []
+    for _, outgoing in sent:
+        check_size(outgoing.message)
+    records = tuple(record for record, _ in sent)
+    sender = Finished(
+        call=call.running_record(now) if call else records[0],
+        sent=records,
+        outgoing=tuple(outgoing for _, outgoing in sent),
+        may_repeat=any(send.task_id for send in sends),
+        further_calls=further_calls(sends, sent, network),
+        record=False,
+    )
+    record_tags(control, sent_tags(sender))
+    if inputs := input_entries(sender, sends):
+        control.store.traffic.entries.write(network, inputs)
+    return control.store.traffic.outbox.add_sent(sender)
+
+
+def _celery_control(control: Control, call: ActiveCall, head: Any) -> object:
+    """Return the replies to a command of Celery's `app.control`, for the call's network only."""
+    from flowctl.services.calls import celery_control  # few tasks need it
+
+    def revoke(call_id: CallId, interrupts: bool) -> None:
+        control.store.traffic.cancels.revoke(call_id, interrupts, call.route.network)
+
+    command = decoding.convert(head, dict[str, Any])
+    try:
+        return celery_control.answer(control, call.route.network, command, revoke)
+    except StateDenied as error:  # it is no outage
+        raise Refused(
+            f"the account of this agent may not {command['method']}; do it outside of a task"
+        ) from error

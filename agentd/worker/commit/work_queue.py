@@ -1,21 +1,25 @@
-"""The work that waits for the committer's thread, which takes it in rounds.
+"""The work that waits for the committer's thread, and how long it waits.
 
-Work has one of three urgencies. A *job* is done at once. An *outcome* may wait for others to share
-its commit. A *sent message* stays in the outbox until a commit can delete it without a separate
-transaction.
+The thread takes work in rounds. Work has one of three urgencies. A *job* is done at once. An
+*outcome* may linger, to share its commit and its acknowledgement with others. A *sent message*
+stays in the outbox until a commit can delete it without a separate transaction.
 """
 
 from __future__ import annotations
 
 import threading
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence, Sized
 from math import inf
 from operator import attrgetter
 from typing import Any, NamedTuple, TypeVar
 
 from agentd.worker.commit.batches import Commit
+from agentd.worker.intake.admission import Admission
+from agentd.worker.intake.consumer import Consumer
+from agentd.worker.intake.partition_demand import MAX_LINGER
 from flowctl.clock import Clock
 from flowctl.model.calls.messages import Outgoing
+from flowctl.system.backoff import Backoff
 
 T = TypeVar("T")
 Handler = Callable[[list[T]], object]
@@ -33,6 +37,12 @@ MARK_SENT_INTERVAL = 1.0
 
 After a crash, the scheduler resends them.
 """
+STEADY_LINGER = 0.08
+"""Seconds for which the first outcome of a group waits under steady load."""
+MAX_GAP = STEADY_LINGER / 2
+"""Seconds without an outcome after which the load is not steady."""
+PAUSES = Backoff(0.1, 10.0, factor=4.0)
+"""Seconds without a group after groups that have waited in vain."""
 
 
 class Round(NamedTuple):
@@ -142,3 +152,74 @@ class WorkQueue:
 
 def _input_bytes(outcomes: Sequence[Commit]) -> int:
     return sum(map(len, map(_recorded_input, outcomes))) if len(outcomes) > 1 else 0
+
+
+class Lingering:
+    """Decides how long outcomes wait for others; used by the thread that has the worker's turn.
+
+    A commit and an acknowledgement cost more cpu time than the rest of a short call. While all
+    executors are busy, their manager knows when the next outcomes come. Under steady load, calls
+    arrive one at a time, so the recent past decides.
+    """
+
+    def __init__(
+        self, admission: Admission, consumer: Consumer, in_flight: Sized, clock: Clock
+    ) -> None:
+        self._admission = admission
+        self._consumer = consumer
+        self._in_flight = in_flight
+        self._clock = clock
+        self._steady_load = SteadyLoad()
+
+    def seconds(self, commits: Sequence[Commit], while_busy: float) -> float:
+        """Return how long outcomes may wait; `while_busy` is the executor manager's answer."""
+        if self._admission.has_partitions:
+            return min(while_busy, MAX_LINGER)
+        if while_busy or not all(map(_is_final, commits)):
+            return while_busy
+        seconds = self._steady_load.linger(self._clock.monotonic())
+        return seconds if len(self._in_flight) <= self._consumer.room_for_ended() else 0.0
+
+
+class SteadyLoad:
+    """Groups outcomes that follow each other closely. Pure.
+
+    A sender may poll the record of its call before it sends the next one. The worker sees only that
+    no further outcomes come while one waits, and then forms no group for a while.
+    """
+
+    def __init__(self) -> None:
+        self._last_end = -inf
+        self._group_due: float | None = None
+        self._failures = 0
+        self._paused_until = -inf
+
+    def linger(self, now: float) -> float:
+        """Return how long an outcome of this moment may wait for others."""
+        previous = self._last_end
+        self._last_end = now
+        if self._group_due is not None:
+            if now < self._group_due:
+                return STEADY_LINGER  # the commit is due earlier, with the first outcome
+            self._end_group(now, was_in_vain=self._group_due - previous > MAX_GAP)
+        if now - previous > MAX_GAP or now < self._paused_until:
+            return 0.0
+        self._group_due = now + STEADY_LINGER
+        return STEADY_LINGER
+
+    def _end_group(self, now: float, *, was_in_vain: bool) -> None:
+        self._group_due = None
+        if was_in_vain:
+            self._failures += 1
+            self._paused_until = now + PAUSES.delay(self._failures)
+        else:
+            self._failures = 0
+
+
+def _is_final(commit: Commit) -> bool:
+    """Return whether nothing is known to wait for a commit: no sender, call or place in a lane."""
+    call = commit.item
+    finished = commit.finished
+    if call.is_awaited or call.stream or call.route.has_lane:
+        return False
+    return not (finished.outgoing or finished.launch or finished.chord_call)

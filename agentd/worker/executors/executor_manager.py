@@ -16,14 +16,15 @@ from typing import Any
 from agentd.execution.frames import Frame, Kind
 from agentd.execution.launch import reap_orphans
 from agentd.worker.call.active_call import ActiveCall, CallState
+from agentd.worker.call.routing import CallEnd
 from agentd.worker.commit.batches import Commit
 from agentd.worker.commit.requests import request_of
-from agentd.worker.executors.ended_calls import EndedCalls
 from agentd.worker.executors.executor import EndedCall, Executor, ExecutorCallbacks, MakeOutcome
 from agentd.worker.executors.outcomes import cut_short, from_cancellation
 from agentd.worker.executors.pool import START_LIMIT, Pool
 from agentd.worker.executors.process import ExecutorProcess, Phase
 from agentd.worker.intake.prefetch import (
+    AHEAD_SECONDS,
     LONG,
     SHARED_HELD,
     MeanDuration,
@@ -45,6 +46,11 @@ _LOADING = frozenset({Kind.READY, Kind.BROKEN})
 _REQUEST = Kind.REQUEST
 _is_awaited = attrgetter("item.is_awaited")
 _sends = attrgetter("finished.outgoing")
+MAX_COLLECTED = 16
+COLLECT_SECONDS = 0.03
+"""Maximum seconds that an outcome is kept in `EndedCalls`."""
+
+Ended = Sequence[tuple[ActiveCall, CallEnd]]
 
 
 class ExecutorManager:
@@ -381,3 +387,42 @@ class ExecutorManager:
 def _reason(head: dict[str, Any]) -> str:
     trace = str(head.get("traceback") or "").strip()
     return f"{head.get('type')}: {head.get('message')}" + (f"\n{trace}" if trace else "")
+
+
+class EndedCalls:
+    """Collects outcomes that nothing waits for, so that the worker processes several at once.
+
+    After a call of some milliseconds, the worker's code is no longer in the caches of the cpu: to
+    process one outcome takes nearly as long as to process ten.
+    """
+
+    def __init__(self) -> None:
+        self._ended: list[tuple[ActiveCall, CallEnd]] = []
+        self.due = inf
+        """When `give` must be called."""
+        self.waited = 0.0
+        """During `give`: seconds for which the oldest outcome was kept."""
+
+    def add(self, ended: Ended, now: float) -> bool:
+        """Add outcomes; return whether all may wait for further ones."""
+        if not self._ended:
+            self.due = now + COLLECT_SECONDS
+        self._ended += ended
+        if len(self._ended) >= MAX_COLLECTED:
+            return False
+        for call, outcome in ended:
+            if call.is_awaited or call.route.outbound or outcome.failure:
+                return False
+            # The next outcome would come too late, or the pace of the calls has changed.
+            if now + outcome.duration >= self.due or outcome.duration > AHEAD_SECONDS:
+                return False
+        return True
+
+    def give(self, report: Callable[[Ended], None], now: float) -> None:
+        """Remove the outcomes and report them, if there are any."""
+        if ended := self._ended:
+            self.waited = now - (self.due - COLLECT_SECONDS)
+            self._ended = []
+            self.due = inf
+            report(ended)
+            self.waited = 0.0

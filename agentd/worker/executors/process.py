@@ -1,4 +1,4 @@
-"""The process of an executor, with its socket and its output pipes."""
+"""The process of an executor, with its socket, its output pipes and its pipe of permits."""
 
 from __future__ import annotations
 
@@ -19,7 +19,6 @@ from agentd.host.gpu_assignments import AssignedGpus
 from agentd.worker.call.masking import NO_SECRETS, Mask, MaskedStream
 from agentd.worker.executors.memory import MemoryMonitor
 from agentd.worker.executors.outcomes import log_idle_output
-from agentd.worker.executors.permits import Permits
 
 _CHUNK = 256 * 1024
 _RECEIVED = memoryview(bytearray(_CHUNK))
@@ -27,6 +26,9 @@ _RECEIVED = memoryview(bytearray(_CHUNK))
 
 Launch = Callable[[int], Launched | ContainedExecutor]
 """Starts the process of an executor, given the descriptor of its permits."""
+RUN = b"R"
+DROP = b"D"
+_MOST_PERMITS = 65536
 
 
 class ProcessOptions(NamedTuple):
@@ -190,3 +192,50 @@ def _poller(*pipes: int) -> select.poll:
         os.set_blocking(pipe, False)
         poller.register(pipe, select.POLLIN)
     return poller
+
+
+class Permits:
+    """Lets the worker recall queued calls, which start or are dropped in the order of frames.
+
+    A pipe holds one byte for each call that was sent. The kernel gives each byte to one reader: to
+    the executor, which then starts the call, or to the worker, which then knows that the call has
+    not started and never will. The frames of recalled calls are still in the socket, so a byte of
+    another kind is written for each, which makes the executor drop it.
+    """
+
+    def __init__(self) -> None:
+        self.theirs, self._write = os.pipe()
+        # A separate file description: the executor must not inherit O_NONBLOCK.
+        place = f"/proc/self/fd/{self.theirs}"
+        how = os.O_RDONLY | os.O_NONBLOCK | os.O_CLOEXEC
+        try:
+            self._read = os.open(place, how)
+        except OSError:  # no descriptors
+            os.close(self.theirs)
+            os.close(self._write)
+            raise
+        os.set_blocking(self._write, False)
+
+    def hand_over(self) -> None:
+        """Close the executor's end after it was inherited."""
+        os.close(self.theirs)
+
+    def give(self, count: int) -> None:
+        """Allow the executor to start `count` more calls."""
+        os.write(self._write, RUN * count)
+
+    def take_back(self, most: int) -> int:
+        """Take back the permits of up to `most` last calls and return how many."""
+        try:
+            left = os.read(self._read, _MOST_PERMITS)
+        except BlockingIOError:
+            return 0
+        taken = min(left.count(RUN), most)
+        # Permits match frames by order, so those of the last calls must be replaced.
+        os.write(self._write, DROP.join(left.rsplit(RUN, taken)))
+        return taken
+
+    def close(self) -> None:
+        """Close the pipe."""
+        os.close(self._read)
+        os.close(self._write)

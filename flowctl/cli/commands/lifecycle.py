@@ -1,11 +1,11 @@
 """`start`, `stop`, `pause`, `resume`, `restart` and `scale` for processors, `kill` for workers.
 
-Whole networks are in `networks`, and single sockets in `socket_pauses`.
+`pause` and `resume` also take single sockets. Whole networks are in `networks`.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from typing import Annotated
 
@@ -13,14 +13,13 @@ import typer
 
 from flowctl.cli.commands.agents import request_agents
 from flowctl.cli.commands.networks import request_networks
-from flowctl.cli.commands.socket_pauses import request_socket, socket_address, wait_for_sockets
 from flowctl.cli.frame.batch import existing_names, for_each
 from flowctl.cli.frame.completion import complete_pausable, complete_processor, complete_worker
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import print_message, show_done
 from flowctl.cli.frame.parameters import Interrupt, Processors, Timeout, Wait, Yes
 from flowctl.cli.frame.session import Session, session_of
-from flowctl.errors import InvalidInput
+from flowctl.errors import InvalidInput, NotFound
 from flowctl.model.cluster.fleet import Worker
 from flowctl.model.networks.flow import Processor, Socket
 from flowctl.planning import socket_state
@@ -28,8 +27,10 @@ from flowctl.recipe.syntax.times import seconds
 from flowctl.render.basics.kinds import address, is_kind, kind_of
 from flowctl.render.basics.table import builtin
 from flowctl.services import operations
-from flowctl.services.cluster import fleet, health, locks, running_calls
+from flowctl.services.cluster import fleet, health, locks, processors, running_calls, socket_pauses
 from flowctl.services.control import Control
+from flowctl.services.networks import networks, sockets
+from flowctl.services.object_names import split
 from flowctl.text.formatting import first_of
 
 Done = Callable[[Processor, str], str]
@@ -45,6 +46,7 @@ _Pausable = Annotated[
 ]
 _PAUSING = ("pause", "resume")
 """The operations that also apply to single sockets."""
+_SOCKET_KINDS = ("socket", "sockets", "task", "tasks")
 
 
 def _resume_message(processor: Processor, now: str) -> str:
@@ -249,8 +251,8 @@ def _act(
         since = health.before(control) if wait else health.NOTHING_BEFORE
 
         def change(name: str) -> None:
-            if verb in _PAUSING and (socket := socket_address(control, verb, _bare(name))):
-                sockets.append(request_socket(session, control, verb, socket))
+            if verb in _PAUSING and (socket := _socket_address(control, verb, _bare(name))):
+                sockets.append(_request_socket(session, control, verb, socket))
                 return
             run = partial(operation.run, control, _bare(name), amounts.get(name, ""))
             processor: Processor = (
@@ -274,7 +276,7 @@ def _act(
             if wait and changed:
                 _wait(session, control, changed, since, limit)
             if wait and sockets:
-                wait_for_sockets(session, control, sockets, limit)
+                _wait_for_sockets(session, control, sockets, limit)
 
 
 def _without_kind(verb: str, names: list[str]) -> list[str]:
@@ -318,3 +320,55 @@ def _bare(name: str) -> str:
     """Return the address of a processor without a leading kind."""
     head, slash, rest = name.partition("/")
     return rest if slash and head in ("processor", "processors", "proc", "procs") else name
+
+
+def _socket_address(control: Control, verb: str, word: str) -> str:
+    """Return the address of the socket that a word names; empty if it may name a processor.
+
+    Raises:
+        NotFound: it is the name of a task without its processor, or the name that Celery has for
+            one.
+    """
+    head, slash, rest = word.partition("/")
+    # `tasks/price` is a processor of the network `tasks`.
+    if (
+        slash
+        and head in _SOCKET_KINDS
+        and head not in [record.name for record in networks.list_networks(control)]
+    ):
+        return rest
+    try:
+        (sockets.find if "." in word else processors.find)(control, word)
+    except NotFound as error:
+        network, name = split(control, word)
+        if meant := [
+            socket.address
+            for socket in sockets.list_sockets(control, network)
+            if name in (socket.spec.name, socket.spec.task)
+        ]:
+            remedy = f"for the task: flowctl {verb} {' '.join(meant)}"
+            raise NotFound(error.kind, name, remedy=remedy) from error
+    return word if "." in word else ""
+
+
+def _request_socket(session: Session, control: Control, verb: str, address: str) -> Socket:
+    """Pause or resume a socket, and print its state."""
+    socket: Socket = operations.find(verb, "socket").run(control, address, "")
+    document = builtin(sockets.as_shown(control, socket))
+    show_done(
+        session.flags, "socket", socket.name, socket_pauses.describe(control, socket), document
+    )
+    return socket
+
+
+def _wait_for_sockets(
+    session: Session, control: Control, changed: Sequence[Socket], limit: float
+) -> None:
+    """Wait until the workers of these sockets have read the change."""
+    outcome = socket_pauses.await_workers(
+        control,
+        changed,
+        limit,
+        lambda sentence: print_message(session.flags, f"waiting: {sentence}"),
+    )
+    print_message(session.flags, outcome)

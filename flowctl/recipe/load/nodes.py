@@ -1,11 +1,13 @@
-"""Routers, gates, approvals, data and schemas in recipes: reading and validation."""
+"""Routers, gates, approvals, webhooks, data and schemas in recipes: reading and validation."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+import re
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Any
 
 from flowctl.model.addresses import processor_of, socket_name
+from flowctl.model.calls import field_paths
 from flowctl.model.declarations import declared_fields
 from flowctl.model.networks.flow import (
     PlugKind,
@@ -14,6 +16,7 @@ from flowctl.model.networks.flow import (
     SocketSpec,
     Source,
     SourceKind,
+    Track,
 )
 from flowctl.model.networks.nodes import (
     CANVASES,
@@ -25,8 +28,8 @@ from flowctl.model.networks.nodes import (
     ProcessorType,
 )
 from flowctl.model.networks.waiting_cycles import waiting_cycle
+from flowctl.model.networks.webhooks import Scheme, Webhook
 from flowctl.recipe.load.canvases import check_canvases
-from flowctl.recipe.load.webhooks import check_webhook
 from flowctl.recipe.syntax.diagnostics import Notes
 from flowctl.recipe.syntax.json_schema import schema_problem
 
@@ -51,6 +54,8 @@ _OF_APPROVALS = frozenset(
 )
 INLINE = tuple(kind.value for kind in InlineKind)
 """The keys of a socket that contain an object or its URL."""
+_HEADER = r"[A-Za-z0-9][A-Za-z0-9_-]*"
+_CREDENTIALS = r"auth|cookie|token|secret|signature|hmac|password|credential|jwt|(api|access).?key"
 
 
 def no_source(processor: str) -> Source:
@@ -93,7 +98,7 @@ def check_nodes(processors: Sequence[ProcessorSpec], placed: Placed, notes: Note
         for socket in processor.sockets:
             path = f"processors.{processor.name}.sockets.{socket.name}"
             _check_socket(path, processor, socket, notes)
-            check_webhook(path, processor, socket, notes)
+            _check_webhook(path, processor, socket, notes)
     for path, plug in placed:
         check_ends(path, plug, known, notes)
     streams = {
@@ -272,3 +277,54 @@ def _check_inbound(path: str, plug: PlugSpec, target: ProcessorSpec, notes: Note
         key = "argument" if plug.argument else "gather"
         message = f"{plug.target} waits for all its plugs and gets their values by position"
         notes.add(f"{path}.{key}", message, f"remove `{key}`, or `wait: all` there")
+
+
+def _check_webhook(path: str, owner: ProcessorSpec, socket: SocketSpec, notes: Notes) -> None:
+    """Report keys of a webhook that would have no effect, or would store credentials."""
+    if (webhook := socket.webhook) is None or notes.has(path := f"{path}.webhook"):
+        return
+    for key, message, remedy in (*_unused_webhook_keys(webhook), *_invalid_webhook_names(webhook)):
+        notes.add(f"{path}.{key}", message, remedy)
+    if socket.wait_all:
+        remedy = "put the webhook on another socket, and plug that into this one"
+        notes.add(path, "a socket that waits for all plugs takes no deliveries", remedy)
+    if owner.track is not Track.ALL and (webhook.secrets() or webhook.delivery_id):
+        message = (
+            f"repeats are recognized by their records, but {owner.name} has track: {owner.track}"
+        )
+        notes.add(path, message, "write `track: all`")
+
+
+def _unused_webhook_keys(webhook: Webhook) -> Iterator[tuple[str, str, str]]:
+    has_tolerance = webhook.tolerance != Webhook().tolerance
+    if webhook.signature is Scheme.NONE:
+        signature_keys = ["secret", "previous_secret"]
+        if has_tolerance:
+            signature_keys.append("tolerance")
+        for key in signature_keys:
+            if getattr(webhook, key):
+                remedy = "add signature: github, stripe, slack or standard"
+                yield key, f'"{key}" requires a signature', remedy
+    if webhook.signature is Scheme.GITHUB and has_tolerance:
+        yield "tolerance", "the signatures of GitHub contain no time", "remove it"
+
+
+def _invalid_webhook_names(webhook: Webhook) -> Iterator[tuple[str, str, str]]:
+    source = webhook.delivery_id
+    if source.startswith("."):
+        try:
+            field_paths.parse(source)
+        except ValueError as error:
+            yield "delivery_id", str(error), ""
+    elif source and not re.fullmatch(_HEADER, source):
+        remedy = "a path into the body begins with a dot: .event.id"
+        yield "delivery_id", f"invalid name of a header {source!r}", remedy
+    for name in webhook.headers:
+        if not re.fullmatch(_HEADER, name):
+            yield (
+                "headers",
+                f"invalid name of a header {name!r}",
+                "write one such as X-GitHub-Event",
+            )
+        elif re.search(_CREDENTIALS, name, re.IGNORECASE):
+            yield "headers", f"{name} is a credential, and inputs are recorded", "remove it"

@@ -13,6 +13,7 @@ from typing import Any
 
 import yaml
 from msgspec import structs
+from msgspec.structs import replace
 
 from flowctl.errors import NotText, Problem, RecipeError
 from flowctl.model.addresses import socket_name
@@ -24,7 +25,6 @@ from flowctl.recipe.load.embedding import Networks, check_crossings, expand_netw
 from flowctl.recipe.load.read import plain_value
 from flowctl.recipe.load.read import read as read_by
 from flowctl.recipe.load.tasks import Read
-from flowctl.recipe.load.variables import with_variables
 from flowctl.recipe.syntax.diagnostics import Notes
 from flowctl.recipe.syntax.document import (
     KeyValue,
@@ -64,6 +64,9 @@ TOO_DEEP = f"nested more than {DEEPEST} levels deep"
 _SPACE = "type a plain space, or put the text into quotes"
 _TEXT_TAGS = frozenset({None, "!", "tag:yaml.org,2002:str"})
 _ODD = re.compile("[^\t\n\r -~\x85\xa0-\ud7ff\ue000-\ufffd\U00010000-\U0010ffff]")
+_VARIABLE = re.compile(r"\$\{(\w+)\}")
+_MOST_INSERTED = 1 << 20
+"""Characters that variables may insert, over all references."""
 
 
 def parse(
@@ -119,7 +122,7 @@ def build_checked(
     discover: Discover | None = None,
 ) -> NetworkSpec | None:
     """Return the network of a document; add its problems to `notes`."""
-    values = read_by(RECIPE, with_socket_names(with_variables(node, notes)), "", notes)
+    values = read_by(RECIPE, with_socket_names(_with_variables(node, notes)), "", notes)
     if values is None:
         return None
     values = with_applications(values, folder, notes, discover)
@@ -417,3 +420,44 @@ def _refuse_tag(event: Any) -> None:
 
 def _is_blank(event: Any) -> bool:
     return isinstance(event, yaml.ScalarEvent) and not event.value and not event.style
+
+
+def _with_variables(document: Node, notes: Notes) -> Node:
+    """Return a document with its variables inserted.
+
+    Other names stay, since shells and pip use the syntax too.
+    """
+    entries = document.entries if isinstance(document, MappingNode) else ()
+    table = next((entry.value for entry in entries if entry.key == "variables"), None)
+    if not isinstance(table, MappingNode):
+        return document
+    values: dict[str, Scalar] = {}
+    left = _MOST_INSERTED
+
+    def insert(match: re.Match[str]) -> str:
+        nonlocal left
+        text = values[match[1]].text if match[1] in values else match[0]
+        left -= len(text)
+        return text if left >= 0 else ""
+
+    def expand(node: Node) -> Node:
+        if isinstance(node, Listing):
+            return replace(node, items=tuple(map(expand, node.items)))
+        if isinstance(node, MappingNode):
+            return replace(
+                node, entries=tuple(replace(e, value=expand(e.value)) for e in node.entries)
+            )
+        if (text := _VARIABLE.sub(insert, node.text)) == node.text:
+            return node
+        whole = _VARIABLE.fullmatch(node.text)  # then a number stays a number
+        return replace(node, text=text, value=values[whole[1]].value if whole and text else text)
+
+    # Lazily, so that each variable may use earlier ones.
+    expanded_variables = ((entry.key, expand(entry.value)) for entry in table.entries)
+    values.update((name, node) for name, node in expanded_variables if isinstance(node, Scalar))
+    expanded = expand(document)
+    if left < 0:
+        notes.add(
+            "variables", f"they insert more than {_MOST_INSERTED:,} characters", place=table.place
+        )
+    return expanded

@@ -11,7 +11,7 @@ import random
 import re
 import socket
 from collections import deque
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, suppress
 from math import ceil
 from typing import Any
@@ -32,7 +32,6 @@ from flowctl.errors import (
 )
 from flowctl.forking import sever
 from flowctl.state.accounts import account_errors
-from flowctl.state.backends import postgres_hosts
 from flowctl.state.backends.connections import (
     TOO_MANY,
     TOO_MANY_REMEDY,
@@ -108,6 +107,9 @@ _FORBIDDEN = re.compile(
     r"authentication failed|role .* does not exist|no pg_hba|permission denied|no password supplied"
 )
 _MISSING = re.compile(r"database .* does not exist")
+_HOST_LISTS = ("host", "hostaddr", "port")
+_ATTEMPT = re.compile(r'connection to server at "(.+?)".*?, port (\d+) failed: ')
+_HINT = " Is the server running on that host and accepting TCP/IP connections?"
 
 
 class _Notifications:
@@ -182,7 +184,7 @@ class PostgresDriver(Driver):
         from psycopg2.extensions import parse_dsn
 
         try:
-            return _CONNECTION | postgres_hosts.with_defaults(parse_dsn(url))
+            return _CONNECTION | _select_primary(parse_dsn(url))
         except self.errors as error:
             raise Misconfigured(f"{self.place}: {str(error).strip()}") from error
 
@@ -201,9 +203,7 @@ class PostgresDriver(Driver):
         if SystemClock().monotonic() < self._retry_at:
             raise self._driver.OperationalError(self._shortage)
         connection = self._log_in(self._dsn | self._in_time())
-        self._dsn = postgres_hosts.prefer_host(
-            self._dsn, connection.info.host, connection.info.port
-        )
+        self._dsn = _prefer_host(self._dsn, connection.info.host, connection.info.port)
         connection.autocommit = True
         # A pooler may reuse a session that still listens: its notifications would accumulate.
         connection.notifies = deque(maxlen=0)
@@ -337,7 +337,7 @@ class PostgresDriver(Driver):
         """Classify an error of psycopg2."""
         code = getattr(error, "pgcode", None) or ""
         message = " ".join(str(error).split())
-        text = f"{self.place}: {postgres_hosts.reasons(message) or _PREAMBLE.sub('', message)}"
+        text = f"{self.place}: {_reasons_by_host(message) or _PREAMBLE.sub('', message)}"
         if code in {"42P01", "42703"}:
             return DriverError(Kind.SCHEMA, StateUnavailable(text))
         if code in _AGAIN or code.startswith("53"):
@@ -459,3 +459,47 @@ def _permanent_error(code: str, text: str) -> FlowError:
 def _login_error(text: str, *, is_missing: bool) -> FlowError:
     remedy = "check the user, the password and the database in FLOWCTL_STATE"
     return (StateMissing if is_missing else StateDenied)(text, remedy=remedy)
+
+
+def _select_primary(options: Mapping[str, Any]) -> dict[str, Any]:
+    """Return options that select the primary of several hosts; libpq would accept a standby.
+
+    >>> _select_primary({"host": "db1,db2"}), _select_primary({"host": "db"})
+    ({'target_session_attrs': 'read-write', 'host': 'db1,db2'}, {'host': 'db'})
+    """
+    is_list = any("," in options.get(name, "") for name in _HOST_LISTS)
+    if is_list:
+        return {"target_session_attrs": "read-write", **options}
+    return dict(options)
+
+
+def _prefer_host(options: dict[str, Any], host: str, port: int) -> dict[str, Any]:
+    """Return options that try this server first: a silent one before it costs a timeout each time.
+
+    >>> _prefer_host({"host": "a,b,c", "port": "1,,3"}, "b", 5432)
+    {'host': 'b,c,a', 'port': ',3,1'}
+    """
+    lists = {name: options[name].split(",") for name in _HOST_LISTS if "," in options.get(name, "")}
+    hosts = lists.get("host") or lists.get("hostaddr", [])
+    ports = lists.get("port") or [""] * len(hosts)
+    for at, (name, number) in enumerate(zip(hosts, ports, strict=False)):
+        if name == host and number in ("", str(port)):
+            return options | {key: ",".join(all_[at:] + all_[:at]) for key, all_ in lists.items()}
+    return options
+
+
+def _reasons_by_host(message: str) -> str:
+    """Return why each host failed, from an error of libpq; empty unless it tried several.
+
+    >>> _reasons_by_host('connection to server at "a", port 1 failed: timeout expired '
+    ...         'connection to server at "b" (::1), port 2 failed: session is read-only')
+    'a:1: timeout expired; b:2: session is read-only'
+    """
+    parts = _ATTEMPT.split(message.replace(_HINT, ""))[1:]
+    by_host = {
+        f"{host}:{port}": why.strip()
+        for host, port, why in zip(parts[::3], parts[1::3], parts[2::3], strict=True)
+    }
+    return (
+        "; ".join(f"{place}: {why}" for place, why in by_host.items()) if len(by_host) > 1 else ""
+    )

@@ -5,13 +5,13 @@ Each function runs in the present unit of work.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from datetime import datetime
 from functools import partial
 from typing import Any, TypeVar, cast
 
 from msgspec import Struct
-from peewee import SQL, BigIntegerField, Node, TextField, fn
+from peewee import SQL, BigIntegerField, Expression, Field, FieldAlias, Node, TextField, Value, fn
 
 from flowctl.errors import Conflict, InvalidInput, NotFound
 from flowctl.model.addresses import Address, has_network, split_address
@@ -23,7 +23,6 @@ from flowctl.state.db.bulk_sql import insert_new, insert_rows
 from flowctl.state.db.database import Database
 from flowctl.state.db.drivers import Rows
 from flowctl.state.db.fields import TextColumn, clean, micros, moment
-from flowctl.state.db.sql_cache import cached_sql
 from flowctl.state.db.tables import CounterRow, NetworkRow, Table, columns, table_name
 from flowctl.text.approval_links import hide_links
 
@@ -33,6 +32,8 @@ READ_ALL_FROM = 500
 """Number of names from which reading all rows is cheaper than single queries."""
 _UNCONVERTED = frozenset({TextField, TextColumn, BigIntegerField})
 """Kinds of columns whose values both drivers return with the right type."""
+_MOST_CACHED_ITEMS = 4
+"""Up to this number of values, an IN is cached by its length; longer ones are not cached."""
 
 
 def load(
@@ -326,3 +327,55 @@ def check_term(database: Database, term: int | None) -> None:
     present_term = rows[0][0] if rows else 0
     if present_term != term:
         raise Conflict(f"term {term} of the leader is over, now it is {present_term}")
+
+
+class _UnsupportedShape(Exception):
+    """A part of a statement has an unsupported shape."""
+
+
+def cached_sql(
+    database: Database, kind: tuple[object, ...], parts: Iterable[Any], build: Callable[[], Any]
+) -> tuple[str, list[Any]]:
+    """Return SQL and values of the query that `build` returns, which peewee generates slowly.
+
+    The query must depend only on `kind` and `parts`, which contain all values in the order of the
+    SQL.
+
+    Statements of the same shape differ only in their values, so the SQL is cached by shape.
+    Statements with an unsupported shape are generated each time.
+    """
+    values: list[Any] = []
+    try:
+        key = (*kind, *[_shape(part, values) for part in parts])
+    except _UnsupportedShape:
+        return database.write(build())
+    sql = database.statements.get(key)
+    if sql is None:
+        sql, actual_values = database.write(build())
+        if actual_values != values:  # the shape does not determine them, so it is not cached
+            return sql, actual_values
+        database.statements[key] = sql
+    return sql, values
+
+
+def _shape(part: Any, values: list[Any], convert: Callable[[Any], Any] | None = None) -> object:
+    """Return the shape of a part without its values, which are added to `values`."""
+    match part:
+        case FieldAlias():
+            raise _UnsupportedShape
+        case Field():
+            return part.model, part.name
+        case Expression():
+            convert = part.lhs.db_value if isinstance(part.lhs, Field) else None
+            return _shape(part.lhs, values), part.op, part.flat, _shape(part.rhs, values, convert)
+        case SQL(params=None):
+            return part.sql
+        case Value(multi=False):
+            values.append(part.converter(part.value) if part.converter else part.value)
+        case list() if len(part) <= _MOST_CACHED_ITEMS:
+            return tuple([_shape(item, values, convert) for item in part])
+        case str() | int() | float() | bytes() | datetime():
+            values.append(convert(part) if convert else part)
+        case _:
+            raise _UnsupportedShape
+    return None

@@ -34,6 +34,7 @@ from flowctl.state.db.database import (
 )
 from flowctl.state.db.rows import (
     bump_revision,
+    cached_sql,
     check_term,
     delete,
     exactly,
@@ -51,7 +52,6 @@ from flowctl.state.db.rows import (
     within,
     write_events,
 )
-from flowctl.state.db.sql_cache import cached_sql
 from flowctl.state.db.tables import (
     AgentRow,
     AgentSpecRow,

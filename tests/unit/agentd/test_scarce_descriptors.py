@@ -15,7 +15,7 @@ import pytest
 from agentd.containers.launch import ContainedExecutor
 from agentd.containers.waiting import StartFailed
 from agentd.execution.launch import spawn
-from agentd.worker.executors.permits import Permits
+from agentd.worker.executors.process import Permits
 
 
 class FailingContainer:

@@ -8,7 +8,7 @@ import pytest
 
 from flowctl import Flow
 from flowctl.authoring import processor, socket
-from flowctl.client.durations import delay_seconds, timeout_seconds
+from flowctl.client.values import delay_seconds, timeout_seconds
 from flowctl.errors import InvalidInput, TimedOut
 from flowctl.services.control import Control
 from flowctl.services.networks import python_flows

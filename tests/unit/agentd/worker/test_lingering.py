@@ -13,7 +13,7 @@ import pytest
 from msgspec.structs import replace
 
 from agentd.worker.commit.batches import Commit
-from agentd.worker.commit.lingering import STEADY_LINGER, Lingering, SteadyLoad
+from agentd.worker.commit.work_queue import STEADY_LINGER, Lingering, SteadyLoad
 from flowctl.model.calls.messages import Outgoing
 from tests.executor_harness import Still
 from tests.flows import item, message, route

@@ -9,7 +9,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from agentd.worker.executors.permits import Permits
+from agentd.worker.executors.process import Permits
 
 
 @pytest.fixture

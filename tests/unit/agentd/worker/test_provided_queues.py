@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from agentd.worker.provided_queues import provide
+from agentd.worker.assignment_watcher import provide_queues
 from flowctl.broker.base import QueueSpec
 from flowctl.errors import BrokerUnavailable
 from flowctl.model.cluster.access import Account, Role
@@ -15,9 +15,9 @@ SPECS = [QueueSpec(name=name) for name in ("shop.a.b", "shop.a.b.dead")]
 
 
 def test_without_an_account_the_worker_declares_its_queues(control: Control) -> None:
-    assert provide(control, SPECS) == ""
+    assert provide_queues(control, SPECS) == ""
     assert control.broker.queues() == [spec.name for spec in SPECS]
-    assert "shop.a.b" in provide(control, [QueueSpec(name="shop.a.b", max_length=5)])
+    assert "shop.a.b" in provide_queues(control, [QueueSpec(name="shop.a.b", max_length=5)])
 
 
 def test_an_agents_account_waits_for_the_scheduler(
@@ -27,7 +27,7 @@ def test_an_agents_account_waits_for_the_scheduler(
     monkeypatch.setattr(control.store.accounts, "current", lambda: account)
     control.broker.declare(SPECS[:1])
     with pytest.raises(BrokerUnavailable, match=r"declares queue shop\.a\.b\.dead"):
-        provide(control, SPECS)
+        provide_queues(control, SPECS)
     assert control.broker.queues() == ["shop.a.b"]
     control.broker.declare(SPECS)
-    assert provide(control, SPECS) == ""
+    assert provide_queues(control, SPECS) == ""

@@ -15,7 +15,7 @@ from agentd.worker.call.active_call import ActiveCall
 from agentd.worker.call.routing import CallEnd
 from agentd.worker.commit.batches import Commit
 from agentd.worker.executors import process
-from agentd.worker.executors.ended_calls import COLLECT_SECONDS, MAX_COLLECTED, EndedCalls
+from agentd.worker.executors.executor_manager import COLLECT_SECONDS, MAX_COLLECTED, EndedCalls
 from agentd.worker.intake.prefetch import MeanDuration
 from flowctl.model.calls.inputs import ARGUMENTS
 from flowctl.model.calls.messages import Failure

@@ -3,7 +3,7 @@
 import selectors
 from pathlib import Path
 
-from agentd.worker.wakeup import Wakeup
+from agentd.worker.inbox import Wakeup
 from flowctl.process import wakeup
 from tests.inbox import TIMEOUT
 
