@@ -318,11 +318,7 @@ def _build_container(
     spec = assignment.processor.spec
     cache = settings.paths.cache
     allowed = settings.allowed_sources
-    login = ""
-    secret = spec.container.credentials
-    if secret:
-        login = secret_value(assignment, secret, str(settings.secret_keys))
-        log.hide([login, login.partition(":")[2]])
+    login = _registry_login(assignment, settings, log)
     is_program = spec.source.kind is SourceKind.COMMAND
     python = interpreter.prepare(cache, log, clock) if is_program else ""
     image = images.prepare(
@@ -357,6 +353,16 @@ def _build_container(
         image=image.id,
         preload=image.preload,
     )
+
+
+def _registry_login(assignment: Assignment, settings: Settings, log: BuildLog) -> str:
+    """Return USER:PASSWORD for the registry of the image, if any, and hide it in the log."""
+    secret = assignment.processor.spec.container.credentials
+    if not secret:
+        return ""
+    login = secret_value(assignment, secret, str(settings.secret_keys))
+    log.hide([login, login.partition(":")[2]])
+    return login
 
 
 def _describe(code: Code, python: str) -> str:

@@ -127,15 +127,7 @@ def prepare(
     Raises:
         BuildFailed: there is no container engine or no such image, or its Python cannot be used.
     """
-    engine = find_engine()
-    if not engine:
-        if forbidden := forbidden_engine():
-            remedy = f"run as root: flowctl service install {forbidden}"
-            raise log.fail(
-                f"the systemd unit of this agent does not allow {forbidden}", remedy=remedy
-            )
-        remedy = "install podman or docker, or remove `container`"
-        raise log.fail("this host has no container engine", remedy=remedy)
+    engine = _require_engine(log)
     name = full_name(container.image) if is_strict else container.image
     with build_lock(cache / FOLDER / _file_name(container.image), clock=clock):
         previous = _inspect(engine, name, log)
@@ -156,6 +148,17 @@ def prepare(
             )
         write_atomically(path, msgspec.json.encode(record), is_durable=False)
     return Image(engine, image.id, image.shown, note, image.preload, record.python or "3")
+
+
+def _require_engine(log: BuildLog) -> str:
+    """Return the container engine of this host; fail the build if it has none that it may use."""
+    if engine := find_engine():
+        return engine
+    if forbidden := forbidden_engine():
+        remedy = f"run as root: flowctl service install {forbidden}"
+        raise log.fail(f"the systemd unit of this agent does not allow {forbidden}", remedy=remedy)
+    remedy = "install podman or docker, or remove `container`"
+    raise log.fail("this host has no container engine", remedy=remedy)
 
 
 def remove_unused(

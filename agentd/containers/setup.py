@@ -62,12 +62,7 @@ def launcher(
     if python and identity.preload:
         env = {interpreter.PRELOAD: identity.preload} | dict(env)
     gpus = gpu_options(identity.engine, env.get("NVIDIA_VISIBLE_DEVICES", ""))
-    mounts = {path: path for path in _code(spec, identity)}
-    mounts[f"{MOUNT}/runtime"] = str(PROGRAM.parent)
-    # The same relative path leads from `runtime` to it as on the host: see `runtime/authoring.py`.
-    mounts[f"{MOUNT}/portable"] = str(Path(portable.__file__).resolve().parent)
-    if python:
-        mounts[interpreter.PLACE] = identity.python
+    mounts = _code_mounts(spec, identity, has_host_python=bool(python))
     # The next executor gets other GPUs; a local run, which has no token, ends soon. A container
     # does not see what is mounted below its volumes after its start.
     keeps_one = bool(identity.token) and not gpus and not spec.container.volumes
@@ -109,6 +104,19 @@ def launcher(
             raise
 
     return launch
+
+
+def _code_mounts(
+    spec: ProcessorSpec, identity: Identity, *, has_host_python: bool
+) -> dict[str, str]:
+    """Return the folders with code that an executor needs, by their paths in the container."""
+    mounts = {path: path for path in _code(spec, identity)}
+    mounts[f"{MOUNT}/runtime"] = str(PROGRAM.parent)
+    # The same relative path leads from `runtime` to it as on the host: see `runtime/authoring.py`.
+    mounts[f"{MOUNT}/portable"] = str(Path(portable.__file__).resolve().parent)
+    if has_host_python:
+        mounts[interpreter.PLACE] = identity.python
+    return mounts
 
 
 def _lasting_mount(identity: Identity) -> list[str]:

@@ -136,7 +136,21 @@ def outcome(
         after.is_awaited or not _is_reported(destination, message, failure)
     ):
         sent.append(_dead_letter(destination, message, failure))
-    event = Event(
+    failure_events = [_failure_event(call, failure, at)] if has_failed else []
+    is_gathered = any(collector.queue == destination.queue for collector in tickets.awaiting())
+    is_whole = message.content_type and not (is_absence or is_gathered or message.argument)
+    return Finished(
+        call=call,
+        outgoing=tuple(sent),
+        sent=tuple(after.records),
+        events=(*failure_events, *after.events(call)),
+        given=keep(given) if joined or is_whole else StoredInput(),
+        pointer=message.canvas,
+    ), arrival
+
+
+def _failure_event(call: Call, failure: Failure, at: datetime) -> Event:
+    return Event(
         id=0,
         at=at,
         kind="call",
@@ -146,16 +160,6 @@ def outcome(
         network=call.network,
         run_id=call.run_id,
     )
-    is_gathered = any(collector.queue == destination.queue for collector in tickets.awaiting())
-    is_whole = message.content_type and not (is_absence or is_gathered or message.argument)
-    return Finished(
-        call=call,
-        outgoing=tuple(sent),
-        sent=tuple(after.records),
-        events=(*([event] if has_failed else []), *after.events(call)),
-        given=keep(given) if joined or is_whole else StoredInput(),
-        pointer=message.canvas,
-    ), arrival
 
 
 def _joined_input(destination: Destination, joined: Sequence[Slot]) -> Value:

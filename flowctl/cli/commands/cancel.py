@@ -77,18 +77,23 @@ def cancel(
                     _report(session, control, cancelled, silent)
                 return
             names = [f"run/{run.id}" for run in runs]
-        # All are requested first, so that the workers are awaited only once.
-        requested = {name: _request(control, name, whole=whole) for name in names}
-        begun = [outcome for outcome in requested.values() if not isinstance(outcome, FlowError)]
-        silent = cancellations.await_workers(control, begun)
+        _cancel_named(session, control, names, whole=whole)
 
-        def report(name: str) -> None:
-            outcome = requested[name]
-            if isinstance(outcome, FlowError):
-                raise outcome
-            _report(session, control, outcome, silent)
 
-        for_each(names, report)
+def _cancel_named(session: Session, control: Control, names: list[str], *, whole: bool) -> None:
+    """Cancel calls or runs, and report the outcome for each."""
+    # All are requested first, so that the workers are awaited only once.
+    requested = {name: _request(control, name, whole=whole) for name in names}
+    begun = [outcome for outcome in requested.values() if not isinstance(outcome, FlowError)]
+    silent = cancellations.await_workers(control, begun)
+
+    def report(name: str) -> None:
+        outcome = requested[name]
+        if isinstance(outcome, FlowError):
+            raise outcome
+        _report(session, control, outcome, silent)
+
+    for_each(names, report)
 
 
 def _confirm(session: Session, runs: Sequence[OpenRun], *, only_tagged: bool, yes: bool) -> None:

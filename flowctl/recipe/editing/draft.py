@@ -196,21 +196,11 @@ def _merge(
         Conflict: another change of the same setting would be lost; not if `is_undo`.
     """
     objects = {(change.kind, change.name): change.after for change in differences(diff(None, spec))}
-    owners = {name for kind, name in objects if kind == "processor"}
-    owners |= {
-        change.name for change in changes if change.kind == "processor" and change.after is not None
-    }
-    sockets = {name for kind, name in objects if kind == "socket"}
-    sockets |= {
-        change.name for change in changes if change.kind == "socket" and change.after is not None
-    }
-    users = {processor.name for processor in spec.processors if processor.network}
-    users |= {
-        change.name
-        for change in changes
-        if change.kind == "processor" and change.after is not None
-        if decoding.convert(change.after, ProcessorSpec).network
-    }
+    written = [change for change in changes if change.after is not None]
+    available = objects.keys() | {(change.kind, change.name) for change in written}
+    owners = {name for kind, name in available if kind == "processor"}
+    sockets = {name for kind, name in available if kind == "socket"}
+    users = _network_users(spec, written)
     edits = []
     clashes = []
     for change in changes:
@@ -245,6 +235,15 @@ def _merge(
     state = revert(DesiredState(spec=spec, requested={}), edits, again=True)
     assert state is not None, "no edit of a draft removes the network itself"
     return state.spec
+
+
+def _network_users(spec: NetworkSpec, written: Sequence[Difference]) -> set[str]:
+    """Return the processors that stand for a network, before or after these changes."""
+    users = {processor.name for processor in spec.processors if processor.network}
+    for change in written:
+        if change.kind == "processor" and decoding.convert(change.after, ProcessorSpec).network:
+            users.add(change.name)
+    return users
 
 
 def _own_ends(plug: PlugSpec) -> list[str]:

@@ -61,11 +61,7 @@ def delete(
     control.may_write(Right.DEVELOP, name)
     names = queues.of_topology(topology(control, name))
     if purge:
-        if control.author is not None:
-            changed = differences(diff(control.store.flows.spec(name), None))
-            entry = change_log.entry_of(control, "delete", "", name, changed)
-            control.store.journal.check_locks(entry)
-        control.store.flows.refuse_needed(name)
+        _check_deletable(control, name)
         orphans = [row.name for row in orphaned_queues.rows(control, name, names)]
         names += queues.count_waiting(control, orphans)
         # First, because this can be undone: if the command is interrupted here, the network still
@@ -94,6 +90,15 @@ def delete(
     else:
         orphaned_queues.record(control, _nonempty_queues(control, names))
     return gone
+
+
+def _check_deletable(control: Control, name: str) -> None:
+    """Refuse a network that is locked or needed by another, before its queues are purged."""
+    if control.author is not None:
+        changed = differences(diff(control.store.flows.spec(name), None))
+        entry = change_log.entry_of(control, "delete", "", name, changed)
+        control.store.journal.check_locks(entry)
+    control.store.flows.refuse_needed(name)
 
 
 def _nonempty_queues(control: Control, names: Sequence[str]) -> Sequence[str]:

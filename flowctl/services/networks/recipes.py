@@ -344,14 +344,7 @@ def plan(
     for name, paths in projects.changed_files(changes):
         edited[name] = (*edited.get(name, ()), *paths)
     changes = with_edited(changes, spec, edited)
-    notes += affected.rule_warnings(control, changes)
-    notes += affected.step_warnings(control, changes, spec)
-    notes += affected.socket_pause_notes(control, changes, spec)
-    notes += renamed_queues.move_notes(changes)
-    notes += renamed_queues.renaming_notes(changes, spec)
-    if changes.new and origin is not Origin.VERSION:
-        notes += former_rights.warnings(control, spec.name)
-        notes += renamed_queues.former_name_warnings(control, spec.name)
+    notes += _notes_on_changes(control, changes, spec, origin)
     return Plan(
         recipe=msgspec.structs.replace(recipe, spec=spec, blobs=projects.blobs),
         revision=revision,
@@ -360,6 +353,22 @@ def plan(
         warnings=(*recipe.warnings, *code.warnings, *projects.warnings, *files.warnings, *notes),
         env_files=files,
     )
+
+
+def _notes_on_changes(
+    control: Control, changes: Changes, spec: NetworkSpec, origin: Origin
+) -> list[str]:
+    """Return what users should know about the effects of changes that lead to this network."""
+    notes: list[str] = []
+    notes += affected.rule_warnings(control, changes)
+    notes += affected.step_warnings(control, changes, spec)
+    notes += affected.socket_pause_notes(control, changes, spec)
+    notes += renamed_queues.move_notes(changes)
+    notes += renamed_queues.renaming_notes(changes, spec)
+    if changes.new and origin is not Origin.VERSION:
+        notes += former_rights.warnings(control, spec.name)
+        notes += renamed_queues.former_name_warnings(control, spec.name)
+    return notes
 
 
 def _with_new_applications(

@@ -112,12 +112,18 @@ def plan(
         read[name] = values_of(file, given, planned.warnings.append)
         value = json.dumps(read[name], sort_keys=True).ljust(MIN_LENGTH)
         _check_size(len(value.encode()), file.path or "the shell")
-        salt = stored.get(name, "").partition(":")[0] or os.urandom(16).hex()
-        digest = hashlib.scrypt(value.encode(), salt=salt.encode(), n=1 << 14, r=8, p=1)
-        if (fingerprint := f"{salt}:{digest[:16].hex()}") != stored.get(name):
+        fingerprint = _fingerprint(value, stored.get(name, ""))
+        if fingerprint != stored.get(name):
             planned.changed[name] = value, fingerprint
     planned.warnings += _unused_by_builds(spec, read)
     return planned
+
+
+def _fingerprint(value: str, earlier: str) -> str:
+    """Return `SALT:DIGEST` of a value; with the salt of an earlier one, so that they compare."""
+    salt = earlier.partition(":")[0] or os.urandom(16).hex()
+    digest = hashlib.scrypt(value.encode(), salt=salt.encode(), n=1 << 14, r=8, p=1)
+    return f"{salt}:{digest[:16].hex()}"
 
 
 def _unused_by_builds(spec: NetworkSpec, read: Mapping[str, Mapping[str, str]]) -> Iterator[str]:

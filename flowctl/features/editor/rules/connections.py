@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 from msgspec import structs
@@ -50,7 +50,6 @@ def possible_plugs(
     present = {_identity(plug) for plug in spec.plugs}
     targets = [target for target in _targets(ends, read) if target.name != source]
     required = {target.name: target.required for target in targets}
-    filled = {(plug.target, plug.argument) for plug in spec.plugs}
     carriers = {
         from_completion(spec.processors, plug): wires
         for plug in _candidates(ends.sockets[SocketName(source)], source, targets)
@@ -75,6 +74,15 @@ def possible_plugs(
         for generator in generators
         if _can_gather(plug, ends) and not required[plug.target]
     ]
+    return _most_usual_first(plugs, spec, required)
+
+
+def _most_usual_first(
+    plugs: Sequence[PlugSpec], spec: NetworkSpec, required: Mapping[str, Sequence[str]]
+) -> list[PlugSpec]:
+    """Sort as `possible_plugs` describes; `required` has the arguments of each target, in order."""
+    filled = {(plug.target, plug.argument) for plug in spec.plugs}
+    places = {target: place for place, target in enumerate(required)}
 
     def rank(plug: PlugSpec) -> tuple[bool, bool, int, int]:
         needs = required[plug.target]
@@ -88,7 +96,6 @@ def possible_plugs(
             order = 2
         return plug.allow_cycle, plug.kind is not PlugKind.RESULT, order, places[plug.target]
 
-    places = {target.name: place for place, target in enumerate(targets)}
     return sorted(plugs, key=rank)
 
 

@@ -6,7 +6,7 @@ Queues without traffic are skipped, so that an idle system writes nothing.
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from datetime import datetime, timedelta
 from functools import partial
 
@@ -71,12 +71,7 @@ class TrafficMeter:
         grown = [
             (name, Traffic(growth=lengths[name] - before[name])) for name in lengths.keys() & before
         ]
-        versions: dict[tuple[str, int], Traffic] = defaultdict(empty)
-        for (network, socket, _, version), traffic in self._inputs.items():
-            if version:
-                versions[address_of(network, processor_of(SocketName(socket))), version].add(
-                    traffic
-                )
+        by_version = self._version_samples(now, empty)
         for queue, traffic in [*self._of_queues(since, now, model), *grown]:
             if traffic.taken or traffic.growth:
                 by_object["queue", queue].add(traffic)
@@ -91,7 +86,16 @@ class TrafficMeter:
                 traffic=traffic,
             )
             for (kind, name), traffic in by_object.items()
-        ] + [
+        ] + by_version
+
+    def _version_samples(self, now: datetime, empty: Callable[[], Traffic]) -> list[Sample]:
+        """Return the traffic of each version of each processor."""
+        versions: dict[tuple[str, int], Traffic] = defaultdict(empty)
+        for (network, socket, _, version), traffic in self._inputs.items():
+            if version:
+                processor = address_of(network, processor_of(SocketName(socket)))
+                versions[processor, version].add(traffic)
+        return [
             Sample(
                 at=now,
                 kind="processor",
