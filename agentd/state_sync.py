@@ -95,18 +95,21 @@ class StateSync(threading.Thread):
         self._set_requests = set_requests
         self._meter = resources.UsageMeter()
         self._measured: dict[str, tuple[float, int]] = {}
+        """The last CPU percentage and memory of each worker."""
         self._updates: dict[tuple[object, ...], Update] = {}
         self._lock = threading.Lock()
         self._wake = threading.Event()
         self._changed = threading.Event()
-        self._pace = POLL
+        """Set if the database has announced a change since the last read of the revision."""
+        self._read_interval = POLL
         self._stopping = threading.Event()
         self._outage = "not asked yet"
+        """Why the database is unavailable; empty once the assignments were read."""
         self._revision = -1
-        self._looked_at = 0.0
+        self._revision_read_at = 0.0
         self._read_after = (0.0, 0.0)
         """Earliest times of the next read and of the one after it."""
-        self._listed_at = 0.0
+        self._assignments_read_at = 0.0  # 0 forces the next read
         self._reread_after = REREAD_INTERVAL
         self._requested = Desired.RUNNING
         self.lookout = Lookout(clock)
@@ -115,8 +118,8 @@ class StateSync(threading.Thread):
     def send(self, update: Update) -> None:
         """Queue an update; it replaces an older one of the same kind and object."""
         with self._lock:
-            self._updates.pop(_key(update), None)
-            self._updates[_key(update)] = update
+            self._updates.pop(_update_key(update), None)
+            self._updates[_update_key(update)] = update
         self._wake.set()
 
     def stop(self, grace: float) -> None:
@@ -129,7 +132,7 @@ class StateSync(threading.Thread):
         """Synchronise until `stop` is called."""
         with self._opener() as control, closing(control.store.listen(self._on_change)) as listener:
             while not self._stopping.is_set():
-                self._pace = REST if listener.is_listening else POLL
+                self._read_interval = REST if listener.is_listening else POLL
                 self._run_once(control)
                 self._wake.wait(RETRY_INTERVAL if self._outage else self._seconds_until_read())
                 self._wake.clear()
@@ -141,7 +144,7 @@ class StateSync(threading.Thread):
 
     def _seconds_until_read(self) -> float:
         """Return the seconds until the next read; queued updates do not delay it."""
-        due = self._looked_at + self._pace
+        due = self._revision_read_at + self._read_interval
         if self._changed.is_set():
             due = min(due, self._read_after[0])
         return max(0.0, due - self._clock.monotonic())
@@ -161,10 +164,10 @@ class StateSync(threading.Thread):
         if reason != self._outage:
             self._inbox.put(DatabaseUnavailable(reason))
         self._outage = reason
-        self._listed_at = 0.0
+        self._assignments_read_at = 0.0
 
     def _write_updates(self, control: Control) -> None:
-        while update := self._take():
+        while update := self._take_update():
             try:
                 self._write(control, update)
             except (StateUnavailable, SchemaMismatch):
@@ -174,22 +177,22 @@ class StateSync(threading.Thread):
                 # The object was deleted or belongs to another agent: the next read shows it.
                 _log.info("%s was refused: %s", type(update).__name__, error)
 
-    def _take(self) -> Update | None:
+    def _take_update(self) -> Update | None:
         with self._lock:
             subject = next(iter(self._updates), None)
             return self._updates.pop(subject) if subject else None
 
     def _requeue(self, update: Update) -> None:
         with self._lock:
-            self._updates = {_key(update): update} | self._updates
+            self._updates = {_update_key(update): update} | self._updates
 
     def _write(self, control: Control, update: Update) -> None:
         fleet = control.store.fleet
         match update:
             case ReportAgent():
-                self._beat(control, update)
+                self._write_heartbeat(control, update)
             case ReportWorker():
-                fleet.beat_worker(self._measure(update))
+                fleet.beat_worker(self._with_usage(update))
             case ReportDeployment(key, status, reason, failed_version):
                 fleet.report(key.deployment, key.network, status, reason, failed_version)
             case FinishDeployment(key):
@@ -197,7 +200,7 @@ class StateSync(threading.Thread):
             case DeleteWorker(name):
                 self._delete_worker(control, name)
 
-    def _beat(self, control: Control, update: ReportAgent) -> None:
+    def _write_heartbeat(self, control: Control, update: ReportAgent) -> None:
         measured = self._measure_host(self._folder)
         offset = round(host_offset(control.clock))
         extensions = self._extensions()
@@ -216,9 +219,9 @@ class StateSync(threading.Thread):
             )
         )
         if agent.requested_status is not self._requested:
-            self._listed_at = 0.0
+            self._assignments_read_at = 0.0
 
-    def _measure(self, update: ReportWorker) -> WorkerBeat:
+    def _with_usage(self, update: ReportWorker) -> WorkerBeat:
         name = update.beat.name
         if update.measure or name not in self._measured:
             self._measured[name] = self._meter.measure(name, update.pids, update.starting)
@@ -231,13 +234,16 @@ class StateSync(threading.Thread):
         control.store.fleet.forget_worker(name)
 
     def _read_assignments(self, control: Control) -> None:
+        """Read the revision if that is due, and the assignments if they may have changed."""
         now = self._clock.monotonic()
-        if not self._outage and self._listed_at and self._seconds_until_read():
+        if not self._outage and self._assignments_read_at and self._seconds_until_read():
             return
         self._changed.clear()  # before the read: a later change needs another one
         revision = control.store.revision()
-        self._looked_at = now
-        is_recent = self._listed_at and now < self._listed_at + self._reread_after
+        self._revision_read_at = now
+        is_recent = (
+            self._assignments_read_at and now < self._assignments_read_at + self._reread_after
+        )
         if self._outage or revision != self._revision or not is_recent:
             self._list_assignments(control, revision, now)
         if now >= self._lookout_due:
@@ -245,13 +251,14 @@ class StateSync(threading.Thread):
             self.lookout.check(control)
 
     def _list_assignments(self, control: Control, revision: int, now: float) -> None:
+        """Read the assignments and the requests to this agent, and pass them to its main thread."""
         assignments = tuple(control.store.fleet.assignments(self._description.name))
         cancelled = control.store.traffic.cancels.last_cancellation()
         backups = control.store.requests.open([RequestKind.RECEIVED_MESSAGES], control.clock.now())
         self._requested = _requested_status(control, self._description.name)
         self._set_requests(control.store.requests.open(FOR_AGENTS, control.clock.now()))
         self._revision = revision
-        self._listed_at = now
+        self._assignments_read_at = now
         self._outage = ""
         self._reread_after = REREAD_INTERVAL * max(1.0, len(assignments) / 100)
         backup = backups[0].id if backups else ""
@@ -269,7 +276,7 @@ def _requested_status(control: Control, name: str) -> Desired:
     return agent.requested_status
 
 
-def _key(update: Update) -> tuple[object, ...]:
+def _update_key(update: Update) -> tuple[object, ...]:
     """Return what an update is about; only the newest update with the same key is kept."""
     match update:
         case ReportDeployment(key, _, _) | FinishDeployment(key):

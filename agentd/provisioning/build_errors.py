@@ -1,4 +1,9 @@
-"""Extract the cause of a failure from the output of git, uv, pip or venv. Pure."""
+"""Extracts the cause of a failure from the output of git, uv, pip or venv. Pure.
+
+The *head* is the first line that reports an error, such as `error: No solution found`. Its *cause*
+comes from other lines: the error of a compiler, of the network, or the innermost `cause:` below it.
+The reason that users see is `head: cause`.
+"""
 
 from __future__ import annotations
 
@@ -44,9 +49,11 @@ def reason_in(output: Sequence[str]) -> str:
     lines = [line.strip() for line in output if line.strip()]
     if any(_NO_ENSUREPIP in line for line in lines):
         return "the venv module of Python lacks ensurepip: install the package python3-venv"
-    for refused in filter(None, map(_NO_LOGIN.search, lines)):
-        return f"{_first_reason(lines)}; {refused[1]}"[:MAX_LENGTH]
-    return _first_reason(lines)
+    reason = _first_reason(lines)
+    for line in lines:
+        if refused := _NO_LOGIN.search(line):
+            return f"{reason}; {refused[1]}"[:MAX_LENGTH]
+    return reason
 
 
 def with_indexes(message: str, origins: Mapping[str, str], indexes: Sequence[str]) -> str:
@@ -68,9 +75,7 @@ def with_indexes(message: str, origins: Mapping[str, str], indexes: Sequence[str
 
 
 def _first_reason(lines: Sequence[str]) -> str:
-    number, head = next(
-        ((n, text) for n, line in enumerate(lines) if (text := _head(line))), (0, "")
-    )
+    number, head = _find_head(lines)
     if head == _NO_REASON and number:
         return lines[number - 1][:MAX_LENGTH]
     if not head:
@@ -80,14 +85,17 @@ def _first_reason(lines: Sequence[str]) -> str:
         cause = _build_error(below)
         head = _name_package(head, lines[:number])
     else:
-        broken = (match[1] for line in lines[:number] if (match := _NETWORK.match(line)))
-        cause = next(broken, "") or _last_cause(below)
+        network_errors = (match[1] for line in lines[:number] if (match := _NETWORK.match(line)))
+        cause = next(network_errors, "") or _last_cause(below)
     return (f"{head.rstrip(':.')}: {cause}" if cause else head)[:MAX_LENGTH]
 
 
-def _head(line: str) -> str:
-    match = _HEAD.match(line)
-    return (match[1] or match[2]) if match else ""
+def _find_head(lines: Sequence[str]) -> tuple[int, str]:
+    """Return the index and the text of the head; 0 and an empty text if there is none."""
+    for number, line in enumerate(lines):
+        if match := _HEAD.match(line):
+            return number, match[1] or match[2]
+    return 0, ""
 
 
 def _last_cause(lines: Sequence[str]) -> str:

@@ -1,4 +1,9 @@
-"""A processor's variables for its build: indexes, logins, and those that requirements name."""
+"""The variables of a processor that its build gets: package indexes, and logins for them.
+
+The tools (uv, pip, Poetry) get two kinds: their own, such as `UV_INDEX_URL`, and those to which a
+line of the requirements refers, such as `TOKEN` in `https://${TOKEN}@example.org/simple`. The
+latter are passed under a prefix, as `FLOWCTL_BUILD_TOKEN`, and the line is rewritten to match.
+"""
 
 from __future__ import annotations
 
@@ -28,14 +33,16 @@ class BuildVariables:
 
     def __init__(self, read: ReadVariables, lines: Iterable[str]) -> None:
         """Read the variables of the tools, and those to which `lines` refer."""
-        self._named = {name for line in lines for name in _REFERENCE.findall(line)}
+        self._referenced = {name for line in lines for name in _REFERENCE.findall(line)}
         self._values, self._secret_values = read(
-            lambda name: name in self._named or is_build_variable(name)
+            lambda name: name in self._referenced or is_build_variable(name)
         )
 
     def environment(self) -> dict[str, str]:
         """Return the variables for the tools."""
-        named = {_PREFIX + name: self._values[name] for name in self._named & self._values.keys()}
+        named = {
+            _PREFIX + name: self._values[name] for name in self._referenced & self._values.keys()
+        }
         of_tools = {name: value for name, value in self._values.items() if is_build_variable(name)}
         if index := of_tools.get("UV_DEFAULT_INDEX") or of_tools.get("UV_INDEX_URL"):
             # Otherwise the index of the host would win.
@@ -44,10 +51,12 @@ class BuildVariables:
 
     def renamed(self, line: str) -> str:
         """Return a line with its references as the tools get them; the values stay out of files."""
-        return _REFERENCE.sub(
-            lambda match: f"${{{_PREFIX}{match[1]}}}" if match[1] in self._values else match[0],
-            line,
-        )
+
+        def with_prefix(reference: re.Match[str]) -> str:
+            name = reference[1]
+            return f"${{{_PREFIX}{name}}}" if name in self._values else reference[0]
+
+        return _REFERENCE.sub(with_prefix, line)
 
     def expanded(self, text: str) -> str:
         """Return a text with the values in place of its references."""
@@ -55,7 +64,7 @@ class BuildVariables:
 
     def missing(self) -> list[str]:
         """Return the referenced variables that the processor lacks."""
-        return sorted(self._named - self._values.keys())
+        return sorted(self._referenced - self._values.keys())
 
     def indexes(self) -> list[str]:
         """Return the addresses of the indexes that the variables name."""
@@ -65,14 +74,16 @@ class BuildVariables:
     def secrets(self) -> Iterator[str]:
         """Yield what logs must not contain."""
         for name, value in self._values.items():
-            is_referenced = name in self._named and len(value) >= MIN_LENGTH
+            is_referenced = name in self._referenced and len(value) >= MIN_LENGTH
             if is_referenced or name.endswith("_PASSWORD") or self._is_token(name):
                 yield from (value, quote(value, safe=""))
-            yield from (secret for word in value.split() for secret in passwords(word))
-        yield from (
-            secret for index in self.indexes() for secret in [*passwords(index), *tokens(index)]
-        )
-        yield from (part for value in self._secret_values for part in _address_parts(value))
+            for word in value.split():
+                yield from passwords(word)
+        for index in self.indexes():
+            yield from passwords(index)
+            yield from tokens(index)
+        for value in self._secret_values:
+            yield from _address_parts(value)
 
     @property
     def has_login(self) -> bool:

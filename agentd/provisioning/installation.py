@@ -44,13 +44,15 @@ def install(site: Site, folder: Path, packages: Packages, log: BuildLog, clock: 
     """Make `folder` a virtual environment with these packages."""
     variables = packages.variables.environment() | _private_caches(site, packages.owner)
     tools = Installers(site, folder, variables, log, clock)
-    tools.versions |= packages.project.found.tool_versions
+    tools.versions |= packages.project.dependencies.tool_versions
     tools.make_environment(is_empty=not packages.needs_tool)
     work = folder.resolve() / "flowctl-build"
     work.mkdir(mode=0o700)
     project = packages.project
     installation = ProjectInstallation(project, tools, packages.variables, work)
-    indexes = [*project.found.addresses, *tools.settings.indexes] if packages.needs_tool else []
+    indexes = (
+        [*project.dependencies.addresses, *tools.settings.indexes] if packages.needs_tool else []
+    )
     log.hide([token for index in indexes for token in tokens(index)])
     try:
         if project.needs_tool:
@@ -61,8 +63,8 @@ def install(site: Site, folder: Path, packages: Packages, log: BuildLog, clock: 
         message = with_indexes(error.message, installation.origins, indexes)
         raise type(error)(log.redact(message), log=str(log.path), remedy=error.remedy) from error
     lfs_files.check_packages(tools.site_packages, log)
-    local_packages.write_metadata(tools.site_packages, project.found.imported)
-    local_packages.write_scripts(Path(tools.python), project.found.imported)
+    local_packages.write_metadata(tools.site_packages, project.dependencies.imported)
+    local_packages.write_scripts(Path(tools.python), project.dependencies.imported)
     shutil.rmtree(work)
     _mask_origins(tools.site_packages, log)
 

@@ -56,7 +56,7 @@ class Packages:
     @property
     def is_empty(self) -> bool:
         """Whether the code needs no environment."""
-        return not (self.needs_tool or self.project.found.imported)
+        return not (self.needs_tool or self.project.dependencies.imported)
 
 
 class CodePackages:
@@ -189,7 +189,7 @@ class CodePackages:
 
     def _digest(self, project: Project) -> str:
         """Return a digest of all that the tool reads, and of what is checked while it runs."""
-        dependencies = project.found
+        dependencies = project.dependencies
         lines = {file: [line.text for line in lines] for file, lines in dependencies.lines.items()}
         selection = (dependencies.tool.value, dependencies.project, project.extras, project.groups)
         allowed = tuple(project.allowed) if dependencies.is_locked else ()

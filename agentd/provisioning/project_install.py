@@ -47,7 +47,7 @@ class Project:
     """The dependencies of a checkout."""
 
     checkout: Path
-    found: Dependencies
+    dependencies: Dependencies
     extras: tuple[str, ...]
     groups: tuple[str, ...]
     allowed: Sequence[str]
@@ -56,7 +56,7 @@ class Project:
     @property
     def needs_tool(self) -> bool:
         """Whether there may be anything to install."""
-        dependencies = self.found
+        dependencies = self.dependencies
         has_lines = any(
             line.is_requirement for lines in dependencies.lines.values() for line in lines
         )
@@ -74,7 +74,7 @@ class ProjectInstallation:
         self, project: Project, tools: Installers, variables: BuildVariables, work: Path
     ) -> None:
         self._project = project
-        self._dependencies = project.found
+        self._dependencies = project.dependencies
         self._tools = tools
         self._variables = variables
         self._work = work

@@ -142,7 +142,8 @@ class Emitter:
         if type(result) not in PLAIN and type(result).__module__ == _COMPOSITIONS:
             return self._compose(result, generator)
         if type(result) not in PLAIN and is_route(result):
-            result, routes = result.result, _plugs_of(result)
+            routes = _plugs_of(result)
+            result = result.result
         for name in routes or ():
             self._check(name)
         if self._has_routed:

@@ -146,7 +146,8 @@ def write_value(
         elif isinstance(value, (bytes, bytearray, memoryview)) and (
             memoryview(value).nbytes <= LARGE or not call.get("values")
         ):
-            content_type, body = BYTES, bytes(value)
+            content_type = BYTES
+            body = bytes(value)
         else:
             body = write_json(value, call, lenient)
     except (TypeError, ValueError, RecursionError, OverflowError) as error:

@@ -76,7 +76,9 @@ class Wire:
         number = next(self._numbers)
         if not waits and number % _MOST_UNANSWERED:
             return self.send(REQUEST, encode({"id": call_id, "kind": kind, "head": head}))
-        answered, response = self._requests[number] = threading.Event(), {}
+        answered = threading.Event()
+        response: dict[str, Any] = {}
+        self._requests[number] = answered, response
         try:
             self.send(
                 REQUEST, encode({"id": call_id, "kind": kind, "head": head, "number": number})

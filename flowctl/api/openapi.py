@@ -280,11 +280,8 @@ def _annotated(task: Task | None) -> tuple[dict[str, Schema], Schema]:
 def _schemas(socket: Socket) -> tuple[Schema, Schema]:
     """Return the schemas of the input and of the result; empty ones accept any value."""
     annotations, returned = _annotated(socket.task)
-    arguments = [
-        argument
-        for argument in (socket.task.arguments if socket.task else ())
-        if argument.kind in _POSITIONAL
-    ]
+    declared = socket.task.arguments if socket.task else ()
+    arguments = [argument for argument in declared if argument.kind in _POSITIONAL]
     return _input(socket, arguments, annotations), returned
 
 

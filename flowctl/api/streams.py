@@ -59,6 +59,11 @@ def _event(value: Value, id_: object, name: str = "") -> bytes:
     return b"%sdata: %s\n\n" % (head.encode(), data)
 
 
+def _error_event(error: FlowError) -> bytes:
+    name = "failed" if isinstance(error, CallFailed) else "problem"
+    return _event(Value(bytes(response_of(error).body)), None, name)
+
+
 class _ValuesResponse(StreamingResponse):
     """Gives up a reader that accepts nothing for `seconds`; it can continue later."""
 
@@ -100,7 +105,8 @@ class Streams:
         """Yield the values, then the outcome. After any other end, the reader may connect again."""
         now = self._session.control.clock.monotonic
         checked_at = -inf
-        ending, page = asyncio.ensure_future(self._is_ending.wait()), None
+        ending = asyncio.ensure_future(self._is_ending.wait())
+        page = None
         try:
             yield b": connected\n\n"
             while not ending.done():
@@ -123,8 +129,7 @@ class Streams:
                     yield _event(await self._self_contained(answer.result or NULL), END, END)
                     return
         except FlowError as error:
-            name = "failed" if isinstance(error, CallFailed) else "problem"
-            yield _event(Value(bytes(response_of(error).body)), None, name)
+            yield _error_event(error)
         finally:
             ending.cancel()
             (page or ending).cancel()

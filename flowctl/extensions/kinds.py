@@ -42,7 +42,7 @@ def _is_count(value: Any) -> bool:
     return type(value) is int and value >= 0
 
 
-def _placement(result: Any, request: placement.PlacementRequest) -> dict[str, int]:
+def _check_placement(result: Any, request: placement.PlacementRequest) -> dict[str, int]:
     if not isinstance(result, dict) or not all(map(_is_count, result.values())):
         raise _unexpected(result, "numbers of executors by host name")
     rooms = {host.name: host.room for host in request.hosts}
@@ -57,13 +57,13 @@ def _placement(result: Any, request: placement.PlacementRequest) -> dict[str, in
     return {name: count for name, count in result.items() if count}
 
 
-def _concurrency(result: Any, _load: scaling.Load) -> int:
+def _check_concurrency(result: Any, _load: scaling.Load) -> int:
     if not _is_count(result):
         raise _unexpected(result, "a whole number, 0 or more")
     return int(result)
 
 
-def _facts(result: Any, _input: None) -> dict[str, str]:
+def _check_facts(result: Any, _input: None) -> dict[str, str]:
     if not isinstance(result, dict) or len(result) > MOST_FACTS:
         raise _unexpected(result, f"at most {MOST_FACTS} values by label")
     for key, value in result.items():
@@ -77,20 +77,20 @@ def _facts(result: Any, _input: None) -> dict[str, str]:
     }
 
 
-def _reason(result: Any, _input: None) -> str:
+def _check_reason(result: Any, _input: None) -> str:
     if not isinstance(result, str | None):
         raise _unexpected(result, "None, or the reason why the host is unhealthy")
     return line(result or "")
 
 
 STRATEGY = Kind(
-    "strategy", "placement strategy", "flowctl.placement_strategies", _placement,
+    "strategy", "placement strategy", "flowctl.placement_strategies", _check_placement,
     placement.PlacementRequest, {"balanced": placement.balanced, "efficient": placement.efficient},
 )  # fmt: skip
 POLICY = Kind(
-    "policy", "scaling policy", "flowctl.scaling_policies", _concurrency,
+    "policy", "scaling policy", "flowctl.scaling_policies", _check_concurrency,
     scaling.Load, {"backlog": scaling.backlog, "cpu": scaling.cpu},
 )  # fmt: skip
-FACTS = Kind("facts", "source of facts", "flowctl.host_facts", _facts)
-CHECK = Kind("check", "health check", "flowctl.health_checks", _reason)
+FACTS = Kind("facts", "source of facts", "flowctl.host_facts", _check_facts)
+CHECK = Kind("check", "health check", "flowctl.health_checks", _check_reason)
 KINDS = {kind.name: kind for kind in (STRATEGY, POLICY, FACTS, CHECK)}

@@ -21,7 +21,8 @@ from flowctl.model.calls.comparisons import (
     SocketComparison,
 )
 
-_EXAMPLES, _GROUPS = 3, 100
+_EXAMPLES = 3
+_GROUPS = 100
 _NOISE_SHARE = 0.25
 """A random field that differs between both versions also differs in half of the second runs, or
 more.

@@ -196,7 +196,7 @@ class _Draft:
         if missing > 0 and placed is not None:
             placed_executors = lack - spec.executors_for(missing)
             reason = self._why_declined(processor, lack - placed_executors) or why_unplaced(
-                self._capacity, spec, lack=lack, found=placed_executors, more=deployed > 0
+                self._capacity, spec, lack=lack, free=placed_executors, more=deployed > 0
             )
         return Unplaced(
             network=processor.network,

@@ -18,9 +18,9 @@ from flowctl.text.formatting import first_of, plural, size
 
 
 def why_unplaced(
-    capacity: FreeCapacity, spec: ProcessorSpec, *, lack: int, found: int, more: bool
+    capacity: FreeCapacity, spec: ProcessorSpec, *, lack: int, free: int, more: bool
 ) -> str:
-    """Return the reason; `lack` slots are needed (`more`: in addition) and `found` are free.
+    """Return the reason; `lack` slots are needed (`more`: in addition) and `free` are free.
 
     There is none while a suitable agent waits for its first health check.
     """
@@ -35,7 +35,7 @@ def why_unplaced(
     if reason := _why_reserved(capacity, spec):
         return reason
     need = f"needs {lack} more" if more else f"needs {lack}"
-    return f"{need} {_slots(lack)}, {found} free on {plural(count, 'agent')}"
+    return f"{need} {_slots(lack)}, {free} free on {plural(count, 'agent')}"
 
 
 def why_exceeded(agent: Agent, left: Amounts, needs: Reservation) -> str:

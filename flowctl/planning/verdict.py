@@ -46,8 +46,10 @@ differences.
 """
 _TIMES_AS_OFTEN = (2, 5, 20, 200)
 """The stakes on more failures are the best ones for a version that fails so many times as often."""
-_PAIRS, _RUNS = 50, 200
-"""The values that wait for a comparison, and the runs that a socket remembers."""
+_PAIRS = 50
+"""The number of values that wait for a comparison."""
+_RUNS = 200
+"""The number of runs that a socket remembers."""
 _USUAL_CALLS = 50
 """Successful calls of the old version that show its usual durations."""
 

@@ -20,27 +20,27 @@ from flowctl.services.control import Control
 from flowctl.services.networks import plugs, sockets
 
 
-def _networks(control: Control, _which: Selection) -> Table:
+def _list_networks(control: Control, _selection: Selection) -> Table:
     from flowctl.services.networks import networks
 
     listed = locks.with_locks(control, networks.list_networks(control))
     return flow_views.networks(listed, control.clock.now())
 
 
-def _network(control: Control, name: str) -> Sheet:
+def _describe_network(control: Control, name: str) -> Sheet:
     from flowctl.services.networks import networks
 
     return flow_views.network_sheet(networks.topology(control, name), control.clock.now())
 
 
-def _processors(control: Control, which: Selection) -> Table:
+def _list_processors(control: Control, selection: Selection) -> Table:
     listed = with_totals(
-        locks.with_locks(control, processors.list_processors(control, which.network))
+        locks.with_locks(control, processors.list_processors(control, selection.network))
     )
     return flow_views.processors(listed, control.clock.now())
 
 
-def _processor(control: Control, name: str) -> Sheet:
+def _describe_processor(control: Control, name: str) -> Sheet:
     from flowctl.planning import socket_state
     from flowctl.render.calls import call_tables as traffic_views
     from flowctl.render.cluster import fleet as fleet_views
@@ -53,16 +53,18 @@ def _processor(control: Control, name: str) -> Sheet:
     processor = locks.with_locks(control, [processors.find(control, name)])[0]
     (processor,) = with_totals([processor], processors.with_copies(control, processor))
     processor_sockets = sockets.list_sockets(control, processor.network, processor.name)
-    claims = fleet.deployments(control, processor.network, processor.name)
-    servers = fleet.with_releases(
+    deployments = fleet.deployments(control, processor.network, processor.name)
+    workers = fleet.with_releases(
         control, fleet.workers(control, processor.network, processor.name)
     )
-    which = events.EventQuery(kind="processor", object=processor.name, network=processor.network)
-    recorded = events.newest(control, which, limit=10)
+    event_query = events.EventQuery(
+        kind="processor", object=processor.name, network=processor.network
+    )
+    recorded = events.newest(control, event_query, limit=10)
     tables = (
-        *_waits(control, processor_sockets),
-        ("Deployments", fleet_views.deployments(claims, now)),
-        ("Workers", fleet_views.workers(servers, now)),
+        *_wait_tables(control, processor_sockets),
+        ("Deployments", fleet_views.deployments(deployments, now)),
+        ("Workers", fleet_views.workers(workers, now)),
         ("Events", traffic_views.events(recorded, now)),
     )
     newer = next((outdated.newest for outdated in library.find_outdated(control, [processor])), 0)
@@ -74,12 +76,12 @@ def _processor(control: Control, name: str) -> Sheet:
     return with_findings(sheet, [obstacle.finding for obstacle in obstacles])
 
 
-def _sockets(control: Control, which: Selection) -> Table:
-    listed = sockets.list_sockets(control, which.network, which.processor)
+def _list_sockets(control: Control, selection: Selection) -> Table:
+    listed = sockets.list_sockets(control, selection.network, selection.processor)
     return flow_views.sockets(listed, control.clock.now())
 
 
-def _socket(control: Control, name: str) -> Sheet:
+def _describe_socket(control: Control, name: str) -> Sheet:
     from flowctl.planning import socket_state
     from flowctl.render.calls import joins as join_views
     from flowctl.services.waits import joins
@@ -88,11 +90,13 @@ def _socket(control: Control, name: str) -> Sheet:
     all_plugs = plugs.list_plugs(control, socket.network)
     now = control.clock.now()
     waiting = join_views.joins(joins.of_socket(control, socket), now)
-    moving = _levels(control, socket.network, socket.queue, dead_queue(socket.queue))
-    sheet = flow_views.socket_sheet(
-        sockets.as_shown(control, socket), all_plugs, now, waiting, moving
+    rates_table = _queue_rates_table(
+        control, socket.network, socket.queue, dead_queue(socket.queue)
     )
-    sheet = replace(sheet, tables=(*sheet.tables, *_waits(control, [socket])))
+    sheet = flow_views.socket_sheet(
+        sockets.as_shown(control, socket), all_plugs, now, waiting, rates_table
+    )
+    sheet = replace(sheet, tables=(*sheet.tables, *_wait_tables(control, [socket])))
     if socket.spec.webhook:
         from flowctl.services.networks import webhook_addresses
 
@@ -112,38 +116,37 @@ def _socket(control: Control, name: str) -> Sheet:
     return with_findings(sheet, socket_findings)
 
 
-def _waits(control: Control, waiting_sockets: Sequence[Socket]) -> list[tuple[str, Table]]:
+def _wait_tables(control: Control, waiting_sockets: Sequence[Socket]) -> list[tuple[str, Table]]:
     """Return the table of what waits at these sockets of one network, if anything does."""
     from flowctl.render.calls.waits import waits
     from flowctl.services.waits.waits import of_sockets
 
-    socket_waits = (
-        of_sockets(control, waiting_sockets, plugs.list_plugs(control, waiting_sockets[0].network))
-        if waiting_sockets
-        else []
-    )
+    if not waiting_sockets:
+        return []
+    network_plugs = plugs.list_plugs(control, waiting_sockets[0].network)
+    socket_waits = of_sockets(control, waiting_sockets, network_plugs)
     return [("Waits", waits(socket_waits, control.clock.now()))] if socket_waits else []
 
 
-def _levels(control: Control, network: str, *names: str) -> Table:
-    # Only who shows one object pays for what measures pictures.
+def _queue_rates_table(control: Control, network: str, *names: str) -> Table:
+    # Imported here, because listings do not need the monitoring.
     from flowctl.features.monitoring.services import queue_rates
     from flowctl.features.monitoring.text import queue_rates as level_views
 
     rates = queue_rates.list_rates(control, network)
-    selected = [level for level in rates if level.name in names]
+    selected = [queue for queue in rates if queue.name in names]
     return level_views.levels(selected, control.clock.now())
 
 
-def _joins(control: Control, which: Selection) -> Table:
+def _list_joins(control: Control, selection: Selection) -> Table:
     from flowctl.render.calls import joins as join_views
     from flowctl.services.waits import joins
 
-    listed = joins.list_joins(control, which.network, which.processor)
+    listed = joins.list_joins(control, selection.network, selection.processor)
     return join_views.joins(listed, control.clock.now())
 
 
-def _join(control: Control, name: str) -> Sheet:
+def _describe_join(control: Control, name: str) -> Sheet:
     from flowctl.render.calls import joins as join_views
     from flowctl.services.waits import joins
 
@@ -151,41 +154,41 @@ def _join(control: Control, name: str) -> Sheet:
     return join_views.join_sheet(row, values, control.clock.now())
 
 
-def _tasks(control: Control, which: Selection) -> Table:
-    return flow_views.tasks(sockets.tasks(control, which.network), control.clock.now())
+def _list_tasks(control: Control, selection: Selection) -> Table:
+    return flow_views.tasks(sockets.tasks(control, selection.network), control.clock.now())
 
 
-def _task(control: Control, name: str) -> Sheet:
+def _describe_task(control: Control, name: str) -> Sheet:
     task, users = sockets.task(control, name)
     return flow_views.task_sheet(task, users, control.clock.now())
 
 
-def _schedules(control: Control, which: Selection) -> Table:
+def _list_schedules(control: Control, selection: Selection) -> Table:
     from flowctl.render.networks import schedules as schedule_views
     from flowctl.services.calls import schedules
 
     return schedule_views.schedules(
-        schedules.list_schedules(control, which.network), control.clock.now()
+        schedules.list_schedules(control, selection.network), control.clock.now()
     )
 
 
-def _plugs(control: Control, which: Selection) -> Table:
-    return flow_views.plugs(plugs.list_plugs(control, which.network), control.clock.now())
+def _list_plugs(control: Control, selection: Selection) -> Table:
+    return flow_views.plugs(plugs.list_plugs(control, selection.network), control.clock.now())
 
 
-def _plug(control: Control, name: str) -> Sheet:
+def _describe_plug(control: Control, name: str) -> Sheet:
     plug = plugs.find(control, name)
     source, target = plugs.ends(control, plug)
-    moving = _levels(control, plug.network, plug.queue)
-    return flow_views.plug_sheet(plug, source, target, control.clock.now(), moving)
+    rates_table = _queue_rates_table(control, plug.network, plug.queue)
+    return flow_views.plug_sheet(plug, source, target, control.clock.now(), rates_table)
 
 
 PAGES = {
-    "network": Page(_networks, _network),
-    "processor": Page(_processors, _processor),
-    "socket": Page(_sockets, _socket),
-    "task": Page(_tasks, _task),
-    "join": Page(_joins, _join),
-    "schedule": Page(_schedules, _socket),
-    "plug": Page(_plugs, _plug),
+    "network": Page(_list_networks, _describe_network),
+    "processor": Page(_list_processors, _describe_processor),
+    "socket": Page(_list_sockets, _describe_socket),
+    "task": Page(_list_tasks, _describe_task),
+    "join": Page(_list_joins, _describe_join),
+    "schedule": Page(_list_schedules, _describe_socket),
+    "plug": Page(_list_plugs, _describe_plug),
 }

@@ -14,23 +14,25 @@ from flowctl.services.control import Control
 from flowctl.services.networks import versions
 
 
-def _changes(control: Control, which: Selection) -> Table:
-    entries = change_log.history(control, which.network, limit=max(which.rows, 50))
+def _list_changes(control: Control, selection: Selection) -> Table:
+    entries = change_log.history(control, selection.network, limit=max(selection.rows, 50))
     return history_views.history(entries, control.clock.now())
 
 
-def _change(control: Control, name: str) -> Sheet:
+def _describe_change(control: Control, name: str) -> Sheet:
     if not name.isdigit():
         raise NotFound("change", name, remedy="flowctl history")
     return history_views.entry_sheet(change_log.find(control, int(name)), control.clock.now())
 
 
-def _versions(control: Control, which: Selection) -> Table:
-    listed = versions.list_versions(control, which.network, which.processor, max(which.rows, 50))
-    return version_views.versions(listed, control.clock.now(), which.processor)
+def _list_versions(control: Control, selection: Selection) -> Table:
+    listed = versions.list_versions(
+        control, selection.network, selection.processor, max(selection.rows, 50)
+    )
+    return version_views.versions(listed, control.clock.now(), selection.processor)
 
 
-def _version(control: Control, name: str) -> Sheet:
+def _describe_version(control: Control, name: str) -> Sheet:
     version = versions.find(control, name)
     now = control.clock.now()
     return version_views.version_sheet(
@@ -38,20 +40,20 @@ def _version(control: Control, name: str) -> Sheet:
     )
 
 
-def _all_changes(control: Control, which: Selection) -> Iterator[Table]:
-    pages = change_log.pages(control, which.network)
+def _all_changes(control: Control, selection: Selection) -> Iterator[Table]:
+    pages = change_log.pages(control, selection.network)
     return tables(pages, lambda page: history_views.history(page, control.clock.now()))
 
 
-def _all_versions(control: Control, which: Selection) -> Iterator[Table]:
-    pages = versions.pages(control, which.network, which.processor)
+def _all_versions(control: Control, selection: Selection) -> Iterator[Table]:
+    pages = versions.pages(control, selection.network, selection.processor)
     return tables(
         pages,
-        lambda page: version_views.versions(page, control.clock.now(), which.processor),
+        lambda page: version_views.versions(page, control.clock.now(), selection.processor),
     )
 
 
 PAGES = {
-    "change": Page(_changes, _change, _all_changes),
-    "version": Page(_versions, _version, _all_versions),
+    "change": Page(_list_changes, _describe_change, _all_changes),
+    "version": Page(_list_versions, _describe_version, _all_versions),
 }

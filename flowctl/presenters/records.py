@@ -24,20 +24,22 @@ from flowctl.services.waits import waits
 from flowctl.text.approval_links import hide_links_in_body
 from flowctl.text.formatting import first_of
 
-_FAR = 20_000
+_SEARCHED_CALLS = 20_000
 """The number of calls that are searched for the newest runs."""
 
 
-def _calls(control: Control, which: Selection) -> Table:
-    first = max(0, which.page - 1) * which.rows
-    call_filter = _limit_filter(which.calls, scope(control, which.network), which.rows, first)
+def _list_calls(control: Control, selection: Selection) -> Table:
+    first = max(0, selection.page - 1) * selection.rows
+    call_filter = _limit_filter(
+        selection.calls, scope(control, selection.network), selection.rows, first
+    )
     page, total = calls.page(control, call_filter)
-    results = call_pages.small_results(control, page) if which.results else None
+    results = call_pages.small_results(control, page) if selection.results else None
     return traffic_views.calls(
         page,
         control.clock.now(),
         results=results,
-        footer=page_footer(which.page, which.rows, total),
+        footer=page_footer(selection.page, selection.rows, total),
         total=total,
     )
 
@@ -52,7 +54,7 @@ def _limit_filter(call_filter: CallFilter, network: str, limit: int, offset: int
     )
 
 
-def _call(control: Control, name: str) -> Sheet:
+def _describe_call(control: Control, name: str) -> Sheet:
     located = queued.find(control, name)
     records = queued.records(control, located.call)
     if located.given:  # from the message of a queued call
@@ -61,17 +63,24 @@ def _call(control: Control, name: str) -> Sheet:
     return traffic_views.call_sheet(records, control.clock.now(), waits=located.waits)
 
 
-def _runs(control: Control, which: Selection) -> Table:
-    runs = call_pages.runs(control, scope(control, which.network), far=_FAR, having=_of_runs(which))
-    return traffic_views.runs(islice(runs, which.rows), control.clock.now())
+def _list_runs(control: Control, selection: Selection) -> Table:
+    runs = call_pages.runs(
+        control,
+        scope(control, selection.network),
+        far=_SEARCHED_CALLS,
+        having=_run_filter(selection),
+    )
+    return traffic_views.runs(islice(runs, selection.rows), control.clock.now())
 
 
-def _of_runs(which: Selection) -> CallFilter:
+def _run_filter(selection: Selection) -> CallFilter:
     """Return the filters of calls that also apply to runs."""
-    return CallFilter(tags=which.calls.tags, version=which.calls.version, ran_by=which.calls.ran_by)
+    return CallFilter(
+        tags=selection.calls.tags, version=selection.calls.version, ran_by=selection.calls.ran_by
+    )
 
 
-def _run(control: Control, name: str) -> Sheet:
+def _describe_run(control: Control, name: str) -> Sheet:
     now = control.clock.now()
     run_calls = queued.run(control, name)
     row = traffic_views.summarize_run(run_calls)
@@ -88,25 +97,25 @@ def _run(control: Control, name: str) -> Sheet:
     )
 
 
-def _events(control: Control, which: Selection) -> Table:
-    query = events.EventQuery(network=which.network)
+def _list_events(control: Control, selection: Selection) -> Table:
+    query = events.EventQuery(network=selection.network)
     return traffic_views.events(events.newest(control, query, 100), control.clock.now())
 
 
-def _event(control: Control, name: str) -> Sheet:
+def _describe_event(control: Control, name: str) -> Sheet:
     number = int(name) if name.isdigit() else 0
-    matches = [
-        event for event in events.after(control, events.EventQuery(), number - 1, 1) if number
-    ]
-    if not matches or matches[0].id != number:
+    matches = events.after(control, events.EventQuery(), number - 1, 1)
+    if not number or not matches or matches[0].id != number:
         raise NotFound("event", name, remedy="flowctl events")
     now = control.clock.now()
     return flow_views.row_sheet("event", name, traffic_views.EVENTS, matches[0], now)
 
 
-def _all_calls(control: Control, which: Selection) -> Iterator[Table]:
-    call_filter = which.calls
-    call_filter = replace(call_filter, network=call_filter.network or scope(control, which.network))
+def _all_calls(control: Control, selection: Selection) -> Iterator[Table]:
+    call_filter = selection.calls
+    call_filter = replace(
+        call_filter, network=call_filter.network or scope(control, selection.network)
+    )
     calls.refuse_slow(call_filter)
     return tables(
         call_pages.pages(control, call_filter),
@@ -116,19 +125,21 @@ def _all_calls(control: Control, which: Selection) -> Iterator[Table]:
     )
 
 
-def _all_runs(control: Control, which: Selection) -> Iterator[Table]:
-    runs = call_pages.runs(control, scope(control, which.network), having=_of_runs(which))
+def _all_runs(control: Control, selection: Selection) -> Iterator[Table]:
+    runs = call_pages.runs(
+        control, scope(control, selection.network), having=_run_filter(selection)
+    )
     pages = iter(lambda: list(islice(runs, ROWS)), [])
     return tables(pages, lambda rows: traffic_views.runs(rows, control.clock.now()))
 
 
-def _all_events(control: Control, which: Selection) -> Iterator[Table]:
-    pages = events.pages(control, events.EventQuery(network=which.network))
+def _all_events(control: Control, selection: Selection) -> Iterator[Table]:
+    pages = events.pages(control, events.EventQuery(network=selection.network))
     return tables(pages, lambda page: traffic_views.events(page, control.clock.now()))
 
 
 PAGES = {
-    "call": Page(_calls, _call, _all_calls),
-    "run": Page(_runs, _run, _all_runs),
-    "event": Page(_events, _event, _all_events),
+    "call": Page(_list_calls, _describe_call, _all_calls),
+    "run": Page(_list_runs, _describe_run, _all_runs),
+    "event": Page(_list_events, _describe_event, _all_events),
 }

@@ -1,8 +1,7 @@
 """The files below /proc that psutil does not read, or reads too slowly.
 
-Each function has its reason.
-
-A process that has ended or is hidden gives an empty result, not an error.
+A comment in each function says why psutil does not serve. A process that has ended or is hidden
+gives an empty result, not an error.
 """
 
 from __future__ import annotations
@@ -15,6 +14,10 @@ from pathlib import Path
 from typing import NamedTuple
 
 SELF = Path("/proc/self")
+# Positions in the result of `_stat_fields`.
+_START_TIME = 19
+_ARGUMENTS_START = 45
+_ARGUMENTS_END = 46
 
 
 class Stat(NamedTuple):
@@ -44,7 +47,8 @@ def stat(pid: int) -> Stat | None:
     fields = _stat_fields(pid)
     if not fields or fields[0] in b"ZX":
         return None
-    return Stat(pid, int(fields[1]), int(fields[2]), int(fields[3]), int(fields[19]))
+    parent, group, session = fields[1:4]
+    return Stat(pid, int(parent), int(group), int(session), int(fields[_START_TIME]))
 
 
 def process_table() -> Iterator[Stat]:
@@ -118,7 +122,7 @@ def own_argument_space() -> tuple[int, int]:
         OSError: they cannot be read.
     """
     if fields := _stat_fields("self"):
-        return int(fields[45]), int(fields[46])
+        return int(fields[_ARGUMENTS_START]), int(fields[_ARGUMENTS_END])
     raise OSError("cannot read the addresses of the arguments of this process")
 
 
@@ -154,6 +158,7 @@ def has_emulators() -> bool:
 
 
 def _stat_fields(pid: int | str) -> list[bytes]:
+    """Return the fields of `/proc/PID/stat` after the name; the first is the state."""
     # The name in parentheses may contain anything, also spaces and parentheses.
     return _read(f"/proc/{pid}/stat").rpartition(b")")[2].split()
 

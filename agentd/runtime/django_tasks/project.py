@@ -61,7 +61,9 @@ class DjangoTask(Task):
         """Run a call between Django's signals; return its outcome, or a coroutine for it."""
         result = self._result(call, body)
         run = _run_async if inspect.iscoroutinefunction(result.task.func) else _run
-        args = [base.TaskContext(task_result=result)] * result.task.takes_context + result.args
+        args = list(result.args)
+        if result.task.takes_context:
+            args.insert(0, base.TaskContext(task_result=result))
         return run(result, args, call, limit)
 
     def _result(self, call: dict[str, Any], body: bytes) -> Any:

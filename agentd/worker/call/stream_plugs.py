@@ -28,12 +28,10 @@ class StreamPlugs:
         """For `joined`, see `CallRoute.tickets`."""
         self._now = now
         names = [socket.name for socket in assignment.sockets if socket.id == route.socket.id]
-        plugs = [p for p in assignment.outbound if p.spec.source in names] if names else None
-        self.plugs = [
-            plug
-            for plug in (route.outbound if plugs is None else plugs)
-            if plug.spec.kind is PlugKind.RESULT
-        ]
+        outbound: Sequence[Plug] = route.outbound
+        if names:  # else the socket has left the assignment, and keeps the plugs that it had
+            outbound = [plug for plug in assignment.outbound if plug.spec.source in names]
+        self.plugs = [plug for plug in outbound if plug.spec.kind is PlugKind.RESULT]
         self._unpaced = assignment.unpaced
         self._socket = route.socket
         self._message = message
@@ -53,7 +51,7 @@ class StreamPlugs:
         sent = []
         for position, value in enumerate(values, start):
             of_value = [
-                self._send(plug, position, value)
+                self._message_for(plug, position, value)
                 for plug in self.plugs
                 if accepts(plug, value, value.routes)
             ]
@@ -64,7 +62,7 @@ class StreamPlugs:
         """Return the messages by which gathers and joins learn the number of values."""
         return self._scatter.end(total)
 
-    def _send(self, plug: Plug, position: int, value: CallOutput) -> Outgoing:
+    def _message_for(self, plug: Plug, position: int, value: CallOutput) -> Outgoing:
         message = self._message
         socket = self._socket
         gather = Gather(socket.name, message.id, position, UNKNOWN_TOTAL, socket.id)

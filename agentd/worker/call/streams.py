@@ -1,8 +1,12 @@
-"""Streams: calls whose values leave when they are yielded. Pure.
+"""Streams: calls whose yielded values are committed and sent while the generator runs. Pure.
 
-A value is identified by its position. So are its messages and its index in a gather. An attempt
-that follows another drops as many values as have left, and continues only if their checksum is the
-same.
+A value has *left* when it is committed. It is identified by its position, and so are its messages
+and its index in a gather.
+
+- After a crash the generator starts again. If three values have left, the new attempt drops its
+  first three, and continues only if their checksum is the same; otherwise it has *diverged*.
+- An executor sends values in *portions*, and needs a *credit* for each. It gets one back for each
+  portion that has left, so a fast generator waits instead of filling the worker's memory.
 """
 
 from __future__ import annotations
@@ -116,7 +120,7 @@ class Stream:
         self.added += 1
         self.moved_at = now
         if ends_portion:
-            self._portions = self._portions + 1
+            self._portions += 1
             self._waits_since = now
         if self.announce and not self.is_announced:
             self.is_announced = True

@@ -18,7 +18,8 @@ from flowctl.text.formatting import one_line, plural, printable, size
 
 Outputs = Mapping[str, Any]
 """All that a call produced, as decoded values: its `RESULT`, and lists such as `(sent)`."""
-RESULT, YIELDED = "", "(yielded)"
+RESULT = ""
+YIELDED = "(yielded)"
 Hide = Callable[[str], str]
 """Returns a text without the values of secrets."""
 
@@ -29,7 +30,10 @@ _MOST_KINDS = 50
 """Of the changes of one call: those that vary, and those that do not."""
 _SHOWN = 60
 """Characters of a value in an example."""
-_LENGTH, _ORDER, _TYPE, _VALUE = "length", "order", "type", "value"
+_LENGTH = "length"
+_ORDER = "order"
+_TYPE = "type"
+_VALUE = "value"
 
 
 class FieldDifference(NamedTuple):

@@ -15,7 +15,9 @@ NICKNAMES = {
 }
 _MONTHS = ("JAN", "FEB", "MAR", "APR", "MAY", "JUN", "JUL", "AUG", "SEP", "OCT", "NOV", "DEC")
 _WEEKDAYS = ("SUN", "MON", "TUE", "WED", "THU", "FRI", "SAT")
-_DAY, _MONTH, _WEEKDAY = 3, 4, 5
+_DAY = 3
+_MONTH = 4
+_WEEKDAY = 5
 _CYCLES = (range(60), range(60), range(24), range(1, 32), range(1, 13), range(7))
 """The values of each field, from seconds to weekdays."""
 _RANGE = re.compile(r"(\w{1,3})-(\w{1,3})(?:/(0?[1-9]\d?))?", re.ASCII)

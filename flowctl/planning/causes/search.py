@@ -35,7 +35,8 @@ significant, too.
 _BEAM = 6
 """Combinations that are extended by a further condition."""
 _FINE_CUTS = 1_000
-_ALIKE, _MOST_ALIKE = 0.9, 2
+_ALIKE = 0.9
+_MOST_ALIKE = 2
 _NEEDED = log(MOST_CONDITIONS / FALSE_ALARMS)
 
 Combination = tuple[Candidate, ...]

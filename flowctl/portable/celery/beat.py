@@ -24,7 +24,9 @@ from flowctl.portable.celery.entries import BEAT
 from flowctl.portable.celery.names import BEAT_PROCESSOR
 from flowctl.portable.tasks.derived_ids import derived_id
 
-TASK, PROCESSOR, SOCKET = "flowctl.beat", BEAT_PROCESSOR, "check"
+TASK = "flowctl.beat"
+PROCESSOR = BEAT_PROCESSOR
+SOCKET = "check"
 CHECK_EVERY, SCHEDULER_EVERY = 10, 5
 """Seconds between the calls that check entries, and between those for a scheduler of the
 application.

@@ -22,7 +22,8 @@ from flowctl.portable.celery.publishing import (
     to_protocol_2,
 )
 
-_CONTROL, _REPLIES = ".pidbox", "reply."
+_CONTROL = ".pidbox"
+_REPLIES = "reply."
 _replies: dict[str, list[Any]] = {}
 """By the queue of the thread that has sent the command; it receives them over another connection.
 """

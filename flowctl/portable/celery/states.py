@@ -37,7 +37,8 @@ Meta = Dict[str, Any]
 """Celery's description of the state of a task."""
 _PORTION = 500
 """Tasks in one query."""
-_SHORTEST_PAUSE, _LONGEST_PAUSE = 0.0005, 0.2
+_SHORTEST_PAUSE = 0.0005
+_LONGEST_PAUSE = 0.2
 STORED_AT, RESULT_OF = "$at", "$result_of"
 """Keys of a stored state: the time from which it replaces the outcome of the task's own call; the
 call with its value.

@@ -27,9 +27,9 @@ _NAMES = re.compile(
     rf"""\"(?:\\.|[^\"\\])*\"|'(?:\\.|[^'\\])*'|(?<![\w.-]){_ADDRESS.pattern}""", re.ASCII
 )
 """Texts in quotes, and addresses of sockets."""
-_LOOKS_SO = re.compile(r"[|(\[,]")
+_OPERATOR = re.compile(r"[|(\[,]")
 _CONSTANTS = {"true": True, "false": False, "null": None}
-_KEEP = {"keep": True, "stop": False}
+_KEEPS_ERRORS = {"keep": True, "stop": False}
 _LONGEST = 100_000
 
 
@@ -39,7 +39,7 @@ def is_expression(text: str) -> bool:
     >>> is_expression("a.x | b.y"), is_expression("[a.x]"), is_expression("shop/a.x")
     (True, True, False)
     """
-    return bool(_LOOKS_SO.search(text))
+    return bool(_OPERATOR.search(text))
 
 
 def read(text: str) -> Node:
@@ -55,7 +55,7 @@ def read(text: str) -> Node:
         raise InvalidInput("this canvas is too long for one line", remedy="build it in Python")
     quoted, quotes = _quote_names(text.replace("\n", " ").strip())
     try:
-        return _node(ast.parse(quoted, mode="eval").body)
+        return _read_node(ast.parse(quoted, mode="eval").body)
     except (SyntaxError, ValueError, RecursionError, MemoryError) as error:
         place = getattr(error, "offset", None)
         where = f", at character {place - sum(at < place for at in quotes)}" if place else ""
@@ -83,74 +83,76 @@ def _quote_names(text: str) -> tuple[str, list[int]]:
 _REMEDY = 'write for example "a.x | [b.y, c.z]"; see docs/reference/compositions.md'
 
 
-def _node(expression: ast.expr) -> Node:
+def _read_node(expression: ast.expr) -> Node:
     if isinstance(expression, ast.BinOp) and isinstance(expression.op, ast.BitOr):
-        return Pipeline(steps=tuple(_chain(expression)))
+        return Pipeline(steps=tuple(_read_chain(expression)))
     if isinstance(expression, ast.List | ast.Tuple):
-        return Parallel(branches=_nodes(expression.elts))
+        return Parallel(branches=_read_nodes(expression.elts))
     if isinstance(expression, ast.Call):
-        return _call(expression)
-    return Step(socket=reference_to(_socket(expression)))
+        return _read_call(expression)
+    return Step(socket=reference_to(_read_socket(expression)))
 
 
-def _chain(expression: ast.expr) -> list[Node]:
+def _read_chain(expression: ast.expr) -> list[Node]:
     """Return the steps of `a | b | c`, which Python reads as `(a | b) | c`."""
     steps: list[Node] = []
     while isinstance(expression, ast.BinOp) and isinstance(expression.op, ast.BitOr):
-        steps.append(_node(expression.right))
+        steps.append(_read_node(expression.right))
         expression = expression.left
-    return [_node(expression), *reversed(steps)]
+    return [_read_node(expression), *reversed(steps)]
 
 
-def _nodes(expressions: Sequence[ast.expr]) -> tuple[Node, ...]:
-    return tuple(_node(node) for node in expressions)
+def _read_nodes(expressions: Sequence[ast.expr]) -> tuple[Node, ...]:
+    return tuple(_read_node(node) for node in expressions)
 
 
-def _socket(expression: ast.expr) -> str:
+def _read_socket(expression: ast.expr) -> str:
     name = expression.value if isinstance(expression, ast.Constant) else ast.unparse(expression)
     if isinstance(name, str) and _ADDRESS.fullmatch(name):
         return name
-    raise _wrong(expression, f"{ast.unparse(expression)} is not a socket: write processor.socket")
+    raise _error_at(
+        expression, f"{ast.unparse(expression)} is not a socket: write processor.socket"
+    )
 
 
-def _wrong(expression: ast.AST, message: str) -> SyntaxError:
+def _error_at(expression: ast.AST, message: str) -> SyntaxError:
     error = SyntaxError(message)
     error.offset = getattr(expression, "col_offset", 0) + 1
     return error
 
 
-def _call(call: ast.Call) -> Node:
+def _read_call(call: ast.Call) -> Node:
     name = call.func.id if isinstance(call.func, ast.Name) else ""
     if name in _PATTERNS:
         return _PATTERNS[name](call)
-    named = {_name(keyword): _value(keyword.value) for keyword in call.keywords}
-    args = [_value(argument) for argument in call.args]
+    named = {_keyword_name(keyword): _read_value(keyword.value) for keyword in call.keywords}
+    args = [_read_value(argument) for argument in call.args]
     return Step(
-        socket=reference_to(_socket(call.func)),
-        args=_json(args) if args else "",
-        named=_json(named) if named else "",
+        socket=reference_to(_read_socket(call.func)),
+        args=_compact_json(args) if args else "",
+        named=_compact_json(named) if named else "",
     )
 
 
-def _json(value: object) -> str:
+def _compact_json(value: object) -> str:
     return json.dumps(value, ensure_ascii=False, allow_nan=False, separators=(",", ":"))
 
 
-def _name(keyword: ast.keyword) -> str:
+def _keyword_name(keyword: ast.keyword) -> str:
     if keyword.arg is None:
-        raise _wrong(keyword.value, "** is not supported: write each argument as NAME=VALUE")
+        raise _error_at(keyword.value, "** is not supported: write each argument as NAME=VALUE")
     return keyword.arg
 
 
-def _value(expression: ast.expr) -> Any:
+def _read_value(expression: ast.expr) -> Any:
     """Return a JSON value, written as in Python or in JSON."""
     if isinstance(expression, ast.Name) and expression.id in _CONSTANTS:
         return _CONSTANTS[expression.id]
     if isinstance(expression, ast.List | ast.Tuple):
-        return [_value(elt) for elt in expression.elts]
+        return [_read_value(elt) for elt in expression.elts]
     if isinstance(expression, ast.Dict):
         return {
-            _key(k, expression): _value(v)
+            _read_key(k, expression): _read_value(v)
             for k, v in zip(expression.keys, expression.values, strict=True)
         }
     try:
@@ -159,75 +161,80 @@ def _value(expression: ast.expr) -> Any:
         value = ...
     if isinstance(value, str | int | float) or value is None:
         return value
-    raise _wrong(expression, f"{ast.unparse(expression)} is not a JSON value")
+    raise _error_at(expression, f"{ast.unparse(expression)} is not a JSON value")
 
 
-def _key(expression: ast.expr | None, whole: ast.expr) -> str:
+def _read_key(expression: ast.expr | None, whole: ast.expr) -> str:
     if isinstance(expression, ast.Constant) and isinstance(expression.value, str):
         return expression.value
-    raise _wrong(expression or whole, "keys in JSON must be text in quotes")
+    raise _error_at(expression or whole, "keys in JSON must be text in quotes")
 
 
-def _options(call: ast.Call, *known: str) -> dict[str, ast.expr]:
-    given = {_name(keyword): keyword.value for keyword in call.keywords}
+def _read_options(call: ast.Call, *known: str) -> dict[str, ast.expr]:
+    """Return the keyword arguments of a pattern, which must be among the `known` ones."""
+    given = {_keyword_name(keyword): keyword.value for keyword in call.keywords}
     for name, value in given.items():
         if name not in known:
             message = f'unknown option "{name}"' + (f"; use {', '.join(known)}" if known else "")
-            raise _wrong(value, message)
+            raise _error_at(value, message)
     return given
 
 
-def _keep(given: dict[str, ast.expr]) -> bool:
+def _keeps_errors(given: dict[str, ast.expr]) -> bool:
     if "errors" not in given:
         return False
-    value = _value(given["errors"])
-    if value not in _KEEP:
-        raise _wrong(given["errors"], 'errors is "stop" or "keep"')
-    return _KEEP[value]
+    value = _read_value(given["errors"])
+    if value not in _KEEPS_ERRORS:
+        raise _error_at(given["errors"], 'errors is "stop" or "keep"')
+    return _KEEPS_ERRORS[value]
 
 
-def _pipeline(call: ast.Call) -> Node:
-    _options(call)
-    return Pipeline(steps=_flat(call.args))
+def _read_pipeline(call: ast.Call) -> Node:
+    _read_options(call)
+    return Pipeline(steps=_read_arguments(call.args))
 
 
-def _parallel(call: ast.Call) -> Node:
-    given = _options(call, "errors")
-    return Parallel(branches=_flat(call.args), keep=_keep(given))
+def _read_parallel(call: ast.Call) -> Node:
+    given = _read_options(call, "errors")
+    return Parallel(branches=_read_arguments(call.args), keep=_keeps_errors(given))
 
 
-def _flat(expressions: Sequence[ast.expr]) -> tuple[Node, ...]:
+def _read_arguments(expressions: Sequence[ast.expr]) -> tuple[Node, ...]:
     """Return nodes given as separate arguments, or as one list."""
     if len(expressions) == 1 and isinstance(expressions[0], ast.List | ast.Tuple):
-        return _nodes(expressions[0].elts)
-    return _nodes(expressions)
+        return _read_nodes(expressions[0].elts)
+    return _read_nodes(expressions)
 
 
-def _funnel(call: ast.Call) -> Node:
-    given = _options(call, "final", "errors")
+def _read_funnel(call: ast.Call) -> Node:
+    given = _read_options(call, "final", "errors")
     branches = list(call.args)
     if (final := given.get("final")) is None:
         if len(branches) < 2:
-            raise _wrong(call, "a funnel needs `final`: funnel([a.x, b.y], c.z)")
+            raise _error_at(call, "a funnel needs `final`: funnel([a.x, b.y], c.z)")
         final = branches.pop()
-    return Funnel(branches=_flat(branches), final=_node(final), keep=_keep(given))
+    return Funnel(
+        branches=_read_arguments(branches), final=_read_node(final), keep=_keeps_errors(given)
+    )
 
 
-def _segment(call: ast.Call) -> Node:
-    given = _options(call, "size", "errors")
-    values = [*call.args, *([given["size"]] if "size" in given else [])]
-    size = _value(values[1]) if len(values) == 2 else None
+def _read_segment(call: ast.Call) -> Node:
+    given = _read_options(call, "size", "errors")
+    values = list(call.args)
+    if "size" in given:
+        values.append(given["size"])
+    size = _read_value(values[1]) if len(values) == 2 else None
     if type(size) is not int or size < 1:
-        raise _wrong(call, "a segment takes a step and the size of a chunk: segment(a.x, 100)")
-    return Segment(step=_node(values[0]), size=size, keep=_keep(given))
+        raise _error_at(call, "a segment takes a step and the size of a chunk: segment(a.x, 100)")
+    return Segment(step=_read_node(values[0]), size=size, keep=_keeps_errors(given))
 
 
 _PATTERNS: dict[str, Callable[[ast.Call], Node]] = {
-    "pipeline": _pipeline,
-    "parallel": _parallel,
-    "funnel": _funnel,
-    "chord": _funnel,
-    "segment": _segment,
+    "pipeline": _read_pipeline,
+    "parallel": _read_parallel,
+    "funnel": _read_funnel,
+    "chord": _read_funnel,
+    "segment": _read_segment,
 }
 
 
@@ -251,29 +258,32 @@ def write(node: Node) -> str:
 
 
 def _written_pipeline(node: Pipeline) -> str:
-    inner = [*map(_inner, node.steps)]
-    if len(inner) < 2:  # a list alone would be read as the list of steps
-        return f"pipeline({f'[{inner[0]}]' if inner and inner[0][:1] == '[' else ''.join(inner)})"
+    operands = [*map(_written_operand, node.steps)]
+    if len(operands) < 2:
+        only_step = "".join(operands)
+        if only_step.startswith("["):  # a list alone would be read as the list of steps
+            only_step = f"[{only_step}]"
+        return f"pipeline({only_step})"
     first = node.steps[0]
     if isinstance(first, Pipeline) and len(first.steps) > 1:
         # Python reads `(a | b) | c` as `a | b | c`.
-        inner[0] = f"pipeline({', '.join(map(_inner, first.steps))})"
-    return " | ".join(inner)
+        operands[0] = f"pipeline({', '.join(map(_written_operand, first.steps))})"
+    return " | ".join(operands)
 
 
-def _inner(node: Node) -> str:
+def _written_operand(node: Node) -> str:
+    """Return a step of a pipeline; in parentheses if it is a pipeline of several steps."""
     text = write(node)
     return f"({text})" if isinstance(node, Pipeline) and len(node.steps) > 1 else text
 
 
 def _written_step(step: Step) -> str:
-    name = step.socket
-    args = [_literal(load) for load in (json.loads(step.args) if step.args else [])]
-    named = json.loads(step.named) if step.named else {}
-    given = [*args, *(f"{key}={_literal(value)}" for key, value in named.items())]
-    return (name if _is_plain(name) else json.dumps(name)) + (
-        f"({', '.join(given)})" if given else ""
-    )
+    name = step.socket if _is_plain(step.socket) else json.dumps(step.socket)
+    positional = json.loads(step.args or "[]")
+    named = json.loads(step.named or "{}")
+    arguments = [_json_literal(value) for value in positional]
+    arguments += [f"{key}={_json_literal(value)}" for key, value in named.items()]
+    return f"{name}({', '.join(arguments)})" if arguments else name
 
 
 def _is_plain(name: str) -> bool:
@@ -281,5 +291,5 @@ def _is_plain(name: str) -> bool:
     return all(part.isidentifier() and not iskeyword(part) for part in name.split("."))
 
 
-def _literal(value: object) -> str:
+def _json_literal(value: object) -> str:
     return json.dumps(value, ensure_ascii=False)

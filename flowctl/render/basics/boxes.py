@@ -6,7 +6,7 @@ Pure. `lines.wrap_words` wraps text to the inside of a frame, which `inside` mea
 from __future__ import annotations
 
 from collections.abc import Sequence
-from itertools import zip_longest
+from itertools import cycle, zip_longest
 
 from flowctl.render.basics.lines import EMPTY, Line, Span, cut_off, join_cells, line, wrap_words
 from flowctl.render.basics.text_width import size
@@ -68,8 +68,8 @@ def top_border(
         for text, given_tone in title
     ]
     left = _label(titled, width - 4, 1)
-    right = _label(note, width - 5 - _size(left), 8)
-    rule = "─" * (width - 4 - _size(left) - _size(right))
+    right = _label(note, width - 5 - _width_of(left), 8)
+    rule = "─" * (width - 4 - _width_of(left) - _width_of(right))
     return Line((Span("╭─", tone), *left, Span(rule, tone), *right, Span("─╮", tone)))
 
 
@@ -99,13 +99,19 @@ def centered(text: str, width: int, height: int, tone: Tone = Tone.STRONG) -> li
     ['    no calls', '', '  J sends one']
     """
     statement, _, advice = text.partition("; ")
-    pieces = [(part, Tone.KEY if n % 2 else Tone.DIM) for n, part in enumerate(advice.split("`"))]
+    pieces = list(zip(advice.split("`"), cycle((Tone.DIM, Tone.KEY))))
     room = max(8, min(width - 2, 76))
     rows = wrap_words(line((statement, tone)), room)
     if advice:
         rows += [EMPTY, *wrap_words(line(*pieces), room)]
-    placed = [line(" " * ((width - size(r.text)) // 2), *r.spans) if r.spans else r for r in rows]
-    return [EMPTY] * ((height - len(rows)) * 2 // 5) + placed
+    rows_above = (height - len(rows)) * 2 // 5
+    return [EMPTY] * rows_above + [_centered_line(row, width) for row in rows]
+
+
+def _centered_line(row: Line, width: int) -> Line:
+    if not row.spans:
+        return row
+    return line(" " * ((width - size(row.text)) // 2), *row.spans)
 
 
 def beside(*columns: Sequence[Line]) -> list[Line]:
@@ -117,10 +123,13 @@ def beside(*columns: Sequence[Line]) -> list[Line]:
     ['abc', '  c']
     """
     widths = [max((size(row.text) for row in column), default=0) for column in columns]
-    return [
-        Line(tuple(span for row, n in zip(rows, widths, strict=True) for span in fit(row, n).spans))
-        for rows in zip_longest(*columns, fillvalue=EMPTY)
-    ]
+    lines = []
+    for parts in zip_longest(*columns, fillvalue=EMPTY):
+        spans: list[Span] = []
+        for part, width in zip(parts, widths, strict=True):
+            spans += fit(part, width).spans
+        lines.append(Line(tuple(spans)))
+    return lines
 
 
 def fit(whole: Line, width: int) -> Line:
@@ -139,11 +148,11 @@ def fit(whole: Line, width: int) -> Line:
 
 def _label(spans: Sequence[Span], room: int, least: int) -> tuple[Span, ...]:
     """Return text between spaces in at most `room` cells; nothing if under `least` would remain."""
-    length = _size(spans)
+    length = _width_of(spans)
     if not length or room - 2 < min(least, length):
         return ()
     return (Span(" "), *fit(Line(tuple(spans)), min(length, room - 2)).spans, Span(" "))
 
 
-def _size(spans: Sequence[Span]) -> int:
+def _width_of(spans: Sequence[Span]) -> int:
     return sum(size(span.text) for span in spans)

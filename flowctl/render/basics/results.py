@@ -19,15 +19,17 @@ def result_text(values: Sequence[Any]) -> str:
     rows = rows_of(values)
     if rows:
         return align_columns(rows)
-    return "".join(_json(value) + "\n" for value in values)
+    return "".join(_json_line(value) + "\n" for value in values)
 
 
 def rows_of(values: Sequence[Any]) -> list[dict[str, Any]]:
     """Return results that are flat dicts, or lists of them, as rows; else an empty list."""
-    flat = [row for value in values for row in (value if isinstance(value, list) else [value])]
+    flat = []
+    for value in values:
+        flat += value if isinstance(value, list) else [value]
     if not flat or not all(_is_row(row) for row in flat):
         return []
-    return flat if len(_columns(flat)) <= _MOST_COLUMNS else []
+    return flat if len(_column_names(flat)) <= _MOST_COLUMNS else []
 
 
 def _is_row(value: Any) -> bool:
@@ -38,33 +40,34 @@ def _is_row(value: Any) -> bool:
     )
 
 
-def _columns(rows: Sequence[dict[str, Any]]) -> list[str]:
+def _column_names(rows: Sequence[dict[str, Any]]) -> list[str]:
     return list(dict.fromkeys(key for row in rows for key in row))
 
 
 def align_columns(rows: Sequence[dict[str, Any]]) -> str:
     """Return rows as aligned columns, numbers to the right."""
-    columns = _columns(rows)
-    cells = [[_cell(row.get(column)) for column in columns] for row in rows]
+    columns = _column_names(rows)
+    cells = [[_cell_text(row.get(column)) for column in columns] for row in rows]
     titles = [printable(column) for column in columns]
-    widths = [max(size(line[i]) for line in [titles, *cells]) for i in range(len(columns))]
-    right = [_is_numeric([row.get(column) for row in rows]) for column in columns]
     lines = [titles, *cells]
-    return "".join(
-        "  ".join(
-            pad(text, width, right=to_right)
-            for text, width, to_right in zip(line, widths, right, strict=True)
-        ).rstrip()
-        + "\n"
-        for line in lines
-    )
+    widths = [max(map(size, column)) for column in zip(*lines, strict=True)]
+    are_numeric = [_is_numeric([row.get(column) for row in rows]) for column in columns]
+    return "".join(_aligned_line(line, widths, are_numeric) for line in lines)
+
+
+def _aligned_line(cells: Sequence[str], widths: Sequence[int], are_numeric: Sequence[bool]) -> str:
+    padded = [
+        pad(text, width, right=is_numeric)
+        for text, width, is_numeric in zip(cells, widths, are_numeric, strict=True)
+    ]
+    return "  ".join(padded).rstrip() + "\n"
 
 
 def _is_numeric(values: Sequence[Any]) -> bool:
     return all(isinstance(value, int | float) or value is None for value in values)
 
 
-def _cell(value: Any) -> str:
+def _cell_text(value: Any) -> str:
     if value is None:
         return NOTHING
     if isinstance(value, float):
@@ -75,5 +78,5 @@ def _cell(value: Any) -> str:
     return text if len(text) <= _WIDEST else text[: _WIDEST - 1] + "…"
 
 
-def _json(value: Any) -> str:
+def _json_line(value: Any) -> str:
     return escape_controls(json.dumps(value, ensure_ascii=False))

@@ -30,7 +30,7 @@ _FIELD = re.compile(r'(?:, ?)?"(\w+)": ?(?:"([\w.@-]+)")?')
 _ENVELOPE = re.compile(r'(?:, ?)?"\$(?:celery|django)": ?\{.*')
 """The last entry of the input of such a task, which is no argument."""
 _PLACE = re.compile(r'  File "(.*)", line (\d+), in (.*)')
-_BEFORE = len("12:00:00 ✓ 29.1ms ")
+_PREFIX_WIDTH = len("12:00:00 ✓ 29.1ms ")
 _INPUT_BYTES = 4_000
 _INPUT_LINES = 200
 """Limits of an input in the panel; the page of its call has all of it."""
@@ -46,12 +46,12 @@ def call_lines(activity: Activity, width: int) -> list[Line]:
         sign, tone = _SIGNS.get(call.status, ("●", Tone.WARN))
         given = activity.inputs.get(call.id)
         socket = f"{short_name_of(call.socket)} " if has_several else ""
-        text = _preview(given, width - _BEFORE - len(socket)) if given else str(call.status)
-        what = (_error(call, width), Tone.BAD) if call.failure else (text, Tone.PLAIN)
+        text = _preview(given, width - _PREFIX_WIDTH - len(socket)) if given else str(call.status)
+        what = (_error_text(call, width), Tone.BAD) if call.failure else (text, Tone.PLAIN)
         took = "" if call.duration is None else duration(call.duration)
         lines.append(
             line(
-                (_time(call), Tone.DIM),
+                (_time_of_day(call), Tone.DIM),
                 (f" {sign} ", tone),
                 (f"{took:>6} ", Tone.TIME),
                 (socket, Tone.NAME),
@@ -101,55 +101,65 @@ def failure_lines(
     shares.
     """
     total = sum(latest.calls for latest, _ in failures)
-    blocks = (_failure(latest, causes, total, width, height) for latest, causes in failures)
+    blocks = (
+        _lines_of_failure(latest, causes, total, width, height) for latest, causes in failures
+    )
     return [row for block in blocks for row in (*block, EMPTY)][:-1]
 
 
-def _failure(
+def _lines_of_failure(
     latest: LatestFailure, explained: Explanation | None, total: int, width: int, height: int
 ) -> Iterator[Line]:
     call = latest.call
     is_low = height < 10
-    error = wrap_words(line((_error(call, width * (1 if is_low else 3)), Tone.BAD)), width)
+    error = wrap_words(line((_error_text(call, width * (1 if is_low else 3)), Tone.BAD)), width)
     share = f"{percent(latest.calls, total)} of the failures, " if latest.calls < total else ""
-    about = f"{share}last {_time(call)}, {call.socket}"
-    whole = (
+    about = f"{share}last {_time_of_day(call)}, {call.socket}"
+    input_lines = (
         pretty(latest.given, most=_INPUT_BYTES).splitlines()
         if latest.given
         else ["not recorded, or hidden"]
     )
-    joined = " ".join(row.strip() for row in whole).replace("{ ", "{").replace(" }", "}")
-    given = one_line(joined, max(8, width * max(1, height // 5) - 8))
-    causes = _causes(explained)[: 1 if is_low else None] if explained else ()
-    head = [
-        *error,
-        *(row for cause in causes for row in wrap_words(line((cause, Tone.STRONG)), width)),
-        *([] if is_low else [line((about, Tone.DIM)), EMPTY]),
-        *wrap_words(line(("input ", Tone.TITLE), given), width),
-        *([] if is_low else [EMPTY]),
-    ]
+    input_text = " ".join(row.strip() for row in input_lines).replace("{ ", "{").replace(" }", "}")
+    short_input = one_line(input_text, max(8, width * max(1, height // 5) - 8))
+    causes = _cause_texts(explained)[: 1 if is_low else None] if explained else ()
+    head = list(error)
+    for cause in causes:
+        head += wrap_words(line((cause, Tone.STRONG)), width)
+    if not is_low:
+        head += [line((about, Tone.DIM)), EMPTY]
+    head += wrap_words(line(("input ", Tone.TITLE), short_input), width)
+    if not is_low:
+        head.append(EMPTY)
     yield from head
+    yield from _innermost_frames(call, width, height - len(head))
+    if len(short_input) < len(input_text):
+        yield from (EMPTY, line(("whole input", Tone.TITLE)))
+        yield from (
+            row for text in input_lines[:_INPUT_LINES] for row in wrap_words(line(text), width)
+        )
+
+
+def _innermost_frames(call: Call, width: int, height: int) -> list[Line]:
+    """Return the traceback of a call, without the outer frames for which there is no room."""
     trace = traceback_lines(call.failure) if call.failure else []
     frames: list[list[Line]] = [[]]
     for row in trace:
         if row.text.startswith("  File"):
             frames.append([])
-        frames[-1] += _fitted(row, width)
+        frames[-1] += _fit_traceback_line(row, width)
     # Outer frames give way, as the cause is at the end; enlarged, the panel has room for them.
-    while len(frames) > 2 and len(head) + sum(map(len, frames)) > height:
+    while len(frames) > 2 and sum(map(len, frames)) > height:
         frames[:2] = [[line(("Traceback (outer frames omitted):", Tone.DIM))]]
-    yield from (row for frame in frames for row in frame)
-    if len(given) < len(joined):
-        yield from (EMPTY, line(("whole input", Tone.TITLE)))
-        yield from (row for text in whole[:_INPUT_LINES] for row in wrap_words(line(text), width))
+    return [row for frame in frames for row in frame]
 
 
-def _causes(explained: Explanation) -> list[str]:
+def _cause_texts(explained: Explanation) -> list[str]:
     sizes = explained.failed, explained.successful
     return [uncounted_cause_text(cause, *sizes) for cause in explained.causes]
 
 
-def _fitted(row: Line, width: int) -> list[Line]:
+def _fit_traceback_line(row: Line, width: int) -> list[Line]:
     """Return a line of a traceback within a width, without carets; a long path loses its start."""
     text = row.text
     if not text.strip(" ^~"):
@@ -166,9 +176,9 @@ def _fitted(row: Line, width: int) -> list[Line]:
     return [line(indent, *piece.spans) for piece in pieces]
 
 
-def _error(call: Call, limit: int) -> str:
+def _error_text(call: Call, limit: int) -> str:
     return printable(one_line(failure_text(call), limit))
 
 
-def _time(call: Call) -> str:
+def _time_of_day(call: Call) -> str:
     return clock_time(call.finished_at or call.received_at, "seconds")[11:19]

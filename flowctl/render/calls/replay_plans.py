@@ -27,10 +27,12 @@ _SOCKETS = 30
 
 def plan_text(plan: ReplayPlan) -> str:
     """Return what followed from the selected calls, and what happens to them."""
-    return "".join(f"{line}\n" for line in _lines(plan))
+    lines = [*_followed_lines(plan), *_skipped_lines(plan), *_repeat_lines(plan)]
+    return "".join(f"{line}\n" for line in lines)
 
 
-def _lines(plan: ReplayPlan) -> Iterator[str]:
+def _followed_lines(plan: ReplayPlan) -> Iterator[str]:
+    """Yield the number of selected calls, and by socket those that followed from them."""
     selected = f"{plural(plan.selected, 'call')} in {plural(plan.runs, 'run')} selected"
     yield f"{selected}; {'these calls followed:' if plan.reached else 'no recorded call followed'}"
     reached = list(plan.reached.items())
@@ -43,19 +45,27 @@ def _lines(plan: ReplayPlan) -> Iterator[str]:
         )
     if len(reached) > _SOCKETS:
         yield f"  and {plural(len(reached) - _SOCKETS, 'more socket')}; -o json lists all"
+
+
+def _skipped_lines(plan: ReplayPlan) -> Iterator[str]:
+    """Yield the calls that are not repeated, by reason."""
     if plan.skipped:
         yield "not repeated:"
     for skip in sorted(plan.skipped, key=list(Skip).index):
         ids = plan.skipped[skip]
         named = "" if skip is Skip.FOLLOWS else f" ({first_of([id_[:12] for id_ in ids])})"
         yield f"  {plural(len(ids), 'call')}{named}: {_REASONS[skip]}"
+
+
+def _repeat_lines(plan: ReplayPlan) -> Iterator[str]:
+    """Yield what is sent again, and the warnings about it."""
     if plan.join_values:
         joins = {value.socket.name for values in plan.join_values.values() for value in values}
         yield (
             f"the other values of the joins at {first_of(sorted(joins))} are sent again, "
             "as recorded"
         )
-    yield from (f"warning: {warning}" for warning in _warnings(plan))
+    yield from (f"warning: {warning}" for warning in _all_warnings(plan))
     failures = sum(call.status is CallStatus.FAILED for call in plan.calls)
     ways = (
         (len(plan.calls) - failures, "call", "(each as a new run)"),
@@ -65,7 +75,7 @@ def _lines(plan: ReplayPlan) -> Iterator[str]:
     yield f"to repeat: {parts}; what follows from them runs too" if parts else "nothing to repeat"
 
 
-def _warnings(plan: ReplayPlan) -> list[str]:
+def _all_warnings(plan: ReplayPlan) -> list[str]:
     return plan.warnings + [
         f"{socket} combined the results of {plural(calls, 'call')} "
         "with values that cannot be sent again: "
@@ -84,5 +94,5 @@ def plan_document(plan: ReplayPlan) -> Document:
         "calls": [{name: str(getattr(call, name)) for name in fields} for call in plan.calls],
         "skipped": {str(skip): ids for skip, ids in plan.skipped.items()},
         "joins": dict(plan.joins),
-        "warnings": _warnings(plan),
+        "warnings": _all_warnings(plan),
     }

@@ -40,26 +40,25 @@ def call_tree(calls: Sequence[CallRecords], width: int = 0) -> list[Line]:
     senders = {records.call.parent for records in calls}
     lines = []
     for branch in branches([records.call for records in calls]):
-        lines.append(_head(branch.rails(), branch.item))
-        before = branch.rails_below(has_children=branch.item.id in senders)
-        room = max(20, width - len(before) - _TITLE) if width else 0
+        lines.append(_call_line(branch.rails(), branch.item))
+        rails = branch.rails_below(has_children=branch.item.id in senders)
+        room = max(20, width - len(rails) - _TITLE) if width else 0
         sender = known.get(branch.item.parent)
-        for title, rows, tone in _values(known[branch.item.id], sender):
-            pieces = [piece for row in rows for piece in _wrap(line((row, tone)), room)]
-            lines += [
-                line((before + ("" if number else title).ljust(_TITLE), Tone.DIM), *piece.spans)
-                for number, piece in enumerate(pieces)
-            ]
+        for title, rows, tone in _sections(known[branch.item.id], sender):
+            pieces = [piece for row in rows for piece in _wrap_if_limited(line((row, tone)), room)]
+            for number, piece in enumerate(pieces):
+                label = title if number == 0 else ""
+                lines.append(line((rails + label.ljust(_TITLE), Tone.DIM), *piece.spans))
     return lines
 
 
-def _head(before: str, call: Call) -> Line:
+def _call_line(rails: str, call: Call) -> Line:
     status = call.status.value
     took = "" if call.duration is None else f"  {duration(call.duration)}"
     attempt = f"  attempt {call.attempt}" if call.attempt > 1 else ""
     plug = f"  via {call.plug}" if call.plug else ""
     return line(
-        (before, Tone.DIM),
+        (rails, Tone.DIM),
         (call.socket, Tone.NAME),
         "  ",
         (status, tone_of("status", status)),
@@ -69,11 +68,11 @@ def _head(before: str, call: Call) -> Line:
     )
 
 
-def _wrap(row: Line, room: int) -> list[Line]:
+def _wrap_if_limited(row: Line, room: int) -> list[Line]:
     return wrap_words(row, room) if room else [row]
 
 
-def _values(
+def _sections(
     records: CallRecords, sender: CallRecords | None
 ) -> Iterator[tuple[str, list[str], Tone]]:
     """Yield what is shown below a call: titles, each with its lines and their tone."""
@@ -83,15 +82,15 @@ def _values(
     if given and sender and sender.call.failure and b'"traceback":' in given.body:
         yield "input", [f"the failure of {sender.call.socket}"], Tone.PLAIN
     elif given:
-        yield "input", _text(given), Tone.PLAIN
+        yield "input", _value_lines(given), Tone.PLAIN
     if call.output:
         yield "output", [printable(row) for row in final_text(call.output).splitlines()], Tone.PLAIN
     if records.dropped_sends:
         yield "sends", [printable(str(sends)) for sends in records.dropped_sends], Tone.WARN
-    yield from _outcome(call, result)
+    yield from _outcome_section(call, result)
 
 
-def _outcome(call: Call, result: Value | None) -> Iterator[tuple[str, list[str], Tone]]:
+def _outcome_section(call: Call, result: Value | None) -> Iterator[tuple[str, list[str], Tone]]:
     if call.fails_with_step:
         yield "failure", [failure_text(call)], Tone.DIM
     elif call.failure:
@@ -101,10 +100,10 @@ def _outcome(call: Call, result: Value | None) -> Iterator[tuple[str, list[str],
             tone = Tone.WARN
         yield "failure", [printable(row) for row in trace], tone
     elif result and call.status is CallStatus.FINISHED:
-        yield "result", _text(result), Tone.PLAIN
+        yield "result", _value_lines(result), Tone.PLAIN
 
 
-def _text(value: Value) -> list[str]:
+def _value_lines(value: Value) -> list[str]:
     if len(value.body) > _WIDE or b"\n" in value.body:
         return pretty(value).splitlines()
     return [body_text(value, _WIDE)]

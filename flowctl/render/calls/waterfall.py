@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from datetime import datetime, timedelta
 from functools import cached_property
 from itertools import groupby
+from math import ceil
 from typing import Any
 
 from flowctl.model.calls.calls import Call
@@ -92,9 +93,8 @@ class Scale:
     def ticks(self) -> dict[int, str]:
         """The labels of the axis by cell: round times since the beginning."""
         least = self.seconds * _PER_TICK / self.cells
-        step = next(
-            (step for step in _STEPS if step >= least), -(-least // _STEPS[-1]) * _STEPS[-1]
-        )
+        whole_days = ceil(least / _STEPS[-1]) * _STEPS[-1]
+        step = next((step for step in _STEPS if step >= least), whole_days)
         times = (step * number for number in range(1, int(self.seconds / step) + 1))
         return {0: "0"} | {
             min(self.cells - 1, int(at / self.seconds * self.cells)): duration(at) for at in times
@@ -119,16 +119,16 @@ class Scale:
         end = call.finished_at or (start if call.status in TERMINAL else self.end) or first
         if start is not None and call.finished_at and call.duration is not None:
             end = start + timedelta(seconds=call.duration)  # without the time to record it
-        self._draw(cells, first, start or end, WAITS)
+        self._draw_period(cells, first, start or end, WAITS)
         if start is not None and call.status is not CallStatus.WAITING:
-            self._draw(cells, start, end, WORKS)
+            self._draw_period(cells, start, end, WORKS)
         if call.status is CallStatus.FAILED:
             cells[self.at(end)] = FAILED
         elif call.status not in TERMINAL and start is not None:
             cells[self.at(end)] = RUNS
         return "".join(cells).rstrip()
 
-    def _draw(self, cells: list[str], begin: datetime, end: datetime, glyph: str) -> None:
+    def _draw_period(self, cells: list[str], begin: datetime, end: datetime, glyph: str) -> None:
         left = self.at(begin)
         right = self.at(end)
         cells[left : right + 1] = [glyph] * (right + 1 - left)
@@ -137,27 +137,27 @@ class Scale:
 def waterfall(calls: Sequence[Call], width: int, now: datetime) -> Table:
     """Return the calls of a run as a table of at most `width` cells."""
     tree = branches(calls)[:MOST]
-    labels = [f"{branch.rails(NARROW)}{_name(branch.item)}" for branch in tree]
+    labels = [f"{branch.rails(NARROW)}{_socket_label(branch.item)}" for branch in tree]
     longest = max((len(label) for label in labels), default=0)
     room = min(longest, max(16, width * 2 // 5))
     has_retries = any(call.attempt > 1 for call in calls)
     attempt_cells = _ATTEMPT if has_retries else 0
-    scale = _scale(calls, max(8, width - _FIXED - room - attempt_cells), now)
+    scale = _scale_of(calls, max(8, width - _FIXED - room - attempt_cells), now)
     sent = send_times(calls)
-    falls = [
-        _fall(branch.item, elide(label, room), scale, sent.get(branch.item.id))
+    rows = [
+        _row_of(branch.item, elide(label, room), scale, sent.get(branch.item.id))
         for branch, label in zip(tree, labels, strict=True)
     ]
     return build(
         "calls",
-        _fields(scale, has_retries=has_retries),
-        falls,
+        _table_fields(scale, has_retries=has_retries),
+        rows,
         now,
-        name=lambda fall: str(fall.call.id),
+        name=lambda row: str(row.call.id),
     )
 
 
-def _name(call: Call) -> str:
+def _socket_label(call: Call) -> str:
     return f"{call.socket} @{call.version}" if call.version else call.socket
 
 
@@ -173,36 +173,34 @@ def with_colored_bar(row: Line) -> Line:
     return Line(tuple(spans), row.over)
 
 
-def _fields(scale: Scale, *, has_retries: bool) -> tuple[Field, ...]:
+def _table_fields(scale: Scale, *, has_retries: bool) -> tuple[Field, ...]:
     return (
         Field("label", title="CALL"),
-        Field("status", lambda fall: fall.call.status),
-        Field("waited", show=_seconds, right=True),
-        Field("ran", lambda fall: fall.call.duration, _seconds, right=True),
-        Field(
-            "attempt", lambda fall: fall.call.attempt, right=True, title="#", wide=not has_retries
-        ),
+        Field("status", lambda row: row.call.status),
+        Field("waited", show=_duration_text, right=True),
+        Field("ran", lambda row: row.call.duration, _duration_text, right=True),
+        Field("attempt", lambda row: row.call.attempt, right=True, title="#", wide=not has_retries),
         Field("bar", title=scale.axis),
         Field("failure", wide=True),
-        Field("id", lambda fall: fall.call.id, wide=True),
-        Field("network", lambda fall: fall.call.network, wide=True),
-        Field("version", lambda fall: fall.call.version, right=True, wide=True),
+        Field("id", lambda row: row.call.id, wide=True),
+        Field("network", lambda row: row.call.network, wide=True),
+        Field("version", lambda row: row.call.version, right=True, wide=True),
     )
 
 
-def _seconds(value: Any, _now: datetime) -> str:
+def _duration_text(value: Any, _now: datetime) -> str:
     return NOTHING if value is None else duration(value)
 
 
-def _scale(calls: Sequence[Call], cells: int, now: datetime) -> Scale:
+def _scale_of(calls: Sequence[Call], cells: int, now: datetime) -> Scale:
     begins = [moment for call in calls if (moment := began(call))]
     ends = [moment for call in calls if (moment := call_end(call))]
-    runs = any(call.status not in TERMINAL for call in calls)
+    is_running = any(call.status not in TERMINAL for call in calls)
     begin = min(begins, default=now)
-    end = max([*ends, now] if runs else ends, default=now)
+    end = max([*ends, now] if is_running else ends, default=now)
     return Scale(begin, max(begin, end), cells)
 
 
-def _fall(call: Call, label: str, scale: Scale, sent_at: datetime | None) -> WaterfallRow:
+def _row_of(call: Call, label: str, scale: Scale, sent_at: datetime | None) -> WaterfallRow:
     waited = wait(call, sent_at)
     return WaterfallRow(call, label, scale.bar(call, sent_at), waited, failure_text(call))

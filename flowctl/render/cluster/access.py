@@ -24,10 +24,10 @@ def accounts(listed: Sequence[Account], now: datetime) -> Table:
 def account_sheet(account: Account, now: datetime) -> Sheet:
     """Return the details of an account."""
     pairs = (
-        *_access(account),
+        *_access_properties(account),
         ("created", f"{age(account.created_at, now)} ago by {account.created_by}"),
     )
-    return Sheet("account", account.name, pairs, _document(account))
+    return Sheet("account", account.name, pairs, _account_document(account))
 
 
 def identity(account: Account | None, context: str, database: str) -> Sheet:
@@ -38,29 +38,29 @@ def identity(account: Account | None, context: str, database: str) -> Sheet:
         shared = (("account", "none: all rights in all networks"), *place)
         everything = {"name": "", "role": "", "networks": [], "rights": list(Right)}
         return Sheet("identity", "", shared, everything | known)
-    pairs = (("account", account.name), *_access(account), *place)
-    return Sheet("identity", account.name, pairs, _document(account) | known)
+    pairs = (("account", account.name), *_access_properties(account), *place)
+    return Sheet("identity", account.name, pairs, _account_document(account) | known)
 
 
-def _access(account: Account) -> tuple[tuple[str, str], ...]:
+def _access_properties(account: Account) -> tuple[tuple[str, str], ...]:
     return (
         ("role", account.role),
         ("networks", ", ".join(account.networks) or "all"),
         *([("sockets", ", ".join(account.sockets))] if account.sockets else []),
-        ("rights", ", ".join(_rights(account)) or "only those of its role"),
+        ("rights", ", ".join(_ordered_rights(account)) or "only those of its role"),
         ("payloads", "hidden" if account.hides_payloads else "visible"),
     )
 
 
-def _rights(account: Account) -> list[Right]:
+def _ordered_rights(account: Account) -> list[Right]:
     return [right for right in Right if right in account.rights]
 
 
-def _document(account: Account) -> dict[str, Any]:
-    return {**builtin(account), "rights": _rights(account)}
+def _account_document(account: Account) -> dict[str, Any]:
+    return {**builtin(account), "rights": _ordered_rights(account)}
 
 
-def _end(value: Any, now: datetime) -> str:
+def _expiry_text(value: Any, now: datetime) -> str:
     if value is None:
         return "never"
     return f"in {duration((value - now).total_seconds())}" if value > now else "expired"
@@ -71,7 +71,7 @@ _TOKENS = (
     Field("name", lambda token: token.name),
     Field("role", lambda token: token.role),
     Field("networks", lambda token: token.networks, lambda value, _now: ", ".join(value) or "all"),
-    Field("expires_at", lambda token: token.expires_at, _end, title="EXPIRES"),
+    Field("expires_at", lambda token: token.expires_at, _expiry_text, title="EXPIRES"),
     Field("created_at", lambda token: token.created_at, age, title="AGE"),
     Field("created_by", lambda token: token.created_by),
     _SOCKETS,
@@ -81,7 +81,7 @@ _ACCOUNTS = (
     Field("name"),
     Field("role"),
     Field("networks", show=lambda value, _now: ", ".join(value) or "all"),
-    Field("rights", _rights, lambda value, _now: ", ".join(value)),
+    Field("rights", _ordered_rights, lambda value, _now: ", ".join(value)),
     Field("payloads", lambda account: "hidden" if account.hides_payloads else "visible"),
     Field("created_at", show=age, title="AGE"),
     Field("created_by"),

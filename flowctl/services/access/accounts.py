@@ -234,19 +234,21 @@ def _management() -> str:
     return os.environ.get("FLOWCTL_MANAGEMENT", "").strip()
 
 
-def renew_permissions(control: Control, found: Sequence[Account]) -> str:
+def renew_permissions(control: Control, accounts: Sequence[Account]) -> str:
     """Give accounts the permissions at RabbitMQ that match their rights.
 
     Returns what is left to do.
     """
-    if not found or not control.settings.shared:
+    if not accounts or not control.settings.shared:
         return ""
     try:
         users = _users(control, _management())
     except Unavailable as error:
-        return f"{first_of([account.name for account in found])} {_AFTER_UPDATE}: {error.message}"
+        return (
+            f"{first_of([account.name for account in accounts])} {_AFTER_UPDATE}: {error.message}"
+        )
     unchanged = []
-    for account in found:
+    for account in accounts:
         try:
             check_managed(control, account.name)
             if users.save(account.name):

@@ -29,7 +29,8 @@ ALL = 100_000
 _ANY = CallFilter()
 MOST_EXPLAINED = 10
 """Kinds of errors that one request explains."""
-_FAILED_SAMPLE, _SUCCESSFUL_SAMPLE = 1_000, 2_000
+_FAILED_SAMPLE = 1_000
+_SUCCESSFUL_SAMPLE = 2_000
 _SAMPLE_BYTES = 8 << 20
 """Of inputs, after which a sample ends early."""
 _MOST_SAMPLE_BYTES = 32 << 20

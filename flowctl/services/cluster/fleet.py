@@ -66,16 +66,16 @@ def request_agent(control: Control, name: str, desired: Desired, *, move: bool =
     return agent(control, name)
 
 
-def describe_effect(found: Agent) -> str:
+def describe_effect(agent: Agent) -> str:
     """Return a sentence about the effect of a request to an agent, which may not be running."""
-    desired = found.requested_status
-    if found.status not in GONE:
-        more = ", and its work moves to other agents" if found.moves_work else ""
-        return f"agent {found.name} {_NEXT[desired]}{more}"
+    desired = agent.requested_status
+    if agent.status not in GONE:
+        more = ", and its work moves to other agents" if agent.moves_work else ""
+        return f"agent {agent.name} {_NEXT[desired]}{more}"
     if desired is Desired.STOPPED:
-        return f"agent {found.name} is {found.status}"
+        return f"agent {agent.name} is {agent.status}"
     later = "accepts new work" if desired is Desired.RUNNING else "accepts no new work"
-    return f"agent {found.name} is {found.status}: it {later} when it is started ({_start(found)})"
+    return f"agent {agent.name} is {agent.status}: it {later} when it is started ({_start(agent)})"
 
 
 def _start(stopped: Agent) -> str:
@@ -154,12 +154,12 @@ def workers(
     return list(matching)
 
 
-def with_releases(control: Control, found: Iterable[Worker]) -> list[Worker]:
+def with_releases(control: Control, listed_workers: Iterable[Worker]) -> list[Worker]:
     """Return workers with their `release`."""
     releases = control.store.worker_reports.releases()
     return [
         replace(candidate, release=releases.get((candidate.name, candidate.pid), ""))
-        for candidate in found
+        for candidate in listed_workers
     ]
 
 

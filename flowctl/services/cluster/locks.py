@@ -71,7 +71,7 @@ def unlock(control: Control, kind: str, address: str, *, force: bool = False) ->
     )
 
 
-def with_locks(control: Control, found: Sequence[T]) -> list[T]:
+def with_locks(control: Control, items: Sequence[T]) -> list[T]:
     """Return networks or processors with the locks that apply to them."""
     held = {(lock.network, lock.name): lock for lock in control.store.flows.locks()}
 
@@ -80,7 +80,7 @@ def with_locks(control: Control, found: Sequence[T]) -> list[T]:
             return held.get((item.name, ""))
         return held.get((item.network, item.name)) or held.get((item.network, ""))
 
-    return [replace(item, lock=lock_of(item)) for item in found] if held else list(found)
+    return [replace(item, lock=lock_of(item)) for item in items] if held else list(items)
 
 
 def _find(control: Control, kind: str, address: str) -> tuple[str, str]:

@@ -34,11 +34,11 @@ def find(control: Control, address: str) -> Processor:
     return control.store.flows.processor(name, network)
 
 
-def with_copies(control: Control, found: Processor) -> list[Processor]:
+def with_copies(control: Control, processor: Processor) -> list[Processor]:
     """Return a processor, with the copies that work for it if it stands for a network."""
-    if not found.spec.network:
-        return [found]
-    return [found, *copies_of(control.store.flows.processors(found.network), found)]
+    if not processor.spec.network:
+        return [processor]
+    return [processor, *copies_of(control.store.flows.processors(processor.network), processor)]
 
 
 def list_processors(control: Control, network: str = "") -> list[Processor]:

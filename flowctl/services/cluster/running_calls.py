@@ -99,9 +99,9 @@ def describe_outliving(control: Control, kind: str, name: str) -> list[str]:
     return [f"its workers first finish {calls}; to end them: flowctl cancel CALL"] if calls else []
 
 
-def of_ending_workers(control: Control, found: Sequence[Processor]) -> str:
+def of_ending_workers(control: Control, processors: Sequence[Processor]) -> str:
     """Return a sentence about the calls that delay the end of these processors' workers, if any."""
-    names = {(processor.network, processor.name) for processor in found}
+    names = {(processor.network, processor.name) for processor in processors}
     workers = [
         worker
         for network in sorted({network for network, _ in names})

@@ -193,15 +193,15 @@ def _replace_processor(network: NetworkSpec, edited: NetworkSpec) -> NetworkSpec
     return structs.replace(network, processors=every, comments=tuple(comments))
 
 
-def apply(control: Control, found: Plan) -> str:
+def apply(control: Control, planned: Plan) -> str:
     """Apply an edit and return a summary.
 
     Raises:
         Conflict: the network changed since the plan was made.
     """
     try:
-        return applying.apply(control, found, "edit").summary
+        return applying.apply(control, planned, "edit").summary
     except Conflict as error:
-        place = save_rejected(recipes.text(found.recipe), ".yaml")
+        place = save_rejected(recipes.text(planned.recipe), ".yaml")
         error.remedy = f"edit again; the edited network is in {place}"
         raise

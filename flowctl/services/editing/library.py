@@ -336,14 +336,20 @@ def _address(socket: SocketReference, names: Mapping[str, str]) -> str:
     return with_processor(socket, names.get(processor, processor))
 
 
-def find_outdated(control: Control, found: Iterable[Processor] | None = None) -> list[Outdated]:
+def find_outdated(
+    control: Control, candidates: Iterable[Processor] | None = None
+) -> list[Outdated]:
     """Return the processors (of all networks) that come from an older version of an entry."""
+    if candidates is None:
+        candidates = processors.list_processors(control)
     inserted = [
         (processor, origins)
-        for processor in (processors.list_processors(control) if found is None else found)
+        for processor in candidates
         if (origins := origin(processor.spec.library))
     ]
-    newest = {entry.name: entry.version for entry in (list_entries(control) if inserted else ())}
+    if not inserted:
+        return []
+    newest = {entry.name: entry.version for entry in list_entries(control)}
     return [
         Outdated(address=processor.address, origin=origins, newest=newest[origins.entry])
         for processor, origins in inserted

@@ -73,9 +73,9 @@ class Request:
 
 
 def compare(
-    control: Control, found: Sequence[Recipe], plans: Sequence[Plan], request: Request
+    control: Control, read_recipes: Sequence[Recipe], plans: Sequence[Plan], request: Request
 ) -> list[Comparison]:
-    """Return what the changed functions of each plan do; `found` are the recipes as they were read.
+    """Return what the changed functions of each plan do; each of `read_recipes` has one plan.
 
     Raises:
         InvalidInput: the request is invalid.
@@ -84,7 +84,7 @@ def compare(
     """
     _check(control, [planned.recipe.spec for planned in plans], request)
     comparisons = []
-    for recipe, planned in zip(found, plans, strict=True):
+    for recipe, planned in zip(read_recipes, plans, strict=True):
         sockets = tuple(_Network(control, recipe, planned, request).compare())
         comparisons.append(
             Comparison(

@@ -122,11 +122,11 @@ def _is_caused_by_input(explanation: Explanation) -> bool:
     )
 
 
-def source(found: Explanation, socket: str, given: Value, recipe: str | Path) -> str:
+def source(explanation: Explanation, socket: str, given: Value, recipe: str | Path) -> str:
     """Return the source of a test; a `Path` of a recipe is relative to the folder of the test."""
     value = _literal(given)
     is_file = isinstance(recipe, Path)
-    is_crash = found.type == "killed"
+    is_crash = explanation.type == "killed"
     imports = ""
     if value.startswith("json."):
         imports += "import json\n"
@@ -137,16 +137,18 @@ def source(found: Explanation, socket: str, given: Value, recipe: str | Path) ->
     if is_crash:
         imports += "\nfrom flowctl import LocalFlow\n"
     test = (_CRASH_TEST if is_crash else _TEST).format(
-        name=re.sub(r"[^a-z0-9]+", "_", f"{found.socket} raises no {found.type}".lower()),
+        name=re.sub(
+            r"[^a-z0-9]+", "_", f"{explanation.socket} raises no {explanation.type}".lower()
+        ),
         recipe=f"Path(__file__).parent / {str(recipe)!r}" if is_file else repr(recipe),
         socket=socket,
         named=", named=True" if given.content_type == ARGUMENTS else "",
     )
     return _SOURCE.format(
         imports=imports + "\n" if imports else "",
-        call=printable(found.example),
-        error=repr(one_line(f"{found.type}: {found.error}", 200)),
-        summary=printable(found.summary),
+        call=printable(explanation.example),
+        error=repr(one_line(f"{explanation.type}: {explanation.error}", 200)),
+        summary=printable(explanation.summary),
         value=value,
         test=test,
     )

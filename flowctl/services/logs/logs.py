@@ -392,13 +392,13 @@ def _lines_about(lines: list[Line], names: Sequence[str]) -> list[Line]:
 
 
 def unknown_name_error(
-    control: Control, names: Sequence[str], found: Sequence[Line]
+    control: Control, names: Sequence[str], lines: Sequence[Line]
 ) -> NotFound | None:
     """Return an error for a name without an object and without lines, else None.
 
     Deleted objects may have lines, so these are searched first.
     """
-    texts = [f"{line.source} {line.text}" for line in found]
+    texts = [f"{line.source} {line.text}" for line in lines]
     unmatched = [name for name in names if not any(_is_named(text, [name]) for text in texts)]
     known = _known_names(control) if unmatched else []
     for name in unmatched:

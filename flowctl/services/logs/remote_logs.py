@@ -24,8 +24,10 @@ from flowctl.services.logs import logs
 from flowctl.services.logs.log_tail import Piece, Tail
 from flowctl.services.logs.logs import Filter, Line, in_order, matcher
 
-LIFETIME, _RENEW = 30.0, 5.0
-"""Seconds after which a request expires, and between its renewals."""
+LIFETIME = 30.0
+"""Seconds after which a request expires."""
+_RENEW = 5.0
+"""Seconds between the renewals of a request."""
 SIGN = 1.0
 """Seconds after which an agent without new lines sends an empty report."""
 QUIET = 2.5
@@ -240,7 +242,8 @@ class MergedLogs:
         """Return new lines; the first call returns the existing lines of this host."""
         if self._hosts is None:
             log_filter = logs.restrict_filter(control, self._filter)
-            self._tail, self._hosts = Tail(log_filter), request_logs(control, log_filter)
+            self._tail = Tail(log_filter)
+            self._hosts = request_logs(control, log_filter)
         here = self._tail.poll(control)
         there = self._hosts.take(control)
         lines = self._tagged.take(control, [*here.lines, *there.lines])

@@ -108,9 +108,11 @@ def _queue_limit_warnings(control: Control, changes: Changes) -> Iterator[str]:
     if control.settings.broker.startswith("embedded:"):
         return
     for change in changes.changes:
-        before, after = change.before, change.after
+        before = change.before
+        after = change.after
         if isinstance(before, SocketSpec) and isinstance(after, SocketSpec):
-            network, socket = changes.network, SocketName(change.name)
+            network = changes.network
+            socket = SocketName(change.name)
         elif isinstance(before, PlugSpec) and isinstance(after, PlugSpec):
             network, socket = place_of(changes.network, after.target)
         else:
@@ -129,7 +131,8 @@ def _priority_warnings(control: Control, changes: Changes) -> Iterator[str]:
     Each priority has a separate part of the queue.
     """
     for change in changes.changes:
-        before, after = change.before, change.after
+        before = change.before
+        after = change.after
         if not (
             isinstance(before, SocketSpec | PlugSpec) and isinstance(after, SocketSpec | PlugSpec)
         ):
@@ -151,7 +154,8 @@ def _join_warnings(control: Control, changes: Changes) -> Iterator[str]:
     """Yield a warning for each join or gather whose waiting values these changes concern."""
     joins = control.store.traffic.joins
     for change in changes.changes:
-        before, after = change.before, change.after
+        before = change.before
+        after = change.after
         if isinstance(before, SocketSpec) and isinstance(after, SocketSpec):
             if _rule(before) == _rule(after):
                 continue
@@ -210,7 +214,8 @@ def _present_name(changes: Changes, processor: str) -> str:
 
 
 def _queues_abandoned_by(network: str, change: Change) -> list[str]:
-    before, after = change.before, change.after
+    before = change.before
+    after = change.after
     if isinstance(before, PlugSpec) and not leaves_network(before):
         old = plug_queue(network, before)
         moved = isinstance(after, PlugSpec) and after.target != before.target

@@ -58,19 +58,19 @@ class Applied(Struct, frozen=True, kw_only=True):
         return "; ".join((self.sentence, *self.notes))
 
 
-def plan(control: Control, found: Sequence[Recipe]) -> list[Plan]:
+def plan(control: Control, read_recipes: Sequence[Recipe]) -> list[Plan]:
     """Return the plans of recipes that are applied together, with their warnings.
 
     Raises:
         RecipeError: a network that one uses as a processor does not exist, or lacks a socket.
         Refused: the code of a processor does not exist.
     """
-    if any(processor.network for recipe in found for processor in recipe.spec.processors):
+    if any(processor.network for recipe in read_recipes for processor in recipe.spec.processors):
         from flowctl.services.networks import embedded_recipes
 
-        embedded_recipes.check(control, found)
+        embedded_recipes.check(control, read_recipes)
     return _review(
-        control, [recipes.plan(control, recipe, origin=Origin.RECIPE) for recipe in found]
+        control, [recipes.plan(control, recipe, origin=Origin.RECIPE) for recipe in read_recipes]
     )
 
 

@@ -112,7 +112,8 @@ def _outcome_of_others(control: Control, socket: EntrySocket, first: CallId) -> 
     handovers = Handovers(control, RunId(first))
     calls = handovers.calls.values()
     exits = [call.id for call in calls if call.socket in socket.exits and not call.is_relay]
-    for call, result in control.store.traffic.calls.outcomes(exits) if exits else ():
+    exit_outcomes = control.store.traffic.calls.outcomes(exits) if exits else ()
+    for call, result in exit_outcomes:
         if result is not None:
             return Answer(id=call.id, socket=call.socket, status=call.status, result=result)
     if not handovers.is_complete:

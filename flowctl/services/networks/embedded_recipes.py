@@ -32,15 +32,15 @@ Opening = Callable[[], AbstractContextManager[Control]]
 """Opens the cluster whose networks can be used."""
 
 
-def check(control: Control, found: Sequence[Recipe]) -> None:
+def check(control: Control, read_recipes: Sequence[Recipe]) -> None:
     """Check how recipes that are applied together use other networks.
 
     Raises:
         RecipeError: a network does not exist, or has no such open socket.
     """
-    together = {recipe.spec.name: recipe.spec for recipe in found}
+    together = {recipe.spec.name: recipe.spec for recipe in read_recipes}
     networks = with_copies(lambda name: together.get(name) or _applied_spec(control, name))
-    for recipe in found:
+    for recipe in read_recipes:
         if not any(processor.network for processor in recipe.spec.processors):
             continue
         if recipe.text:

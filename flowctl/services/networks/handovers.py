@@ -1,4 +1,9 @@
-"""Follows a value that a debounce or a join has handed over to a call of another run."""
+"""Follows a value that a debounce or a join has handed over to a call of another run.
+
+A caller waits for the result of its run. If a debounce supersedes its call, or a join combines its
+value with that of another run, the result comes from a call in that other run. `Handovers` finds
+those calls in the records, also over several such steps.
+"""
 
 from __future__ import annotations
 
@@ -55,26 +60,28 @@ class Handovers:
         self._joined_in_run: deque[Call] = deque()
         handed_over = CallFilter(run_id=run_id, status=_HANDED_OVER, limit=1)
         if control.store.traffic.calls.page(handed_over)[0]:
-            self._walk([call for call in self._run(run_id).calls if call.status in _HANDED_OVER])
+            self._add_with_descendants(
+                [call for call in self._read_run(run_id).calls if call.status in _HANDED_OVER]
+            )
         while self._joined_in_run:
             self._follow_join(self._joined_in_run.popleft())
 
-    def _walk(self, first: Sequence[Call]) -> None:
+    def _add_with_descendants(self, first: Sequence[Call]) -> None:
         pending = deque(first)
         while pending:
             call = pending.popleft()
             if call.id not in self.calls:
                 self.calls[call.id] = call
-                run = self._run(call.run_id)
+                run = self._read_run(call.run_id)
                 self.is_complete &= run.is_quiet and call.status is not CallStatus.WAITING
                 pending += [*run.results[call.id], *self._successors(call, run)]
 
     def _successors(self, call: Call, run: _Run) -> list[Call]:
         """Return the calls that have taken over from a call."""
         if call.status is CallStatus.SUPERSEDED and call.failure:
-            successors = self._recorded(call.failure.call_id)
+            successors = self._find_call(call.failure.call_id)
         elif call.id in run.joined_by:
-            successors = self._recorded(run.joined_by[call.id])
+            successors = self._find_call(run.joined_by[call.id])
         else:
             # The first run has no result, so its own joins lead to none.
             if call.status is CallStatus.JOINED and call.run_id != self._run_id:
@@ -85,7 +92,7 @@ class Handovers:
 
     def _follow_join(self, value: Call) -> None:
         """Follow a value to the call of its run that has received it; no record names that call."""
-        run = self._run(value.run_id)
+        run = self._read_run(value.run_id)
         receivers = run.receivers[value.socket]
         # After a fork, the last value is the call of the join, and has the same origin.
         if not run.is_quiet or any(call.id in self.calls for call in receivers):
@@ -94,14 +101,15 @@ class Handovers:
             self.ambiguous = value
         else:
             self.is_complete &= bool(receivers)
-            self._walk(receivers)
+            self._add_with_descendants(receivers)
 
-    def _recorded(self, call_id: str) -> list[Call]:
+    def _find_call(self, call_id: str) -> list[Call]:
         with suppress(NotFound):
             return [self._control.store.traffic.calls.get(CallId(call_id))]
         return []
 
-    def _run(self, run_id: RunId) -> _Run:
+    def _read_run(self, run_id: RunId) -> _Run:
+        """Return the calls of a run, which are read only once."""
         if run_id not in self._runs:
             self._runs[run_id] = _Run(self._control, run_id)
         return self._runs[run_id]

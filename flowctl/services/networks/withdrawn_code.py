@@ -73,11 +73,9 @@ def _had_code(
         network = versions.spec(control, address)
     except (NotFound, Denied):
         return False
-    former = [
-        processor
-        for processor in (network.processors if network else ())
-        if processor.name in rollout.previous
-    ]
+    if not network:
+        return False
+    former = [processor for processor in network.processors if processor.name in rollout.previous]
     return bool(former) and all(
         with_code_of(processor, specs[processor.name]) == processor for processor in former
     )

@@ -18,11 +18,11 @@ from flowctl.services.control import Control
 from flowctl.services.networks import renamed_queues
 
 
-def links(control: Control, found: Sequence[Call]) -> list[tagged_calls.Link]:
+def links(control: Control, run_calls: Sequence[Call]) -> list[tagged_calls.Link]:
     """Return the `tagged_calls.descent` of the calls of a run."""
-    values = [call.id for call in found if call.status is CallStatus.JOINED]
+    values = [call.id for call in run_calls if call.status is CallStatus.JOINED]
     joined = dict(control.store.traffic.joins.links(values, JOINED_BY)) if values else {}
-    return tagged_calls.descent(found, joined, _gathering_calls(control, found))
+    return tagged_calls.descent(run_calls, joined, _gathering_calls(control, run_calls))
 
 
 def _gathering_calls(control: Control, run_calls: Sequence[Call]) -> dict[str, str]:

@@ -39,12 +39,12 @@ def pages(control: Control, call_filter: CallFilter) -> Iterator[list[Call]]:
         yield page
 
 
-def small_results(control: Control, found: Sequence[Call]) -> dict[str, Result]:
+def small_results(control: Control, page: Sequence[Call]) -> dict[str, Result]:
     """Return the results of at most `SMALL` bytes of these calls, by the id of the call.
 
     An account that may not read payloads gets none.
     """
-    ids = [call.id for call in found if call.size <= SMALL]
+    ids = [call.id for call in page if call.size <= SMALL]
     with suppress(StateDenied):
         kept = control.store.traffic.calls.small_results(ids, SMALL) if ids else []
         return {result.call_id: result for result in kept}

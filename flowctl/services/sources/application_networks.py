@@ -30,7 +30,7 @@ class _Applied(NamedTuple):
     folders: set[tuple[Path, str]]
 
 
-def choose(control: Control, source: Source, found: Description) -> NetworkChoice:
+def choose(control: Control, source: Source, description: Description) -> NetworkChoice:
     """Return the network for an application.
 
     That is the one that its settings name, or the selected one, or that of its own name.
@@ -43,7 +43,7 @@ def choose(control: Control, source: Source, found: Description) -> NetworkChoic
     """
     existing = {network.name for network in control.store.flows.networks()}
     applied = _applied(control, source)
-    tasks = _tasks_of(found)
+    tasks = _tasks_of(description)
     folder = _folder(source)
     # Many projects have the same module, such as `config.celery`, and share the tasks of libraries.
     certain = {
@@ -59,9 +59,9 @@ def choose(control: Control, source: Source, found: Description) -> NetworkChoic
         renamed = history.present(queue_prefix(name)).removesuffix(".")
         return renamed if renamed in running and name not in existing else name
 
-    chosen = present(found.network)
+    chosen = present(description.network)
     selected = control.settings.network and present(control.settings.network)
-    if selected and selected != chosen and not found.is_chosen:
+    if selected and selected != chosen and not description.is_chosen:
         if selected in certain or selected not in existing:
             chosen = selected
         elif selected in applied:

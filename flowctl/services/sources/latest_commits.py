@@ -22,7 +22,7 @@ T = TypeVar("T")
 
 
 def restart_with_latest(
-    control: Control, found: Sequence[Processor], command: str, restart: Callable[[], T]
+    control: Control, processors: Sequence[Processor], command: str, restart: Callable[[], T]
 ) -> T:
     """Move the commits of these processors of one network and call `restart`, in one transaction.
 
@@ -31,7 +31,7 @@ def restart_with_latest(
     """
     fixed = [
         candidate
-        for candidate in found
+        for candidate in processors
         if candidate.spec.source.commit and candidate.spec.original is None
     ]
     latest = _latest(control, fixed) if fixed else []

@@ -1,4 +1,9 @@
-"""Joins with their waiting values and missing arguments."""
+"""Joins with their waiting values and missing arguments.
+
+A join collects the values for the arguments of one call; a socket has a join for each *key*, such
+as a run or the value of a field. A *pile* is the waiting values of one argument under one key.
+Gathers, which collect a list, are listed with the joins.
+"""
 
 from __future__ import annotations
 
@@ -27,11 +32,14 @@ from flowctl.services.object_names import scope
 def list_joins(control: Control, network: str = "", processor: str = "") -> list[JoinRow]:
     """Return the joins with waiting values, the one with the oldest value first."""
     chosen = scope(control, network)
-    known = {_place(socket): socket for socket in control.store.flows.sockets(chosen, processor)}
+    known = {
+        _queue_of_socket(socket): socket
+        for socket in control.store.flows.sockets(chosen, processor)
+    }
     traffic = control.store.traffic
     rows = _join_rows(control, known, traffic.joins.piles(chosen))
     rows += [
-        _gather(known[gathering.socket], gathering)
+        _gather_row(known[gathering.socket], gathering)
         for gathering in traffic.joins.gatherings(chosen)
         if gathering.socket in known
     ]
@@ -41,21 +49,21 @@ def list_joins(control: Control, network: str = "", processor: str = "") -> list
 def of_socket(control: Control, socket: Socket) -> list[JoinRow]:
     """Return the joins of one socket, including an empty one."""
     traffic = control.store.traffic
-    place = _place(socket)
-    rows = _join_rows(control, {place: socket}, traffic.joins.piles(socket=place))
-    rows += [_gather(socket, gathering) for gathering in traffic.joins.gatherings(socket=place)]
+    queue = _queue_of_socket(socket)
+    rows = _join_rows(control, {queue: socket}, traffic.joins.piles(socket=queue))
+    rows += [_gather_row(socket, gathering) for gathering in traffic.joins.gatherings(socket=queue)]
     if not rows:
         plugs = control.store.flows.plugs(socket.network)
         if socket.spec.wait_all or fed_arguments(socket, plugs):
-            rows = [_row(socket, "", {}, required_inputs(socket, plugs), None)]
+            rows = [_join_row(socket, "", {}, required_inputs(socket, plugs), None)]
     return sorted(rows, key=_oldest_first)
 
 
 def with_keys(control: Control, socket: Socket, keys: Sequence[str]) -> list[JoinRow]:
     """Return some joins of a socket, by their keys in the database, oldest first."""
-    place = _place(socket)
-    piles = control.store.traffic.joins.piles(socket=place, keys=keys) if keys else []
-    return _join_rows(control, {place: socket}, piles)
+    queue = _queue_of_socket(socket)
+    piles = control.store.traffic.joins.piles(socket=queue, keys=keys) if keys else []
+    return _join_rows(control, {queue: socket}, piles)
 
 
 def find(control: Control, name: str) -> tuple[JoinRow, list[Slot]]:
@@ -66,11 +74,11 @@ def find(control: Control, name: str) -> tuple[JoinRow, list[Slot]]:
     """
     address, _, key = name.partition("@")
     socket = sockets.find(control, address)
-    place = _place(socket)
+    queue = _queue_of_socket(socket)
     keys = [key, field_key(canonical(key))]
-    piles = control.store.traffic.joins.piles(socket=place, keys=keys) if key else []
-    if chosen := _join_rows(control, {place: socket}, piles):
-        return chosen[0], control.store.traffic.joins.waiting_values(place, piles[0].key)
+    piles = control.store.traffic.joins.piles(socket=queue, keys=keys) if key else []
+    if chosen := _join_rows(control, {queue: socket}, piles):
+        return chosen[0], control.store.traffic.joins.waiting_values(queue, piles[0].key)
     rows = of_socket(control, socket)
     if not key and rows and rows[0].key and rows[0].rule != "gather":
         return find(control, f"{address}@{rows[0].key}")
@@ -80,10 +88,12 @@ def find(control: Control, name: str) -> tuple[JoinRow, list[Slot]]:
         raise NotFound(
             "join", name, near=f"{address}@{near}" if near else "", remedy="flowctl ls joins"
         )
-    return chosen[0], control.store.traffic.joins.waiting_values(_place(socket), chosen[0].key)
+    return chosen[0], control.store.traffic.joins.waiting_values(
+        _queue_of_socket(socket), chosen[0].key
+    )
 
 
-def _place(socket: Socket) -> str:
+def _queue_of_socket(socket: Socket) -> str:
     return queue_of(socket.network, socket.name)
 
 
@@ -96,21 +106,21 @@ def _join_rows(
             grouped.setdefault((pile.socket, pile.key), []).append(pile)
     plugs = control.store.flows.plugs() if grouped else []
     required = {
-        place: required_inputs(known[place], plugs) for place in {place for place, _ in grouped}
+        queue: required_inputs(known[queue], plugs) for queue in {queue for queue, _ in grouped}
     }
     return [
-        _row(
-            known[place],
+        _join_row(
+            known[queue],
             group[0].field or key,
             {pile.argument: pile.count for pile in group},
-            required[place],
+            required[queue],
             min(pile.oldest_at for pile in group),
         )
-        for (place, key), group in grouped.items()
+        for (queue, key), group in grouped.items()
     ]
 
 
-def _row(
+def _join_row(
     socket: Socket,
     key: str,
     waiting: dict[str, int],
@@ -131,7 +141,7 @@ def _row(
     )
 
 
-def _gather(socket: Socket, gathering: Gathering) -> JoinRow:
+def _gather_row(socket: Socket, gathering: Gathering) -> JoinRow:
     missing = "the end of the stream"
     if gathering.total is not None:
         missing = f"{gathering.total - gathering.arrived:,} of {gathering.total:,}"

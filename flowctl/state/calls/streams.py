@@ -26,8 +26,10 @@ _CHECKSUM = (
     "SELECT call_id, size, body FROM stream_value"
     f" WHERE call_id = {{0}} AND position = {_CHECKSUM_AT}"
 )
-_PAGE, _PAGE_BYTES = 1000, 1 << 20
-"""Limits of one read; a larger value is read alone."""
+_PAGE = 1000
+"""Maximum values of one read."""
+_PAGE_BYTES = 1 << 20
+"""Maximum bytes of one read; a larger value is read alone."""
 _DELETED = 2000
 """Values that one transaction deletes: millions would exceed its time limit."""
 _UNRECORDED = Value(b"", "")

@@ -31,42 +31,44 @@ def export(screen: Screen[Any], view: View, name: str) -> Path:
     """
     update_layout(screen)
     suffix = Path(name).suffix
-    if listed := _LISTINGS.get(suffix):
-        text = listed(_listing(view))
-    elif painted := _PICTURES.get(suffix):
-        text = painted(screen)
+    if format_listing := _LISTINGS.get(suffix):
+        text = format_listing(_grid_of(view))
+    elif format_screen := _PICTURES.get(suffix):
+        text = format_screen(screen)
     else:
         known = ", ".join([*_LISTINGS, *_PICTURES])
         raise InvalidInput(f'"{name}" has no known extension', remedy=f"end it with {known}")
     return save(name, text)
 
 
-def _listing(view: View) -> Grid:
+def _grid_of(view: View) -> Grid:
     if not isinstance(view, ListView):
         raise InvalidInput(f"{view.word} is not a list", remedy="write it as txt, ansi or svg")
     return view.grid
 
 
-def _csv(grid: Grid) -> str:
+def _as_csv(grid: Grid) -> str:
     """Return the visible rows with the values of `-o json`."""
     columns = [column.key for column in grid.board.columns if column.key]
+    # A renamed column is written under its former key, too.
     keys = [key for name in columns for key in (OLDER.get(name, name), name)]
     keys = list(dict.fromkeys(keys))
     documents = (builtin(row.document) for row in grid.rows)
     return tables.header(keys) + tables.rows(documents, keys)
 
 
-def _json(grid: Grid) -> str:
+def _as_json(grid: Grid) -> str:
     items = [row.document for row in grid.rows]
     document = {"version": VERSION, "kind": grid.board.kind, "items": items}
     return msgspec.json.format(msgspec.json.encode(document), indent=2).decode() + "\n"
 
 
-def _text(screen: Screen[Any]) -> str:
-    return "".join("".join(part.text for part in row).rstrip() + "\n" for row in cells(screen))
+def _as_text(screen: Screen[Any]) -> str:
+    lines = ["".join(part.text for part in row) for row in cells(screen)]
+    return "".join(f"{line.rstrip()}\n" for line in lines)
 
 
-def _ansi(screen: Screen[Any]) -> str:
+def _as_ansi(screen: Screen[Any]) -> str:
     out = io.StringIO()
     console = Console(
         file=out,
@@ -80,9 +82,13 @@ def _ansi(screen: Screen[Any]) -> str:
     return out.getvalue()
 
 
-def _svg(screen: Screen[Any]) -> str:
+def _as_svg(screen: Screen[Any]) -> str:
     return screen.app.export_screenshot(title="flowctl")
 
 
-_LISTINGS: dict[str, Callable[[Grid], str]] = {".csv": _csv, ".json": _json}
-_PICTURES: dict[str, Callable[[Screen[Any]], str]] = {".txt": _text, ".ansi": _ansi, ".svg": _svg}
+_LISTINGS: dict[str, Callable[[Grid], str]] = {".csv": _as_csv, ".json": _as_json}
+_PICTURES: dict[str, Callable[[Screen[Any]], str]] = {
+    ".txt": _as_text,
+    ".ansi": _as_ansi,
+    ".svg": _as_svg,
+}

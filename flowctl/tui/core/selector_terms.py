@@ -24,16 +24,17 @@ class Selectors(NamedTuple):
 
     def options(self) -> list[str]:
         """Return them as options of a command."""
-        return [word for key, value in self._pairs() for word in (f"--{key}", value)]
+        return [word for key, value in self._keys_and_values() for word in (f"--{key}", value)]
 
     def terms(self) -> str:
         """Return them as the text of a filter."""
-        terms = map("=".join, self._pairs())
+        terms = map("=".join, self._keys_and_values())
         return " ".join(f'"{term}"' if " " in term else term for term in terms)
 
-    def _pairs(self) -> list[tuple[str, str]]:
-        pairs = [*(("tag", tag) for tag in self.tags), ("ran-by", self.ran_by)]
-        return [pair for pair in pairs if pair[1]]
+    def _keys_and_values(self) -> list[tuple[str, str]]:
+        pairs = [("tag", tag) for tag in self.tags]
+        pairs.append(("ran-by", self.ran_by))
+        return [(key, value) for key, value in pairs if value]
 
 
 def split_selectors(text: str) -> tuple[Selectors, str]:
@@ -42,7 +43,10 @@ def split_selectors(text: str) -> tuple[Selectors, str]:
     >>> split_selectors('failed tag=order=4711 "tag=Ann Lee" ran-by=price@')
     (Selectors(tags=('order=4711', 'Ann Lee'), ran_by=''), 'failed')
     """
-    terms = [(groups[0] or groups[2], groups[1] or groups[3]) for groups in _TERM.findall(text)]
+    terms = [
+        (quoted_key or key, quoted_value or value)
+        for quoted_key, quoted_value, key, value in _TERM.findall(text)
+    ]
     tags = tuple(value for key, value in terms if key == "tag" and value)
     versions = [value for key, value in terms if key != "tag" and re.search(r"@\d+$", value)]
     return Selectors(tags, versions[-1] if versions else ""), _TERM.sub("", text).strip()

@@ -1,4 +1,8 @@
-"""The list of schedules, and operations on them."""
+"""The list of schedules, and operations on them.
+
+Each action has a function that carries it out and returns the message to show. A function named
+`…_arguments` returns the arguments of the command line that would do the same.
+"""
 
 from __future__ import annotations
 
@@ -13,23 +17,23 @@ from flowctl.tui.core.listview import ListView
 from flowctl.tui.core.targets import Target
 
 
-def _pause(control: Control, target: Target, _argument: str) -> str:
+def _pause_schedule(control: Control, target: Target, _argument: str) -> str:
     return schedules.pause(control, target.address).outlook
 
 
-def _resume(control: Control, target: Target, _argument: str) -> str:
+def _resume_schedule(control: Control, target: Target, _argument: str) -> str:
     return schedules.pause(control, target.address, paused=False).outlook
 
 
-def _fire(control: Control, target: Target, _argument: str) -> str:
+def _fire_schedule(control: Control, target: Target, _argument: str) -> str:
     return f"{target.address} called: {schedules.fire(control, target.address)[:12]}"
 
 
-def _delete(control: Control, target: Target, _argument: str) -> str:
+def _delete_schedule(control: Control, target: Target, _argument: str) -> str:
     return f"schedule of {schedules.take(control, target.address)} deleted"
 
 
-def _times(text: str) -> Schedule:
+def _parse_times(text: str) -> Schedule:
     """Parse `every 5m`, `at 2030-01-01T00:00Z` or a cron expression."""
     head, _, rest = text.partition(" ")
     try:
@@ -40,11 +44,11 @@ def _times(text: str) -> Schedule:
     return Schedule(at=rest) if head == "at" else Schedule(cron=text)
 
 
-def _set(control: Control, target: Target, argument: str) -> str:
-    return schedules.put(control, target.address, _times(argument)).outlook
+def _set_times(control: Control, target: Target, argument: str) -> str:
+    return schedules.put(control, target.address, _parse_times(argument)).outlook
 
 
-def _set_arguments(target: Target, argument: str) -> list[str]:
+def _times_arguments(target: Target, argument: str) -> list[str]:
     head, _, rest = argument.partition(" ")
     return [target.address, *([f"--{head}", rest] if head in ("every", "at") else [argument])]
 
@@ -60,19 +64,19 @@ def _overlap_arguments(target: Target, argument: str) -> list[str]:
     return [target.address, "--overlap", argument]
 
 
-def _range(argument: str) -> tuple[str, str]:
+def _split_range(argument: str) -> tuple[str, str]:
     """Split `FROM to TO`; the end may be omitted."""
     start, _, end = argument.partition(" to ")
     return start.strip(), end.strip()
 
 
-def _backfill(control: Control, target: Target, argument: str) -> str:
-    backfill = backfills.request(control, target.address, *_range(argument))
+def _run_backfill(control: Control, target: Target, argument: str) -> str:
+    backfill = backfills.request(control, target.address, *_split_range(argument))
     return "; ".join(filter(None, (backfill.sentence, backfill.warning)))
 
 
 def _backfill_arguments(target: Target, argument: str) -> list[str]:
-    start, end = _range(argument)
+    start, end = _split_range(argument)
     return [target.address, "--from", start, *(["--to", end] if end else [])]
 
 
@@ -95,21 +99,21 @@ class Schedules(ListView):
         return (
             change(
                 "schedule.pause", "P", "pause the schedule", Danger.MILD,
-                Effect(command("schedule pause"), _pause, "pause"),
+                Effect(command("schedule pause"), _pause_schedule, "pause"),
                 lambda target: not _is_paused(target),
             ),
             change(
                 "schedule.resume", "P", "resume the schedule", Danger.MILD,
-                Effect(command("schedule resume"), _resume, "resume"), _is_paused,
+                Effect(command("schedule resume"), _resume_schedule, "resume"), _is_paused,
             ),
             change(
                 "schedule.fire", "R", "run now, without waiting for the schedule", Danger.MODERATE,
-                Effect(command("schedule fire"), _fire, "fire"),
+                Effect(command("schedule fire"), _fire_schedule, "fire"),
             ),
             change(
                 "schedule.set", "S", "change the schedule", Danger.MILD,
                 Effect(
-                    command("schedule set", _set_arguments), _set, "schedule",
+                    command("schedule set", _times_arguments), _set_times, "schedule",
                     argument="(*/5 * * * *, every 5m, at 2030-01-31T06:00Z)",
                 ),
             ),
@@ -123,12 +127,12 @@ class Schedules(ListView):
             change(
                 "schedule.backfill", "B", "run past due times that have not run", Danger.MODERATE,
                 Effect(
-                    command("schedule backfill", _backfill_arguments), _backfill, "backfill",
+                    command("schedule backfill", _backfill_arguments), _run_backfill, "backfill",
                     argument="(2026-11-01 to 2026-11-30, 3d)",
                 ),
             ),
             change(
                 "schedule.delete", "D", "delete the schedule", Danger.MODERATE,
-                Effect(command("schedule rm"), _delete, "delete"),
+                Effect(command("schedule rm"), _delete_schedule, "delete"),
             ),
         )  # fmt: skip

@@ -44,7 +44,7 @@ def test_entry_points_of_the_project_are_found(tmp_path: Path) -> None:
     before = packages(tmp_path, {"pyproject.toml": text})
     text += 'entry-points = {"shop.plugins" = {pdf = "shop.pdf:Plugin"}}'
     after = packages(tmp_path, {"pyproject.toml": text})
-    write_metadata(tmp_path, after.project.found.imported)
+    write_metadata(tmp_path, after.project.dependencies.imported)
     ((point,),) = (found.entry_points for found in distributions(path=[str(tmp_path)]))
     assert (point.group, point.name, point.value) == ("shop.plugins", "pdf", "shop.pdf:Plugin")
     assert after.inputs != before.inputs

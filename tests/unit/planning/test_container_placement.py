@@ -24,7 +24,7 @@ def test_only_agents_with_an_engine_get_containers() -> None:
 def test_the_reason_names_the_engine() -> None:
     def why(capacity: FreeCapacity, **spec: object) -> str:
         found = fleets.processor(container=Container(image="python:3"), **spec).spec
-        return why_unplaced(capacity, found, lack=1, found=0, more=False)
+        return why_unplaced(capacity, found, lack=1, free=0, more=False)
 
     capacity = FreeCapacity([fleets.agent("h1")], [])
     remedy = "container engine; install podman or docker"
@@ -37,7 +37,7 @@ def test_the_reason_names_the_engine() -> None:
 def test_the_reason_names_the_command_that_allows_podman() -> None:
     forbidden = Resources(forbidden_engine="podman")
     agents = [fleets.agent("h1", resources=forbidden), fleets.agent("h2")]
-    why = why_unplaced(FreeCapacity(agents, []), SPEC, lack=1, found=0, more=False)
+    why = why_unplaced(FreeCapacity(agents, []), SPEC, lack=1, free=0, more=False)
     assert why == (
         "the systemd unit of agent h1 does not allow podman; "
         "run there as root: flowctl service install podman"

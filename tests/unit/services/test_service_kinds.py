@@ -19,7 +19,7 @@ from tests.stores import NOON, apply, finished_commit, shop
 def test_a_run_of_many_calls_does_not_hide_the_others(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(records, "_FAR", 2000)
+    monkeypatch.setattr(records, "_SEARCHED_CALLS", 2000)
     settings = load({"FLOWCTL_HOME": str(tmp_path)})
     settings.paths.make()
     early = NOON - timedelta(hours=1)

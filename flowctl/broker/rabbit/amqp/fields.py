@@ -40,7 +40,8 @@ def read_properties(data: bytes, at: int, end: int, flags: int) -> dict[str, Any
     try:
         for name, read in _plan(flags):
             if read is read_short:  # most are: a call for each would double the time
-                start, at = at + 1, at + 1 + data[at]
+                start = at + 1
+                at = start + data[at]
                 try:
                     properties[name] = data[start:at].decode()
                 except UnicodeDecodeError:

@@ -1,6 +1,8 @@
 """The sockets that new plugs of a network can connect. Pure.
 
-They include those of the networks that it uses as processors.
+They include those of the networks that it uses as processors. Such a network runs as *copies* of
+its processors. A plug that a user writes to one of its *open sockets* carries no messages itself:
+it is replaced by *carriers*, plugs that end at the sockets of those copies.
 """
 
 from __future__ import annotations
@@ -77,20 +79,21 @@ class PlugEnds:
         """Return the network with the names of open sockets that a new plug needs."""
         processors = []
         for processor in spec.processors:
-            part = self._parts.get(processor.name)
-            short_names = [
-                short_name_of(end)
-                for end in (plug.source, plug.target)
-                if part and processor_of(end) == processor.name
-            ]
-            chosen = {
-                short_name: part.user.open_sockets[short_name]
-                for short_name in short_names
-                if part
-                and short_name_of(SocketName(part.user.open_sockets[short_name])) != short_name
-            }
+            chosen = self._needed_names(processor.name, plug)
             names = processor.open_sockets | chosen
             processors.append(
                 structs.replace(processor, open_sockets=names) if chosen else processor
             )
         return structs.replace(spec, processors=tuple(processors))
+
+    def _needed_names(self, processor: str, plug: PlugSpec) -> dict[str, str]:
+        """Return the open sockets of a processor that a plug uses under other names than theirs."""
+        part = self._parts.get(processor)
+        needed = {}
+        for end in (plug.source, plug.target):
+            if part and processor_of(end) == processor:
+                name = short_name_of(end)
+                socket = part.user.open_sockets[name]
+                if short_name_of(SocketName(socket)) != name:
+                    needed[name] = socket
+        return needed

@@ -139,9 +139,10 @@ class AddMenu:
             self._option(entry.name, "library", entry.description, partial(self._add_entry, entry))
             for entry in self._entries
         ]
+        embeddable = self._networks if self._network_editor.network else ()
         others = [
             self._option(other, "network", "use it as a processor", partial(self._embed, other))
-            for other in (self._networks if self._network_editor.network else ())
+            for other in embeddable
         ]
         return [
             option

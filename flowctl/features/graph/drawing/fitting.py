@@ -1,4 +1,9 @@
-"""Chooses the direction and the sizes of cards and labels: the largest that fit the space."""
+"""Chooses the direction and the sizes of cards and labels: the largest that fit the space.
+
+A *card* is the box of a processor or task. A *live* picture has room for measurements on its cards,
+and a *still* one has none. `_LIVE` and `_STILL` list the ways to draw each, the most detailed
+first; the first that fits is taken, and then enlarged into the remaining space.
+"""
 
 from __future__ import annotations
 
@@ -111,24 +116,25 @@ def best_layout(
 
     If none does, return the first that is narrow enough, or the narrowest.
     """
-    choices = list(dict.fromkeys(_choices(graph, options)))
+    choices = list(dict.fromkeys(_allowed_choices(graph, options)))
     for choice in choices:
-        if layout := _fitted(parts, _metrics(graph, options, choice), options):
+        if layout := _layout_if_fitting(parts, _metrics_of(graph, options, choice), options):
             return _enlarge(graph, parts, options, choice, layout)
     least = [choice for choice in choices if choice.level is choices[-1].level][-3:]
-    layouts = [(choice, lay_out(parts, _metrics(graph, options, choice))) for choice in least]
+    layouts = [(choice, lay_out(parts, _metrics_of(graph, options, choice))) for choice in least]
     return min(layouts, key=lambda pair: max(pair[1].width, options.width))
 
 
-def _choices(graph: Graph, options: PictureOptions) -> Iterator[Choice]:
+def _allowed_choices(graph: Graph, options: PictureOptions) -> Iterator[Choice]:
     is_limited = bool(options.width or options.height)
     known = _LIVE if options.live else _STILL
     if options.live and graph.of_tasks:
         known = tuple(sorted((*known, _NARROW_TASKS), key=lambda choice: choice.line))
     for choice in known:
-        is_allowed = (
-            is_limited or not choice.line if options.line is None else choice.line is options.line
-        )
+        if options.line is None:
+            is_allowed = is_limited or not choice.line
+        else:
+            is_allowed = choice.line is options.line
         if is_allowed and options.orient in (None, choice.orient):
             columns = options.columns or choice.columns
             yield choice._replace(level=options.level or choice.level, columns=columns)
@@ -146,30 +152,32 @@ def _enlarge(
     if options.live and not choice.line:
         for rows in range(most, 1, -1):
             taller = choice._replace(rows=rows)
-            if enlarged := _fitted(parts, _metrics(graph, options, taller), options):
+            if enlarged := _layout_if_fitting(parts, _metrics_of(graph, options, taller), options):
                 choice = taller
                 layout = enlarged
                 break
     if not options.spread:
         return choice, layout
-    metrics = _metrics(graph, options, choice)
-    is_flat = choice.orient is _LR
+    metrics = _metrics_of(graph, options, choice)
+    is_horizontal = choice.orient is _LR
     layers = max((len(part.mesh.layers) for part in parts), default=1)
-    free = options.width - layout.width if is_flat else options.height - layout.height
+    free = options.width - layout.width if is_horizontal else options.height - layout.height
     share = max(free // (layers + 1), min(2, free // max(1, layers - 1)))
     stretch = max(0, min(share, _MOST_STRETCH[choice.orient]))
     # Labels on horizontal lines can use the additional length.
-    label = stretch * 2 // 3 if is_flat and metrics.label else 0
+    label = stretch * 2 // 3 if is_horizontal and metrics.label else 0
     metrics = replace(metrics, label=metrics.label + label, stretch=stretch - label)
     # A margin remains around cards that moved apart.
-    inner = replace(options, height=options.height - 2) if is_flat else options
+    inner = replace(options, height=options.height - 2) if is_horizontal else options
     for apart in range(_MOST_APART[choice.orient], -1, -1):
-        if enlarged := _fitted(parts, replace(metrics, apart=apart), inner if apart else options):
+        if enlarged := _layout_if_fitting(
+            parts, replace(metrics, apart=apart), inner if apart else options
+        ):
             return choice, enlarged
     return choice, layout
 
 
-def _metrics(graph: Graph, options: PictureOptions, choice: Choice) -> LayoutMetrics:
+def _metrics_of(graph: Graph, options: PictureOptions, choice: Choice) -> LayoutMetrics:
     titles = title_widths(graph)
     cards = {
         vertex.name: _live_size(vertex, choice, titles[vertex.name])
@@ -177,9 +185,8 @@ def _metrics(graph: Graph, options: PictureOptions, choice: Choice) -> LayoutMet
         else _still_size(vertex, choice)
         for vertex in graph.vertices
     }
-    if (
-        choice.line and choice.level is _SHORT and options.live and choice.orient is _TB
-    ):  # aligned like a table
+    is_aligned = choice.line and choice.level is _SHORT and options.live and choice.orient is _TB
+    if is_aligned:  # all cards get the same size, like the rows of a table
         cards = dict.fromkeys(cards, max(cards.values(), default=(0, 0)))
     return LayoutMetrics(
         orient=choice.orient,
@@ -204,14 +211,12 @@ def _live_size(vertex: Vertex, choice: Choice, title_width: int) -> tuple[int, i
         longest = max([name + 2, *map(len, vertex.rows)])
         return max(choice.columns, longest + 4), choice.rows + len(vertex.rows) + 2
     # Horizontal lines need a box, as each has a row of its own.
-    return (
-        (max(choice.columns, name + 4), 3)
-        if choice.orient is _LR
-        else (title_width + 5 + choice.columns, 1)
-    )
+    if choice.orient is _LR:
+        return max(choice.columns, name + 4), 3
+    return title_width + 5 + choice.columns, 1
 
 
-def _fitted(
+def _layout_if_fitting(
     parts: Sequence[OrderedPart], metrics: LayoutMetrics, options: PictureOptions
 ) -> Layout | None:
     """Return the layout if it fits.
@@ -229,10 +234,12 @@ def _fitted(
 
 
 def _least_size(part: OrderedPart, metrics: LayoutMetrics) -> tuple[int, int]:
+    """Return a lower bound of the width and height of a part; a bend of a line takes one cell."""
     cards = [metrics.cards[name] for name in part.names]
     real = part.mesh.real
     layers = [[cards[item] if item < real else (1, 1) for item in row] for row in part.mesh.layers]
-    widths, heights = ([[size[side] for size in row] for row in layers] for side in (0, 1))
+    widths = [[width for width, _ in layer] for layer in layers]
+    heights = [[height for _, height in layer] for layer in layers]
     gaps = len(layers) - 1
     if metrics.orient is _LR:
         return sum(map(max, widths)) + gaps * (3 + metrics.label), max(map(sum, heights))

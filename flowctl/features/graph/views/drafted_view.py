@@ -272,9 +272,9 @@ class DraftedView(GraphView):
         widget.prints = trial_notes.prints(trial) if trial else {}
         if self.seen:  # numbers of the network would look like part of the trial
             widget.overlay = Overlay() if trial else self.seen.reading.overlay
-        if trial or widget.only_found:
-            widget.found = frozenset(widget.notes) if trial else frozenset()
-        widget.only_found = trial is not None
+        if trial or widget.dims_others:
+            widget.highlighted = frozenset(widget.notes) if trial else frozenset()
+        widget.dims_others = trial is not None
 
 
 def _warnings(draft: Draft) -> dict[Item, Span]:

@@ -48,7 +48,8 @@ def _zoom_words(drawn: RenderedGraph) -> str:
 class Graph(PanelledView):
     """Processors as boxes and plugs as lines, with their current numbers."""
 
-    word, also = "graph", ("g", "topology")
+    word = "graph"
+    also = ("g", "topology")
     words = "Build and watch a network: queues, bottleneck"
     key = "3"
     one_network = takes = True
@@ -233,7 +234,7 @@ class Graph(PanelledView):
                 )
             )
         if self._searched:
-            none = Span("" if self.graph_widget.found else " no match", Tone.WARN)
+            none = Span("" if self.graph_widget.highlighted else " no match", Tone.WARN)
             spans += [Span(" /"), Span(self._searched, Tone.MATCH), none]
         return spans
 

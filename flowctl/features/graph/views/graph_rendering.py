@@ -47,9 +47,9 @@ class Scene:
     """Notes that replace the numbers of lines and cards."""
     prints: Mapping[Item, Span] = field(default_factory=dict)
     """Texts below the notes, for cards with another row."""
-    found: frozenset[Item] = frozenset()
+    highlighted: frozenset[Item] = frozenset()
     """The matches of a search, or the items of a path."""
-    only_found: bool = False
+    dims_others: bool = False
     """Whether everything else is dimmed."""
 
 
@@ -167,7 +167,7 @@ def _title_tone(scene: Scene, item: Item) -> Tone:
         return Tone.HERE if scene.drawing.line else Tone.TITLE
     if _is_dimmed(scene, item):
         return Tone.DIM
-    return Tone.MATCH if item in scene.found and not scene.only_found else Tone.STRONG
+    return Tone.MATCH if item in scene.highlighted and not scene.dims_others else Tone.STRONG
 
 
 def _label_note(scene: Scene, item: Item, written: Written) -> Span | None:
@@ -212,13 +212,13 @@ def _card_notes(scene: Scene, item: Item) -> list[Span]:
 
 
 def _is_dimmed(scene: Scene, item: Item) -> bool:
-    return scene.only_found and item not in scene.found
+    return scene.dims_others and item not in scene.highlighted
 
 
 def _wire_tone(scene: Scene, edge: Edge, wire: Wire) -> Tone:
     item = Item(edge.name, True)
-    if scene.only_found:
-        return Tone.IN if item in scene.found else Tone.FRAME
+    if scene.dims_others:
+        return Tone.IN if item in scene.highlighted else Tone.FRAME
     if not edge.is_plug:
         return Tone.DIM
     if edge.error or wire.back:
@@ -279,7 +279,7 @@ def _tint_wires(scene: Scene, sheet: _Sheet) -> None:
 def _card_tone(scene: Scene, name: str) -> Tone:
     """Return the color of the frame of a card; in a run, that of its outcome."""
     item = Item(name)
-    if scene.only_found:
+    if scene.dims_others:
         tone = scene.notes[item].tone if item in scene.notes else Tone.FRAME
     else:
         tone = box_tone(scene.overlay.of(name))

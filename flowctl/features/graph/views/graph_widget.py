@@ -38,8 +38,8 @@ class GraphWidget(Scrollable):
         """The card from which the selected line was reached."""
         self.notes: Mapping[Item, Span] = {}
         self.prints: Mapping[Item, Span] = {}
-        self.found: frozenset[Item] = frozenset()
-        self.only_found = False
+        self.highlighted: frozenset[Item] = frozenset()
+        self.dims_others = False
         self.left = self.top = 0
         self._map: tuple[Layout, int, int, Minimap] | None = None
         """The small map, with the layout and the size that it was made for."""
@@ -113,8 +113,8 @@ class GraphWidget(Scrollable):
             self.cursor,
             self.notes,
             self.prints,
-            self.found,
-            self.only_found,
+            self.highlighted,
+            self.dims_others,
         )
 
     def _keep_in_view(self) -> None:

@@ -314,7 +314,7 @@ class GraphView(View):
         drawn = self.graph_widget.sketch
         if drawn is None or self.graph_widget.cursor is None:
             return
-        candidates = list(self.graph_widget.found) if self._searched else self.problems()
+        candidates = list(self.graph_widget.highlighted) if self._searched else self.problems()
         next_item = cycle(self.way(drawn), candidates, self.graph_widget.cursor, by)
         if next_item is None:
             message = f'no match for "{self._searched}"' if self._searched else "no problems found"
@@ -337,8 +337,8 @@ class GraphView(View):
         low = text.lower()
         matches = [Item(v.name) for v in drawn.graph.vertices if low and low in v.name.lower()]
         matches += [Item(e.name, True) for e in drawn.graph.edges if low and low in e.name.lower()]
-        self.graph_widget.found = frozenset(matches)
-        if matches and self.graph_widget.cursor not in self.graph_widget.found:
+        self.graph_widget.highlighted = frozenset(matches)
+        if matches and self.graph_widget.cursor not in self.graph_widget.highlighted:
             self.graph_widget.go(matches[0])
         self.graph_widget.draw()
         self.main_screen.repaint_bars()

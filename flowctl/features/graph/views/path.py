@@ -61,7 +61,7 @@ class Path(GraphView):
         self.zoom = None
         self.middle = ""
         self.hops = 0
-        self.graph_widget.only_found = True
+        self.graph_widget.dims_others = True
         self._hops: list[Hop] = []
 
     def graph_request(self) -> GraphRequest:
@@ -93,7 +93,7 @@ class Path(GraphView):
             self.graph_widget.prints = {
                 item_of(hop): hop.detail for hop in self._hops if hop.detail
             }
-            self.graph_widget.found = frozenset(self.graph_widget.notes)
+            self.graph_widget.highlighted = frozenset(self.graph_widget.notes)
             if self._first:
                 self._first = False
                 failed = (hop for hop in self._hops if hop.failure)

@@ -108,11 +108,13 @@ def on_each(
     return host_install.on_each(hosts, one, progress.report, progress.end)
 
 
-def show_outcomes(session: Session, found: list[HostOutcome]) -> None:
+def show_outcomes(session: Session, host_outcomes: list[HostOutcome]) -> None:
     """Show the outcome for each host; exit with an error code if any failed."""
-    show_table(outcomes(found, SystemClock().now()), session.flags)
-    failed = [outcome.error for outcome in found if outcome.error is not None]
+    show_table(outcomes(host_outcomes, SystemClock().now()), session.flags)
+    failed = [outcome.error for outcome in host_outcomes if outcome.error is not None]
     if failed:
         raise typer.Exit(
-            exit_codes.code_of(failed[0]) if len(failed) == len(found) else exit_codes.PARTIAL
+            exit_codes.code_of(failed[0])
+            if len(failed) == len(host_outcomes)
+            else exit_codes.PARTIAL
         )

@@ -51,7 +51,8 @@ def upgrade(
         with host_commands.start_progress(session, targets) as progress:
             outcomes = Upgrade(control, wheels, progress.report).run(targets, progress.end)
         outcomes = host_records.with_schedulers(control, outcomes)
-        for name in host_records.unlisted_agents(control) if "@all" in names else ():
+        unlisted = host_records.unlisted_agents(control) if "@all" in names else ()
+        for name in unlisted:
             warning = f"agent {name} is not on the list of hosts, and was not upgraded"
             print_message(session.flags, f"warning: {warning}; add it with `flowctl host install`")
     host_commands.show_outcomes(session, outcomes)

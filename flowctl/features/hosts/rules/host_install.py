@@ -195,14 +195,14 @@ def request(content: bytes, kind: type[decoding.T]) -> decoding.T:
         raise InvalidInput("the request is incomplete", remedy="try again") from None
 
 
-def check_python(found: HostFacts) -> None:
+def check_python(facts: HostFacts) -> None:
     """Refuse a host with an unsupported python.
 
     Raises:
         Refused: it is too old.
     """
-    if found.python < LEAST:
-        version = ".".join(map(str, found.python))
+    if facts.python < LEAST:
+        version = ".".join(map(str, facts.python))
         raise Refused(
             f"its python3 is {version}, flowctl needs {LEAST[0]}.{LEAST[1]} or newer",
             remedy="use another one: --python /usr/bin/python3.12",
@@ -267,7 +267,7 @@ def same_release(name: str, package: str) -> bool:
 
 
 def build(
-    found: HostFacts, folder: str, *, python: str, wheel: str, pip: str
+    facts: HostFacts, folder: str, *, python: str, wheel: str, pip: str
 ) -> Iterator[InstallStep]:
     """Return the steps that install a release: a separate venv with flowctl and its dependencies.
 
@@ -276,7 +276,7 @@ def build(
     Raises:
         Refused: pip is not available on either side.
     """
-    if not found.pip and not pip:
+    if not facts.pip and not pip:
         raise Refused(
             "its python3 cannot make a venv with pip",
             remedy="install it there: apt install python3-venv",
@@ -284,7 +284,7 @@ def build(
     inner = f"{folder}/bin/python"
     tool = f"{folder}/installer"
     bare = ("--without-pip",) if pip else ()
-    yield InstallStep(run=("mkdir", "-p", found.path))
+    yield InstallStep(run=("mkdir", "-p", facts.path))
     yield InstallStep(
         run=(python, "-m", "venv", *bare, folder), description=f"making a venv in {folder}"
     )

@@ -21,7 +21,7 @@ _IS_THERE = '[ ! -s "$1" ] || echo yes'
 _DIGEST = '[ ! -r "$1" ] || sha256sum < "$1"'
 
 
-def deliver(shell: Shell, found: HostFacts, order: HostConfig) -> HostConfig:
+def deliver(shell: Shell, facts: HostFacts, order: HostConfig) -> HostConfig:
     """Send the files in the URLs of an order; return the order with their paths on the host.
 
     Raises:
@@ -29,11 +29,11 @@ def deliver(shell: Shell, found: HostFacts, order: HostConfig) -> HostConfig:
     """
     copies = {}
     for file in _files(order):
-        if _has_own(shell, found, file):
+        if _has_own(shell, facts, file):
             shell.report(f"uses its own {file.path}")
             continue
-        copies[file.path] = _copy_path(found, file)
-        shell.run(["mkdir", "-p", f"{found.path}/{CERTIFICATES}"])
+        copies[file.path] = _copy_path(facts, file)
+        shell.run(["mkdir", "-p", f"{facts.path}/{CERTIFICATES}"])
         if shell.run(["sh", "-c", _IS_THERE, "sh", copies[file.path]]).split()[-1:] != ["yes"]:
             shell.send(_read(file), copies[file.path])
     return replace(
@@ -41,14 +41,14 @@ def deliver(shell: Shell, found: HostFacts, order: HostConfig) -> HostConfig:
     )
 
 
-def are_delivered(found: HostFacts, order: HostConfig) -> bool:
+def are_delivered(facts: HostFacts, order: HostConfig) -> bool:
     """Return whether the daemons of a host use the files of an order, or copies of them.
 
     Raises:
         Misconfigured: a file cannot be read here.
     """
-    used = _files_in_use(found)
-    return all(file.path in used or _copy_path(found, file) in used for file in _files(order))
+    used = _files_in_use(facts)
+    return all(file.path in used or _copy_path(facts, file) in used for file in _files(order))
 
 
 def _files(order: HostConfig) -> list[NamedFile]:

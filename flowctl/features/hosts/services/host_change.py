@@ -35,7 +35,7 @@ class HostChange:
     """A release that is built on a host, and an order whose URLs work there."""
 
     host: HostAddress
-    found: HostFacts
+    facts: HostFacts
     release: str
     order: HostConfig
     needs_new_workers: bool
@@ -46,26 +46,26 @@ class HostChange:
     @property
     def is_first(self) -> bool:
         """Whether the host has no daemons yet."""
-        return not (self.found.release and self.found.order)
+        return not (self.facts.release and self.facts.order)
 
 
 def try_out(
-    shell: Shell, host: HostAddress, found: HostFacts, release: str, order: HostConfig
+    shell: Shell, host: HostAddress, facts: HostFacts, release: str, order: HostConfig
 ) -> HostChange:
     """Send the certificates of an order, and let the host log in to the servers with it.
 
     Raises:
         Refused: it cannot; its daemons are not affected.
     """
-    order = host_certificates.deliver(shell, found, order)
-    command = [f"{found.path}/{release}/bin/flowctl", "resident", "try"]
+    order = host_certificates.deliver(shell, facts, order)
+    command = [f"{facts.path}/{release}/bin/flowctl", "resident", "try"]
     trial = plans.answer(shell.run_with_secrets(command, msgspec.json.encode(order)), Trial)
     if trial.has_new_urls:
         for file in trial.own_files:
             shell.report(f"warning: its daemons keep the URL in {file}; change that file yourself")
-    is_renewed = found.release not in ("", release)
+    is_renewed = facts.release not in ("", release)
     needs_new_workers = trial.has_new_urls or trial.was_interrupted or is_renewed
-    return HostChange(host, found, release, order, needs_new_workers, trial.was_interrupted)
+    return HostChange(host, facts, release, order, needs_new_workers, trial.was_interrupted)
 
 
 def carry_out(control: Control, change: HostChange, report: Report) -> HostOutcome:
@@ -75,11 +75,11 @@ def carry_out(control: Control, change: HostChange, report: Report) -> HostOutco
         FlowError: they fail; a host that had daemons has returned to its earlier state, if
             possible.
     """
-    earlier = f"{change.found.path}/{plans.EARLIER_ORDER}"
+    earlier = f"{change.facts.path}/{plans.EARLIER_ORDER}"
     with host_access.connect(change.host, report) as shell:
         # After an interruption, the order to return to is the one before that change.
         if not (change.is_first or change.was_interrupted):
-            host_install.copy_order(shell, f"{change.found.path}/{plans.ORDER}", earlier)
+            host_install.copy_order(shell, f"{change.facts.path}/{plans.ORDER}", earlier)
         old_workers = _workers(control, change)
         try:
             began, agent = _start(control, shell, change)
@@ -95,10 +95,10 @@ def carry_out(control: Control, change: HostChange, report: Report) -> HostOutco
 
 def _start(control: Control, shell: Shell, change: HostChange) -> tuple[Resident, Agent]:
     began, agent = host_install.activate(
-        control, shell, change.found, change.release, change.order, adds_api=change.adds_api
+        control, shell, change.facts, change.release, change.order, adds_api=change.adds_api
     )
     if change.order.scheduler:
-        host_install.check_scheduler(shell, f"{change.found.path}/{change.release}")
+        host_install.check_scheduler(shell, f"{change.facts.path}/{change.release}")
     failpoints.reach("hosts.activated")
     if change.needs_new_workers:
         replace_workers(control, agent.name, shell.report)
@@ -108,15 +108,15 @@ def _start(control: Control, shell: Shell, change: HostChange) -> tuple[Resident
 def _workers(control: Control, change: HostChange) -> set[int]:
     """Return the pids of the workers of a host."""
     workers = control.store.fleet.workers()
-    return {worker.pid for worker in workers if worker.agent == change.found.hostname}
+    return {worker.pid for worker in workers if worker.agent == change.facts.hostname}
 
 
 def _describe(change: HostChange, began: Resident) -> str:
     if not (began.is_restarted or change.needs_new_workers or change.adds_api):
         return "unchanged"
-    if not change.found.release:
+    if not change.facts.release:
         return "installed"
-    return "changed" if change.release == change.found.release else "upgraded"
+    return "changed" if change.release == change.facts.release else "upgraded"
 
 
 def _take_back(
@@ -124,7 +124,7 @@ def _take_back(
 ) -> Refused:
     """Let a host use its earlier release and order; return the error for the user."""
     report(f"taking the change back: {error.message}")
-    facts = change.found
+    facts = change.facts
     earlier = f"{facts.path}/{plans.EARLIER_ORDER}"
     try:
         # A new connection, as the failure may be the loss of the other one.

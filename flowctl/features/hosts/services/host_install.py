@@ -150,19 +150,19 @@ def is_local(url: str) -> bool:
     return any(not host or host.startswith(("/", *_LOCAL)) for host in hosts)
 
 
-def check_name(found: HostFacts, agents: Sequence[Agent]) -> None:
+def check_name(facts: HostFacts, agents: Sequence[Agent]) -> None:
     """Check that no other agent has the name of the host, which will be the name of its agent.
 
     Raises:
         Refused: an agent of that name is running, and is not installed by `flowctl host` there.
     """
-    taken = any(agent.name == found.hostname and agent.status not in GONE for agent in agents)
-    if taken and not found.release:
+    taken = any(agent.name == facts.hostname and agent.status not in GONE for agent in agents)
+    if taken and not facts.release:
         raise Refused(
-            f'an agent "{found.hostname}" is already running, '
+            f'an agent "{facts.hostname}" is already running, '
             "on another host or started manually on this one",
             remedy="give the host a unique name, or stop that agent: "
-            f"flowctl agent stop {found.hostname}",
+            f"flowctl agent stop {facts.hostname}",
         )
 
 
@@ -190,20 +190,20 @@ def examine(shell: Shell, host: HostAddress) -> HostFacts:
     return facts
 
 
-def prepare(shell: Shell, found: HostFacts, host: HostAddress, sent: WheelSet) -> str:
+def prepare(shell: Shell, facts: HostFacts, host: HostAddress, sent: WheelSet) -> str:
     """Install this version beside the active one, unless it is there.
 
     Returns the name of its release.
     """
-    present = (found.release, *found.built)
+    present = (facts.release, *facts.built)
     release = next((name for name in present if host_install.same_release(name, sent.own.name)), "")
     if not release:
         release = f"{sent.own.name}-{secrets.token_hex(2)}"
-        _build(shell, found, f"{found.path}/{release}", host.python, sent)
-    if found.release not in ("", release):
-        _keep_extensions(shell, f"{found.path}/{found.release}", f"{found.path}/{release}")
+        _build(shell, facts, f"{facts.path}/{release}", host.python, sent)
+    if facts.release not in ("", release):
+        _keep_extensions(shell, f"{facts.path}/{facts.release}", f"{facts.path}/{release}")
     if sent.secret_keys:
-        file = f"{found.path}/{release}/{host_install.SECRET_KEYS}"
+        file = f"{facts.path}/{release}/{host_install.SECRET_KEYS}"
         shell.send(sent.secret_keys.encode(), file)
     return release
 
@@ -211,7 +211,7 @@ def prepare(shell: Shell, found: HostFacts, host: HostAddress, sent: WheelSet) -
 def activate(
     control: Control,
     shell: Shell,
-    found: HostFacts,
+    facts: HostFacts,
     release: str,
     order: HostConfig | None = None,
     *,
@@ -225,12 +225,12 @@ def activate(
         Refused: a daemon cannot be started.
         TimedOut: the agent did not register in time.
     """
-    file = f"{found.path}/{release}/{host_install.ORDER}"
+    file = f"{facts.path}/{release}/{host_install.ORDER}"
     if order is None:
-        copy_order(shell, f"{found.path}/{host_install.ORDER}", file)
+        copy_order(shell, f"{facts.path}/{host_install.ORDER}", file)
     else:
         shell.send(msgspec.json.encode(order), file)
-    return start_release(control, shell, found, release, adds_api=adds_api)
+    return start_release(control, shell, facts, release, adds_api=adds_api)
 
 
 def copy_order(shell: Shell, source: str, target: str) -> None:
@@ -240,11 +240,11 @@ def copy_order(shell: Shell, source: str, target: str) -> None:
 
 
 def start_release(
-    control: Control, shell: Shell, found: HostFacts, release: str, *, adds_api: bool = False
+    control: Control, shell: Shell, facts: HostFacts, release: str, *, adds_api: bool = False
 ) -> tuple[Resident, Agent]:
     """Activate a release whose folder contains an order; raises as `activate` does."""
-    folder = f"{found.path}/{release}"
-    fleet.recall_agents(control, [found.hostname])
+    folder = f"{facts.path}/{release}"
+    fleet.recall_agents(control, [facts.hostname])
     activate = [f"{folder}/bin/flowctl", "resident", "settle", *(["--api"] if adds_api else [])]
     began = host_install.answer(shell.run(activate, timeout=LONG), Resident)
     if began.is_restarted:
@@ -306,17 +306,17 @@ def require_installed(shell: Shell, host: HostAddress) -> HostFacts:
     return facts
 
 
-def check_installed(host: HostAddress, found: HostFacts) -> None:
+def check_installed(host: HostAddress, facts: HostFacts) -> None:
     """Raise `NotFound` unless a host has an active release."""
-    if not found.release:
+    if not facts.release:
         raise NotFound(
             "flowctl",
-            f"{host.name}:{found.path}",
+            f"{host.name}:{facts.path}",
             remedy="if it is installed elsewhere, add --path",
         )
 
 
-def check_same(control: Control, shell: Shell, host: HostAddress, found: HostFacts) -> None:
+def check_same(control: Control, shell: Shell, host: HostAddress, facts: HostFacts) -> None:
     """Check that a host has an installation for this cluster.
 
     If this user has other URLs, as through an SSH tunnel, its agent must send heartbeats to this
@@ -326,15 +326,15 @@ def check_same(control: Control, shell: Shell, host: HostAddress, found: HostFac
         NotFound: it has none.
         Refused: it belongs to another cluster.
     """
-    if not found.release or found.order is None:
+    if not facts.release or facts.order is None:
         raise NotFound(
             "flowctl",
-            f"{host.name}:{found.path}",
+            f"{host.name}:{facts.path}",
             remedy=f"flowctl host install {host.address}",
         )
-    if found.order.cluster == host_install.cluster(control.settings.state, control.settings.broker):
+    if facts.order.cluster == host_install.cluster(control.settings.state, control.settings.broker):
         return
-    there = look(shell, f"{found.path}/{host_install.CURRENT}")
+    there = look(shell, f"{facts.path}/{host_install.CURRENT}")
     agent = control.store.hosts.agents().get(there.agent)
     if (
         not there.pid

@@ -27,7 +27,7 @@ class SurveyedHost:
     host: HostAddress
     """With the interpreter that was found."""
     hostname: str
-    found: HostFacts | None
+    facts: HostFacts | None
     """None if it has no Python yet."""
     has_services: bool
     denial: Denied | None = None
@@ -36,7 +36,7 @@ class SurveyedHost:
     @property
     def order(self) -> InstalledConfig | None:
         """The options of its daemons; None if it has none."""
-        return self.found.order if self.found and self.found.release else None
+        return self.facts.order if self.facts and self.facts.release else None
 
 
 def survey(host: HostAddress, report: Report) -> SurveyedHost:
@@ -70,7 +70,7 @@ def check_services(surveyed: SurveyedHost, purpose: str) -> None:
 
 def describe(surveyed: SurveyedHost, order: HostConfig, package: str) -> Iterator[str]:
     """Yield the changes that give a host this order and the release of this wheel."""
-    facts = surveyed.found
+    facts = surveyed.facts
     if facts is None:
         yield "install python3"
     before = surveyed.order
@@ -92,11 +92,11 @@ def describe(surveyed: SurveyedHost, order: HostConfig, package: str) -> Iterato
         yield "add a scheduler" if order.scheduler else "remove its scheduler"
 
 
-def has_other_urls(found: HostFacts, order: HostConfig) -> bool:
+def has_other_urls(facts: HostFacts, order: HostConfig) -> bool:
     """Return whether the daemons of a host have other URLs or certificates than an order."""
     cluster = plans.cluster(order.state, order.broker)
-    is_same = found.order is not None and found.order.cluster == cluster
-    return not (is_same and host_certificates.are_delivered(found, order))
+    is_same = facts.order is not None and facts.order.cluster == cluster
+    return not (is_same and host_certificates.are_delivered(facts, order))
 
 
 def warnings(surveyed: SurveyedHost) -> Iterator[str]:

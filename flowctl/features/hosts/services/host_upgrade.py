@@ -51,7 +51,7 @@ class PreparedHost:
     """A host with the new version installed, which still runs the old one."""
 
     host: HostAddress
-    found: HostFacts
+    facts: HostFacts
     release: str
     """The new release."""
     has_scheduler: bool
@@ -125,7 +125,7 @@ class Upgrade:
             return replace(outcome, message=f"workers not replaced, because {self._failed} failed")
         try:
             with connect(host, self._reporter(host)) as shell:
-                pids = other_workers(shell, prepared.found.path, prepared.release)
+                pids = other_workers(shell, prepared.facts.path, prepared.release)
             count = replace_workers(self._control, outcome.agent, self._reporter(host), pids=pids)
         except FlowError as error:
             failure = host_install.failure(host, error, self._report)
@@ -181,7 +181,7 @@ class Upgrade:
     def _switch(self, prepared: PreparedHost) -> HostOutcome:
         """Let a host run the new version, unless an earlier host failed."""
         host = prepared.host
-        facts = prepared.found
+        facts = prepared.facts
         if self._failed:
             message = f"not upgraded, because {self._failed} failed"
             return HostOutcome(host.name, "skipped", release=facts.release, message=message)
@@ -197,7 +197,7 @@ class Upgrade:
     def _return(self, prepared: PreparedHost, outcome: HostOutcome) -> HostOutcome:
         """Let a host run its earlier version again after the new one failed."""
         host = prepared.host
-        earlier = prepared.found.release
+        earlier = prepared.facts.release
         if prepared.obstacle:
             message = f"{outcome.message}; cannot return to {earlier}: {prepared.obstacle}"
             return replace(outcome, message=message)
@@ -216,11 +216,11 @@ class Upgrade:
     ) -> HostOutcome:
         host = prepared.host
         with connect(host, self._reporter(host)) as shell:
-            began, agent = host_install.activate(self._control, shell, prepared.found, release)
+            began, agent = host_install.activate(self._control, shell, prepared.facts, release)
             if began.is_restarted:
                 agent = await_health(self._control, agent, before)
             if prepared.has_scheduler:
-                host_install.check_scheduler(shell, f"{prepared.found.path}/{release}")
+                host_install.check_scheduler(shell, f"{prepared.facts.path}/{release}")
         addresses.note_upgraded(self._control, host, agent.name, scheduler=prepared.has_scheduler)
         return host_install.outcome(
             host, "upgraded" if began.is_restarted else "unchanged", began, agent

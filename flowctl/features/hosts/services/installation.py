@@ -140,7 +140,7 @@ class Installation:
             with host_access.connect(host, report) as shell:
                 host_python.install(shell)
 
-        lacking = [host for host in self._pending() if self.surveyed[host.name].found is None]
+        lacking = [host for host in self._pending() if self.surveyed[host.name].facts is None]
         self._on_each(lacking, install)
 
     def build(self) -> None:
@@ -210,7 +210,7 @@ class Installation:
         name = change.host.name
         if self._obstacle:
             message = f"not changed, because {self._obstacle} failed"
-            release = change.found.release
+            release = change.facts.release
             self._outcomes[name] = HostOutcome(name, "skipped", release=release, message=message)
             return
         self._on_each([change.host], partial(self._carry_out, control))
@@ -221,7 +221,7 @@ class Installation:
         requested = self._requested
         if surveyed.host.name in self._new_schedulers:
             requested = structs.replace(requested, scheduler=True)
-        known = surveyed.found.order if surveyed.found else None
+        known = surveyed.facts.order if surveyed.facts else None
         return plans.merge_config(known, requested, state=state, broker=broker)
 
     def _pending(self) -> list[HostAddress]:

@@ -30,8 +30,10 @@ log = logging.getLogger(__name__)
 MOST_SPANS = 2000
 """Spans in one request."""
 _PREFIX = "OTEL_EXPORTER_OTLP_"
-_CONSUMER, _ERROR = 5, 2
-"""Numbers of the kind and the status of a span."""
+_CONSUMER = 5
+"""The kind of a span, as OTLP numbers it."""
+_ERROR = 2
+"""The status of a failed span, as OTLP numbers it."""
 _REJECTED = frozenset({400, 413, 422})
 """The collector will never accept these spans."""
 

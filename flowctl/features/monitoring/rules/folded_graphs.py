@@ -86,7 +86,7 @@ def shown_names(declared: NetworkSpec, whole: NetworkSpec) -> dict[str, str]:
     return shown
 
 
-def totals(topology: Topology, found: Mapping[str, ProcessorLive]) -> dict[str, ProcessorLive]:
+def totals(topology: Topology, measured: Mapping[str, ProcessorLive]) -> dict[str, ProcessorLive]:
     """Return the measurements of the processors that stand for networks.
 
     Each has those of all their copies together.
@@ -94,7 +94,7 @@ def totals(topology: Topology, found: Mapping[str, ProcessorLive]) -> dict[str, 
     by_user = {}
     for user in with_totals(topology.processors):
         parts = (
-            [found[copy.name] for copy in copies_of(topology.processors, user)]
+            [measured[copy.name] for copy in copies_of(topology.processors, user)]
             if user.spec.network
             else []
         )
@@ -107,7 +107,7 @@ def totals(topology: Topology, found: Mapping[str, ProcessorLive]) -> dict[str, 
             utilisation=max(busy, default=None),
             status=str(user.status),
             limiting=next((part.limiting for part in parts if part.limiting), ""),
-            lock=found[user.name].lock,
+            lock=measured[user.name].lock,
         )
         by_user[user.name] = with_sum(whole, parts)
     return by_user

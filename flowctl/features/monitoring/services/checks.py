@@ -106,10 +106,10 @@ def run(seen: Observation) -> list[Finding]:
     return distinct(all_findings)
 
 
-def distinct(found: Iterable[Finding]) -> list[Finding]:
+def distinct(all_findings: Iterable[Finding]) -> list[Finding]:
     """Return the first finding of each text in each network."""
     first: dict[tuple[str, str], Finding] = {}
-    for finding in found:
+    for finding in all_findings:
         first.setdefault((finding.network, finding.text), finding)
     return list(first.values())
 

@@ -64,11 +64,11 @@ class Item:
         return self.leads and any(span.tone in (Tone.BAD, Tone.WARN) for span in self.line.spans)
 
 
-def matching(found: Iterable[Item], text: str) -> list[Item]:
+def matching(items: Iterable[Item], text: str) -> list[Item]:
     """Return the linked items that contain a text, or all without one; each has its key."""
     counts: Counter[str] = Counter()
     keyed = []
-    for item in found:
+    for item in items:
         about = f"{item.kind} {address_of(item.network, item.name)} {item.view}"
         counts[about] += 1
         if not text or (item.leads and text.lower() in item.line.text.lower()):
@@ -143,7 +143,7 @@ def staged(changes: Iterable[tuple[str, str]]) -> Iterator[Item]:
         yield Item(shown, "processor", name, network)
 
 
-def networks(found: Sequence[NetworkRow], width: int) -> list[Item]:
+def networks(network_rows: Sequence[NetworkRow], width: int) -> list[Item]:
     """Return a line for each network."""
     rows = [
         (
@@ -154,11 +154,11 @@ def networks(found: Sequence[NetworkRow], width: int) -> list[Item]:
             Span(f"{count(row.ready)} waiting" if row.ready else "", Tone.WAITING),
             Span(f"{count(row.dead)} dead" if row.dead else "", Tone.BAD),
         )
-        for row in found[:MOST]
+        for row in network_rows[:MOST]
     ]
     return [
         Item(text, "network", row.name, document={"dead": row.dead})
-        for text, row in zip(_aligned(rows, width, (3, 2, 4)), found, strict=False)
+        for text, row in zip(_aligned(rows, width, (3, 2, 4)), network_rows, strict=False)
     ] or [Item(line(("no networks", Tone.DIM)))]
 
 

@@ -24,7 +24,8 @@ from flowctl.tui.core.view_history import ViewPlace
 class Clusters(ListView):
     """A row for each context; Enter switches to it."""
 
-    word, also = "clusters", ("contexts",)
+    word = "clusters"
+    also = ("contexts",)
     words = "All clusters: connection, problems, waiting messages"
     none = "no contexts; `flowctl context add NAME` adds one"
     kind = "cluster"

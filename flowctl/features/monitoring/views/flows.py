@@ -13,7 +13,8 @@ from flowctl.tui.core.listview import ListView
 class Networks(ListView):
     """A row for each network."""
 
-    word, also = "networks", ("flows", "fl")
+    word = "networks"
+    also = ("flows", "fl")
     words = "All networks: processors, waiting messages, problems"
     key = "2"
     kind = "network"

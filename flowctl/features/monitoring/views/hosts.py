@@ -17,7 +17,8 @@ from flowctl.tui.core.listview import ListView
 class HostsView(ListView):
     """A row for each host."""
 
-    word, also = "hosts", ("agents", "nodes", "top")
+    word = "hosts"
+    also = ("agents", "nodes", "top")
     words = "Hosts: CPU, memory, disk, and slots of each agent"
     none = "no agents; start one with `flowctl up -d` or `flowctl host install HOST`"
     key = "6"

@@ -45,7 +45,8 @@ class _Reading(NamedTuple):
 class Monitor(ChartGrid):
     """A row of page names, and the charts of the present page."""
 
-    word, also = "monitor", ("pages",)
+    word = "monitor"
+    also = ("pages",)
     words = "Charts of a network, and its pages of pinned charts"
     key = "%"
     takes = one_network = True

@@ -42,7 +42,8 @@ _LEAST_GRID = (76, 8)
 class OverviewView(Dashboard):
     """Problems, throughput, networks, queues and hosts."""
 
-    word, also = "overview", ("pulse",)
+    word = "overview"
+    also = ("pulse",)
     words = "Overview: problems and causes, load, queues, hosts"
     key = "1"
     scopes = frozenset({"object", "pick", "outline", "dashboard"})

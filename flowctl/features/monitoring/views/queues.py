@@ -15,7 +15,8 @@ from flowctl.tui.core.listview import ListView
 class Queues(ListView):
     """A row for each queue."""
 
-    word, also = "queues", ()
+    word = "queues"
+    also = ()
     words = "Queues and dead letters: depth, rates, time to empty"
     key = "4"
     kind = "queue"

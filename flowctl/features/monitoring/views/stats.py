@@ -35,7 +35,8 @@ class _Reading(NamedTuple):
 class Stats(chart_grid.ChartGrid):
     """The charts of one object."""
 
-    word, also = "stats", ("charts",)
+    word = "stats"
+    also = ("charts",)
     words = "Charts of the metrics of one object"
     scopes = chart_grid.ChartGrid.scopes | {"object"}
     needs = True

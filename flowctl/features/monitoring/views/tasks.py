@@ -48,7 +48,8 @@ def _with_short_names(whole: Board) -> Board:
 class Tasks(ListView):
     """A row for each task; its keys are those of its socket."""
 
-    word, also = "tasks", ()
+    word = "tasks"
+    also = ()
     words = "Tasks: rate, failures, durations, waiting calls, share of the time"
     kind = "task"
     shell = "top tasks"

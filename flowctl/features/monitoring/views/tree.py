@@ -86,7 +86,8 @@ class CollapsibleGrid(Grid):
 class Tree(ListView):
     """Networks, processors, sockets, plugs, workers and agents below each other."""
 
-    word, also = "tree", ("xray",)
+    word = "tree"
+    also = ("xray",)
     words = "Object tree: processors, sockets, plugs, workers"
     takes = True
     title = "tree of"
@@ -242,7 +243,8 @@ class Tree(ListView):
 class Users(Tree):
     """The upstream objects of an object; for a host, its processors."""
 
-    word, also = "users", ("used-by",)
+    word = "users"
+    also = ("used-by",)
     words = "Upstream sockets and plugs of an object"
     title = "upstream of"
     needs = True

@@ -279,9 +279,9 @@ def test_search_highlights_matches_and_wraps_around(ref: Home) -> None:
         first = shown.graph_widget.cursor
         assert first is not None
         await screen.press("n", "n")
-        assert shown.graph_widget.cursor in shown.graph_widget.found
+        assert shown.graph_widget.cursor in shown.graph_widget.highlighted
         await screen.press("escape")
-        assert not shown.graph_widget.found
+        assert not shown.graph_widget.highlighted
 
     play(ref, act)
 
