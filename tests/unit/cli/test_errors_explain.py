@@ -99,7 +99,7 @@ def test_the_written_test_fails_until_the_code_is_repaired(command: Command) -> 
     assert file.read_text() == written
 
     def run() -> subprocess.CompletedProcess[str]:
-        line = [sys.executable, "-B", "-m", "pytest", "-q", "tests"]
+        line = [sys.executable, "-B", "-m", "pytest", "--assert=plain", "-q", "tests"]
         return subprocess.run(line, cwd=command.home, capture_output=True, text=True, check=False)
 
     before = run()
@@ -121,7 +121,7 @@ def test_the_test_of_a_crash_does_not_end_pytest(command: Command, tmp_path: Pat
     for code in (0, 3):
         text = source(found, "n/p.f", Value(b"%d" % code), Path("r.yaml"))
         (folder / f"test_{code}.py").write_text(text)
-    line = [sys.executable, "-B", "-m", "pytest", "-q"]
+    line = [sys.executable, "-B", "-m", "pytest", "--assert=plain", "-q"]
     done = subprocess.run(line, cwd=folder, capture_output=True, text=True, check=False)
     assert "1 failed, 1 passed" in done.stdout, done.stdout
 
