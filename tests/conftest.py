@@ -189,9 +189,10 @@ def state_url(
     else:
         url = f"sqlite:///{tmp_path_factory.mktemp('state') / 'state.db'}"
     owner = open_store(url)
-    owner.migrate()
+    stores.migrate(owner)
     yield url
-    owner.drop()
+    if request.param == "postgres":  # the next module uses the same database
+        owner.drop()
     owner.close()
 
 

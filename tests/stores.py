@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from datetime import UTC, datetime
 from functools import cache, partial
+from itertools import compress
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
@@ -71,13 +72,16 @@ def empty(store: Store) -> None:
     from flowctl.state.db.tables import table_name
 
     database = store._database
+    tables = [table_name(table) for table in reversed(ALL)]
+    # Most tables are empty, and one query for all costs less than a DELETE for each.
+    query = "SELECT " + ", ".join(f'EXISTS (SELECT 1 FROM "{table}")' for table in tables)
 
     def work() -> None:
-        for table in reversed(ALL):
-            if table_name(table) == "counter":
+        for table in compress(tables, database.execute(query).fetchone()):
+            if table == "counter":
                 database.execute("UPDATE counter SET value = 0")
             else:
-                database.execute(f'DELETE FROM "{table_name(table)}"')
+                database.execute(f'DELETE FROM "{table}"')
 
     database.run(work, Mode.WRITE)
 

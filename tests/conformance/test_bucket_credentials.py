@@ -40,7 +40,7 @@ def control(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Control
     settings = load({"FLOWCTL_HOME": str(tmp_path / "home")})
     settings.paths.make()
     with open_control(settings, name="test") as opened:
-        opened.store.migrate()
+        stores.migrate(opened.store)
         stores.apply(opened.store, stores.shop())
         yield opened.for_user("cli")
 

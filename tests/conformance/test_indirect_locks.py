@@ -52,7 +52,7 @@ def ana(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Control]:
     url = f"sqlite:///{tmp_path}/s.db" if is_file else request.getfixturevalue("postgres_empty_url")
     with open_control(load({"FLOWCTL_HOME": str(tmp_path)})) as control:
         store = open_store(url)
-        store.migrate()
+        stores.migrate(store)
         acting = replace(control, store=store, author=Author(who="ana", interface="cli"))
         apply(acting, RECIPE)
         yield acting

@@ -16,7 +16,7 @@ from flowctl.services.control import Control, open_control
 from flowctl.services.networks import networks
 from flowctl.services.queues import orphaned_queues, queues
 from flowctl.services.records import retention
-from tests.stores import apply, outgoing, processor
+from tests.stores import apply, migrate, outgoing, processor
 
 Open = Callable[[], AbstractContextManager[Control]]
 
@@ -44,7 +44,7 @@ def connect(tmp_path: Path, broker_url: str) -> Open:
 def waiting(connect: Open, shop: str) -> str:
     """A queue with one message."""
     with connect() as control:
-        control.store.migrate()
+        migrate(control.store)
         apply(control.store, NetworkSpec(name=shop, processors=(processor("p", "a", "b"),)))
         queues.declare(control, queues.specs_of(control.store.flows.sockets(), []))
         control.broker.publish([outgoing("1", f"{shop}.p.a")])

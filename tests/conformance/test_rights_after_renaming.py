@@ -49,7 +49,7 @@ def opened(folder: Path, state: str) -> Iterator[Control]:
     settings = load({"FLOWCTL_HOME": str(folder), "FLOWCTL_STATE": state})
     settings.paths.make()
     with open_control(settings, name="test") as control:
-        control.store.migrate()
+        stores.migrate(control.store)
         stores.apply(control.store, stores.shop())
         yield control.for_user("cli")
 

@@ -25,7 +25,7 @@ from flowctl.services import change_log
 from flowctl.services.control import Control, open_control
 from flowctl.services.networks import networks, undo
 from flowctl.services.queues import queues, trash
-from tests.stores import apply, message, processor
+from tests.stores import apply, message, migrate, processor
 
 MANY = 10_000
 
@@ -46,7 +46,7 @@ def control(home: dict[str, str]) -> Iterator[Control]:
     settings = load(home)
     settings.paths.make()
     with open_control(settings) as opened:
-        opened.store.migrate()
+        migrate(opened.store)
         apply(opened.store, NetworkSpec(name=home["SHOP"], processors=(processor("p", "s"),)))
         yield opened
         trash.expire(opened, None)

@@ -38,7 +38,7 @@ def control(tmp_path: Path) -> Iterator[Control]:
     settings = load({"FLOWCTL_HOME": str(tmp_path)})
     settings.paths.make()
     with open_control(settings) as opened:
-        opened.store.migrate()
+        stores.migrate(opened.store)
         stores.apply(opened.store, shop())
         yield opened.for_user("cli")
 

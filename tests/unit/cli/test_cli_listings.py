@@ -18,7 +18,7 @@ from flowctl.services.calls import calls
 from flowctl.services.control import Control, open_control
 from flowctl.services.networks import sockets
 from tests.command import TIMEOUT, Command
-from tests.stores import apply, finished_commit, shop
+from tests.stores import apply, finished_commit, migrate, shop
 
 COUNT = 1203
 
@@ -30,7 +30,7 @@ def home(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Command, Co
     settings = load({"FLOWCTL_HOME": str(place)})
     settings.paths.make()
     with open_control(settings, name="test") as control:
-        control.store.migrate()
+        migrate(control.store)
         apply(control.store, shop())
         record(control, "c", COUNT)
         record(

@@ -33,7 +33,7 @@ def control(tmp_path: Path) -> Iterator[Control]:
     settings = load({"FLOWCTL_HOME": str(tmp_path)})
     settings.paths.make()
     with open_control(settings, name="test") as opened:
-        opened.store.migrate()
+        stores.migrate(opened.store)
         opened.broker.declare([QueueSpec(name=name) for name in QUEUES])
         yield opened
 

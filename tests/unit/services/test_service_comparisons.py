@@ -17,6 +17,7 @@ from flowctl.services.calls import calls
 from flowctl.services.control import Control, open_control
 from flowctl.services.local import local
 from flowctl.services.networks import recipes
+from tests import stores
 from tests.command import Command
 
 CODE = """
@@ -60,7 +61,7 @@ def control(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Control
     settings = load()
     settings.paths.make()
     with open_control(settings, name="test") as opened:
-        opened.store.migrate()
+        stores.migrate(opened.store)
         yield opened
 
 

@@ -13,7 +13,7 @@ from flowctl.model.ids import RunId
 from flowctl.presenters import kinds, records
 from flowctl.render.basics.kinds import KINDS
 from flowctl.services.control import Control, open_control
-from tests.stores import NOON, apply, finished_commit, shop
+from tests.stores import NOON, apply, finished_commit, migrate, shop
 
 
 def test_a_run_of_many_calls_does_not_hide_the_others(
@@ -24,7 +24,7 @@ def test_a_run_of_many_calls_does_not_hide_the_others(
     settings.paths.make()
     early = NOON - timedelta(hours=1)
     with open_control(settings, name="test") as control:
-        control.store.migrate()
+        migrate(control.store)
         apply(control.store, shop())
         control.store.traffic.recorder.commit(
             [

@@ -29,6 +29,6 @@ def test_unknown_names(tmp_path: Path, event_filter: EventFilter, expected: list
     settings = load({"FLOWCTL_HOME": str(tmp_path)})
     settings.paths.make()
     with open_control(settings, name="test") as control:
-        control.store.migrate()
+        stores.migrate(control.store)
         stores.apply(control.store, stores.shop())
         assert [error.message for error in unknown_names(control, event_filter)] == expected

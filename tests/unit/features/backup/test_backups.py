@@ -51,7 +51,7 @@ def control(tmp_path: Path) -> Iterator[Control]:
     settings = load({"FLOWCTL_HOME": str(tmp_path)})
     settings.paths.make()
     with open_control(settings, name="test") as opened:
-        opened.store.migrate()
+        stores.migrate(opened.store)
         lazy_broker = LazyBroker(lambda: cast("Broker", BusyWorker()))
         yield replace(opened, settings=replace(settings, broker="amqp:"), lazy_broker=lazy_broker)
 
