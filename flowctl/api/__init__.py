@@ -2,5 +2,5 @@
 
 `server` runs it, `application` has the routes, `access` checks tokens and limits, `calls`,
 `reading` and `streams` answer requests, `problems` describes errors, `openapi` (with
-`fixed_operations` and `references`) describes the API.
+`fixed_operations`) describes the API.
 """

@@ -7,6 +7,7 @@ import json
 import re
 from collections.abc import Iterable, Mapping
 from hashlib import sha256
+from typing import Any
 
 from flowctl import __version__
 from flowctl.api.fixed_operations import (
@@ -20,7 +21,6 @@ from flowctl.api.fixed_operations import (
     header,
     problem,
 )
-from flowctl.api.references import as_components
 from flowctl.model.addresses import queue_of
 from flowctl.model.calls.joining import needs, takes
 from flowctl.model.networks.flow import Argument, Socket, Task
@@ -43,6 +43,8 @@ _TYPES: Mapping[str, Schema] = {
 }
 """Schemas of annotations; others accept any value."""
 _POSITIONAL = frozenset({"POSITIONAL_ONLY", "POSITIONAL_OR_KEYWORD"})
+_COMPONENTS = "#/components/schemas/"
+_DEFINITIONS = ("$defs", "definitions")
 
 
 def document(sockets: Iterable[Socket], server: str = "/") -> Schema:
@@ -171,7 +173,7 @@ def _call_of(socket: Socket, name: str, components: dict[str, Schema]) -> Schema
             else {
                 "description": "The result of the function",
                 "content": _content(
-                    as_components(_schemas(socket)[1], f"{name}-result", components)
+                    _as_components(_schemas(socket)[1], f"{name}-result", components)
                 ),
             },
             "202": accepted_response("The call was accepted"),
@@ -202,7 +204,7 @@ def _request_body(socket: Socket, name: str, components: dict[str, Schema]) -> S
     if _needs_named(socket):
         return {"required": True, "content": _content(_named_input(socket, name, components))}
     schema = _schemas(socket)[0]
-    content = _content(as_components(schema, name, components))
+    content = _content(_as_components(schema, name, components))
     if schema == _TYPES["str"]:
         content["text/plain"] = {"schema": schema}
     body: Schema = {"required": requires_body(socket), "content": content}
@@ -240,11 +242,11 @@ def _named_input(socket: Socket, name: str, components: dict[str, Schema]) -> Sc
     arguments = socket.task.arguments
     annotations = _annotated(socket.task)[0]
     annotations = {
-        key: as_components(schema, f"{name}.{key}", components)
+        key: _as_components(schema, f"{name}.{key}", components)
         for key, schema in annotations.items()
     }
     declared = {
-        key: as_components(_parse_schema(text), f"{name}.{key}" if key else name, components)
+        key: _as_components(_parse_schema(text), f"{name}.{key}" if key else name, components)
         for key, text in socket.spec.schemas.items()
     }
     names = [argument.name for argument in arguments if not argument.kind.startswith("VAR_")]
@@ -352,3 +354,50 @@ def _either(alternatives: list[Schema]) -> Schema:
         declared = schema["type"]
         type_names.extend(declared if isinstance(declared, list) else [declared])
     return {"type": type_names, **({"items": items[0]} if items else {})}
+
+
+def _as_components(schema: Schema, name: str, components: dict[str, Schema]) -> Schema:
+    """Return a schema for the description of the API.
+
+    If it refers to itself, it becomes the component `name`.
+
+    A reference such as `#/$defs/row` begins at the schema in a recipe, but at the whole document in
+    a description. Code generators find only components, so each definition becomes one.
+    """
+    if '"$ref"' not in json.dumps(schema):
+        return schema
+    parts = {name: {key: value for key, value in schema.items() if key not in _DEFINITIONS}}
+    places = {"#": name}
+    for key in _DEFINITIONS:
+        for definition, part in schema.get(key, {}).items():
+            component = f"{name}.{re.sub('[^A-Za-z0-9_-]', '_', definition)}"
+            places[f"#/{key}/{definition.replace('~', '~0').replace('/', '~1')}"] = component
+            parts[component] = part
+    components.update((component, _relocate(part, places)) for component, part in parts.items())
+    return {"$ref": _COMPONENTS + name}
+
+
+def _relocate(node: Any, places: dict[str, str]) -> Any:
+    if isinstance(node, list):
+        return [_relocate(child, places) for child in node]
+    if not isinstance(node, dict):
+        return node
+    return {
+        key: _relocated_reference(value, places)
+        if key == "$ref" and isinstance(value, str)
+        else _relocate(value, places)
+        for key, value in node.items()
+    }
+
+
+def _relocated_reference(reference: str, places: dict[str, str]) -> str:
+    """Return the new reference to a part of a schema.
+
+    >>> _relocated_reference("#/$defs/row/items", {"#": "total", "#/$defs/row": "total.row"})
+    '#/components/schemas/total.row/items'
+    """
+    prefixes = [place for place in places if f"{reference}/".startswith(f"{place}/")]
+    if not prefixes:
+        return reference
+    prefix = max(prefixes, key=len)
+    return _COMPONENTS + places[prefix] + reference[len(prefix) :]
