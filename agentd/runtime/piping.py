@@ -44,7 +44,7 @@ class Program:
         self._stdin = process.stdin
         self._stdout = process.stdout
         self._stderr = process.stderr
-        self._shows_reading = _shrink(self._stdin.fileno())
+        self._shows_reading = _shrink_pipe(self._stdin.fileno())
         self._events = select.epoll()
         self._events.register(self._stdin, select.EPOLLOUT | select.EPOLLET)
         self._events.register(self._stdout, select.EPOLLIN | select.EPOLLET)
@@ -56,13 +56,14 @@ class Program:
         self._has_sent = False
         self.text = bytearray()
         """What it wrote to stdout, up to just over the limit; readers remove what they use."""
-        self.has_read = self.is_early = self.is_unclear = self.has_ended = False
+        self.has_read = self.is_early = self.is_unclear = False  # see `send`
+        self.has_ended = False
 
     def read_output(self) -> None:
         """Read the available output without waiting."""
         self._events.poll(0)  # what happened until now must not be reported later
-        self._receive()
-        self._pass_on()
+        self._read_stdout()
+        self._print_stderr()
 
     def send(self, line: bytes) -> None:
         """Begin to write a line; `listen` continues.
@@ -76,23 +77,23 @@ class Program:
         self.is_unclear = False
         self.unsent = memoryview(line)
         self._has_sent = False
-        self._write()
+        self._write_stdin()
 
     def listen(self, seconds: float | None = None) -> None:
         """Wait until the program reads, writes or ends."""
         events = self._events.poll(seconds)
         for number, event in events:
             if number == self._stderr.fileno():
-                self._pass_on()
+                self._print_stderr()
             elif number == self._stdout.fileno():
-                self._receive()
+                self._read_stdout()
                 if self.text and not self.has_read and not self.is_early:
                     self.is_early = True
                     self.is_unclear = any(other == self._stdin.fileno() for other, _ in events)
             else:
                 # The pipe is writable, too, if the program had ended before anything was written.
                 self.has_read = self.has_read or (self._has_sent and bool(event & select.EPOLLOUT))
-                self._write()
+                self._write_stdin()
 
     def waits_for_input(self) -> bool:
         """Wait until it writes again or reads its input, a second at most; return whether it reads.
@@ -107,7 +108,7 @@ class Program:
                     call = file.read().split()
             except OSError:  # another kernel, or no permission
                 return False
-            self._receive()  # after the look: then nothing it wrote before that is missed
+            self._read_stdout()  # after the look: then nothing it wrote before that is missed
             if len(self.text) > size_before:
                 return False
             if call[:2] in _READS_INPUT:
@@ -139,7 +140,7 @@ class Program:
         except OSError:
             self._process.kill()
         self._process.wait()
-        self._pass_on()
+        self._print_stderr()
         self._events.close()
         for pipe in (self._stdin, self._stdout, self._stderr):
             with suppress(OSError):
@@ -148,16 +149,16 @@ class Program:
     def exit_description(self) -> str:
         """Return how the program ended, once its stdout is closed."""
         status = self._process.wait()
-        self._pass_on()
+        self._print_stderr()
         return f"was killed by signal {-status}" if status < 0 else f"exited with {status}"
 
-    def _write(self) -> None:
+    def _write_stdin(self) -> None:
         with suppress(BrokenPipeError):  # the end of its stdout shows how it ended
             while self.unsent and (count := self._stdin.write(self.unsent)):
                 self.unsent = self.unsent[count:]
                 self._has_sent = True
 
-    def _receive(self) -> None:
+    def _read_stdout(self) -> None:
         while not self.has_ended and len(self.text) <= self._limit:
             chunk = self._stdout.read(_CHUNK)
             if chunk is None:
@@ -165,7 +166,7 @@ class Program:
             self.text += chunk
             self.has_ended = not chunk
 
-    def _pass_on(self) -> None:
+    def _print_stderr(self) -> None:
         """Print what the program wrote to stderr."""
         for _ in range(_MOST_READ):
             chunk = self._stderr.read(_CHUNK)
@@ -177,7 +178,7 @@ class Program:
             sys.stderr.write(chunk.decode("utf-8", "backslashreplace"))
 
 
-def _shrink(pipe: int) -> bool:
+def _shrink_pipe(pipe: int) -> bool:
     """Let a pipe hold one page; return whether it is then full as soon as it holds anything."""
     read, write = os.pipe()
     try:

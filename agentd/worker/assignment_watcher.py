@@ -1,5 +1,10 @@
 """Watches the assignment of this worker and its queues, and renews what it holds.
 
+The *assignment* is what the worker must serve: its processor, sockets and plugs. It is read again
+when the *revision*, the database's count of changes, has risen. Each `tick` also renews the leases
+of the worker's calls, and follows cancellations. These are numbered: the worker *confirms* the
+*position* up to which it knows them, so that `flowctl cancel` can wait for that.
+
 Runs in the committer's thread, so that a worker needs only one database connection.
 """
 
@@ -72,8 +77,10 @@ class AssignmentWatcher:
         self._assign = assign
         self._prepare = prepare
         self._drop = drop
-        self._dropped = 0
-        self._recalled = control.clock.monotonic() - random.uniform(0, RECALL_INTERVAL)
+        self._cancellation_position = 0
+        self._all_cancellations_read_at = control.clock.monotonic() - random.uniform(
+            0, RECALL_INTERVAL
+        )
         """When all cancellations were read; random at first, so that workers read them apart."""
         self._confirmation = Confirmation(
             worker=identity.worker,
@@ -95,10 +102,10 @@ class AssignmentWatcher:
         self._wakeups = 0
         """Those of the agent that preceded the last read."""
         self._revision = -1
-        self._listed = 0.0
-        self._renewed = 0.0
-        self._reported = ""
-        self._last: Assignment | None = None
+        self._assignment_read_at = 0.0
+        self._leases_renewed_at = 0.0
+        self._last_error = ""
+        self._assignment: Assignment | None = None
         self._prepared: tuple[int, Assignment] | None = None
         """The assignment that `prepare` got, and the revision before it was read."""
         self._declared: list[QueueSpec] = []
@@ -110,13 +117,13 @@ class AssignmentWatcher:
     @property
     def pace(self) -> float:
         """Seconds until the next check if no notification arrives."""
-        relies = not self._reported and (self.agent.is_resting or self.agent.is_notifying)
-        return REST if relies else TICK
+        is_notified = not self._last_error and (self.agent.is_resting or self.agent.is_notifying)
+        return REST if is_notified else TICK
 
     @property
     def may_end(self) -> bool:
         """Whether the agent runs, and starts a worker for the next message if this one ends."""
-        return not self._reported and self.agent.is_notifying
+        return not self._last_error and self.agent.is_notifying
 
     def announce(self) -> None:
         """Read the assignment at the next tick; may be called from another thread."""
@@ -131,32 +138,32 @@ class AssignmentWatcher:
             self._assign(None)
         try:
             self._prepare_once()
-            self._renew()
+            self._renew_leases()
             # Before the first read of cancellations: see `flowctl.state.fleet.worker_reports`.
             self._confirm()
-            if self._must_look():
-                self._follow()
+            if self._must_read():
+                self._follow_assignment()
             self._save_tasks()
         except Unavailable as error:
-            self._report(str(error))
+            self._report_error(str(error))
         except FlowError as error:
-            if str(error) != self._reported:
+            if str(error) != self._last_error:
                 log.error("%s", error)
-            self._report(str(error))
+            self._report_error(str(error))
         else:
-            self._report("")
+            self._report_error("")
 
-    def _must_look(self) -> bool:
+    def _must_read(self) -> bool:
         if self._backups.is_pending or self._is_declaring:
             self.agent.stay_awake()
-        is_overdue = self._control.clock.monotonic() - self._listed >= _RESTING_INTERVAL
+        is_overdue = self._control.clock.monotonic() - self._assignment_read_at >= _RESTING_INTERVAL
         return not self.agent.is_resting or is_overdue or self.agent.wakeups != self._wakeups
 
-    def _report(self, why: str) -> None:
+    def _report_error(self, why: str) -> None:
         if why:
             self.agent.stay_awake()
-        if why != self._reported:
-            self._reported = why
+        if why != self._last_error:
+            self._last_error = why
             self._on_error(why)
 
     def show_tasks(self, tasks: tuple[Task, ...]) -> None:
@@ -164,9 +171,9 @@ class AssignmentWatcher:
         self._tasks = tasks
 
     def _save_tasks(self) -> None:
-        if self._tasks is not None and self._last is not None:
+        if self._tasks is not None and self._assignment is not None:
             tasks = self._tasks
-            processor = self._last.processor.name
+            processor = self._assignment.processor.name
             self._control.store.flows.save_tasks(self._identity.network, processor, tasks)
             if self._tasks is tasks:  # else executors have reported others meanwhile
                 self._tasks = None
@@ -175,52 +182,57 @@ class AssignmentWatcher:
         if self._prepare is None:
             return
         revision = self._control.store.revision()
-        if (assignment := self._read()) is not None:
+        if (assignment := self._read_assignment()) is not None:
             self._prepared = revision, assignment
             self._prepare(assignment)
             if assignment.processor.spec.idle_after:  # a sender may be waiting already
                 self._control.broker.prepare_replies()
         self._prepare = None
 
-    def _read(self) -> Assignment | None:
+    def _read_assignment(self) -> Assignment | None:
         identity = self._identity
         assignment = self._control.store.fleet.assignment(identity.deployment, identity.network)
         return assignment and hide_gpus(assignment, self._control, identity)
 
-    def _follow(self) -> None:
+    def _follow_assignment(self) -> None:
+        """Read the assignment if it may have changed, provide its queues, and report a change."""
         now = self._control.clock.monotonic()
         wakeups = self.agent.wakeups
         revision = self._control.store.revision()
-        is_quiet = revision == self._revision and now - self._listed < _REREAD_INTERVAL
+        is_quiet = revision == self._revision and now - self._assignment_read_at < _REREAD_INTERVAL
         if is_quiet and wakeups == self._wakeups and not self._backups.is_pending:
             return
         prepared = self._prepared
         self._prepared = None
         is_current = prepared is not None and prepared[0] == revision and not wakeups
-        assignment = prepared[1] if prepared and is_current else self._read()
+        assignment = prepared[1] if prepared and is_current else self._read_assignment()
         self._backups.answer(assignment)
-        self._follow_ends()  # first: new queues are missing while no scheduler declares them
-        self._is_declaring = assignment is not None and not self._provide(assignment)
+        # Before the queues: new ones are missing while no scheduler declares them.
+        self._follow_cancellations()
+        self._is_declaring = assignment is not None and not self._provide_queues(assignment)
         if self._is_declaring:
-            now += DECLARE_AFTER - _REREAD_INTERVAL
-        if assignment != self._last or self._revision < 0:
+            now += DECLARE_AFTER - _REREAD_INTERVAL  # so the next read is in `DECLARE_AFTER`
+        if assignment != self._assignment or self._revision < 0:
             self.agent.stay_awake()
             self._assign(assignment)
-        if assignment and (self._last is None or _reported(assignment) != _reported(self._last)):
+        if assignment and (
+            self._assignment is None
+            or _plugs_and_pauses(assignment) != _plugs_and_pauses(self._assignment)
+        ):
             reports = self._control.store.worker_reports
-            reports.report_plugs(self._confirmation, *_reported(assignment))
-        self._last = assignment
+            reports.report_plugs(self._confirmation, *_plugs_and_pauses(assignment))
+        self._assignment = assignment
         self._revision = revision
-        self._listed = now
+        self._assignment_read_at = now
         self._wakeups = wakeups
 
-    def _provide(self, assignment: Assignment) -> bool:
+    def _provide_queues(self, assignment: Assignment) -> bool:
         """Make sure that the queues exist; return False if they still have to be declared."""
         needed = needed_queues(assignment)
         if (
             needed == self._declared
-            and self._last
-            and self._last.priorities == assignment.priorities
+            and self._assignment
+            and self._assignment.priorities == assignment.priorities
         ):
             return True
         if self._revision < 0 and assignment.processor.spec.idle_after:
@@ -251,35 +263,35 @@ class AssignmentWatcher:
         self._control.store.worker_reports.confirm(confirmation, CLAIM_LEASE.total_seconds())
         self._confirmed = confirmation.position, now
 
-    def _follow_ends(self) -> None:
+    def _follow_cancellations(self) -> None:
         """Read the new cancellations, and sometimes all of them, because old ones are deleted."""
         traffic = self._control.store.traffic
         now = self._control.clock.monotonic()
-        is_all = now - self._recalled >= RECALL_INTERVAL
+        is_all = now - self._all_cancellations_read_at >= RECALL_INTERVAL
         position, ended = traffic.cancels.cancelled_after(
-            0 if is_all else self._dropped, self._identity.network
+            0 if is_all else self._cancellation_position, self._identity.network
         )
         if is_all:
-            self._recalled = now
-        if is_all or position > self._dropped:
-            self._dropped = max(position, self._dropped)
-            self._drop(ended, self._dropped, is_all)
+            self._all_cancellations_read_at = now
+        if is_all or position > self._cancellation_position:
+            self._cancellation_position = max(position, self._cancellation_position)
+            self._drop(ended, self._cancellation_position, is_all)
 
-    def _renew(self) -> None:
+    def _renew_leases(self) -> None:
         now = self._control.clock.monotonic()
-        if now - self._renewed < _RENEW_INTERVAL:
+        if now - self._leases_renewed_at < _RENEW_INTERVAL:
             return
         owners = self._control.store.traffic.owners
         worker = self._identity.worker
-        if not self._renewed:
+        if not self._leases_renewed_at:
             # Found before the first assignment, they belong to a dead worker of the same name.
             owners.release_all(worker)
         elif self.has_leases():
             owners.renew(worker, CLAIM_LEASE.total_seconds())
-        self._renewed = now
+        self._leases_renewed_at = now
 
 
-def _reported(assignment: Assignment) -> tuple[tuple[Plug, ...], tuple[str, ...]]:
+def _plugs_and_pauses(assignment: Assignment) -> tuple[tuple[Plug, ...], tuple[str, ...]]:
     """Return what a worker reports as read: its outbound plugs and its paused sockets."""
     return assignment.outbound, assignment.processor.paused_sockets
 

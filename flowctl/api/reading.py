@@ -49,15 +49,15 @@ class ReadHandlers:
 
     async def listing(self, request: Request) -> Response:
         """Return the objects of a kind."""
-        return await self._answer(request, self._listing)
+        return await self._answer(request, self._read_listing)
 
     async def one(self, request: Request) -> Response:
         """Return one object."""
-        return await self._answer(request, self._one)
+        return await self._answer(request, self._read_one)
 
     async def messages(self, request: Request) -> Response:
         """Return the oldest messages of a queue."""
-        return await self._answer(request, self._messages)
+        return await self._answer(request, self._read_messages)
 
     async def find(self, request: Request) -> Response:
         """Return the runs that match tags, and where they are."""
@@ -65,15 +65,17 @@ class ReadHandlers:
 
     async def logs(self, request: Request) -> Response:
         """Return the newest lines of the logs of all hosts."""
-        return await self._answer(request, self._logs)
+        return await self._answer(request, self._read_logs)
 
     async def explanations(self, request: Request) -> Response:
         """Return what failed calls have in common."""
-        return await self._answer(request, self._explanations)
+        return await self._answer(request, self._read_explanations)
 
     async def _answer(
         self, request: Request, read: Callable[[Request, Control], Document]
     ) -> Response:
+        """Call `read` in a thread, with the rights of the request's token, and return its JSON."""
+
         def act() -> Document:
             token = token_of(self._session, request)
             control = scope_control(
@@ -83,16 +85,16 @@ class ReadHandlers:
 
         return json_response(await asyncio.to_thread(act))
 
-    def _listing(self, request: Request, control: Control) -> Document:
-        kind = _kind(request)
+    def _read_listing(self, request: Request, control: Control) -> Document:
+        kind = _kind_of_request(request)
         query = request.query_params
-        rows = _number(request, "rows", ROWS, MAX_ROWS)
-        page = _number(request, "page", 1, 1_000_000)
+        rows = _query_number(request, "rows", ROWS, MAX_ROWS)
+        page = _query_number(request, "page", 1, 1_000_000)
         call_filter = CallFilter(
             socket=query.get("socket", ""),
             processor=query.get("processor", ""),
             run_id=query.get("run", ""),
-            status=tuple(_status(status) for status in query.getlist("status")),
+            status=tuple(_parse_status(status) for status in query.getlist("status")),
             since=moment(query.get("since", ""), control.clock.now()),
             ascending="ascending" in query,
         )
@@ -115,8 +117,8 @@ class ReadHandlers:
         )
         return listing(table) | ({"total": table.total} if kind == "call" else {})
 
-    def _one(self, request: Request, control: Control) -> Document:
-        kind = _kind(request)
+    def _read_one(self, request: Request, control: Control) -> Document:
+        kind = _kind_of_request(request)
         name = request.path_params["name"]
         if kind == "call":
             name = call_id_of(request)
@@ -127,12 +129,12 @@ class ReadHandlers:
         except InvalidInput as error:  # such as the beginning of several IDs
             raise NotFound(kind, name, message=error.message, remedy=error.remedy) from error
 
-    def _messages(self, request: Request, control: Control) -> Document:
+    def _read_messages(self, request: Request, control: Control) -> Document:
         queue = queues.find(control, request.path_params["name"])
-        oldest = queues.peek(control, queue, limit=_number(request, "limit", 50, MAX_ROWS))
+        oldest = queues.peek(control, queue, limit=_query_number(request, "limit", 50, MAX_ROWS))
         return listing(messages(oldest, control.clock.now()))
 
-    def _explanations(self, request: Request, control: Control) -> Document:
+    def _read_explanations(self, request: Request, control: Control) -> Document:
         query = request.query_params
         now = control.clock.now()
         since, until = (moment(query.get(name, ""), now) for name in ("since", "before"))
@@ -146,7 +148,7 @@ class ReadHandlers:
         explained, left_out = failures.explain(control, choice)
         return listing(explanations(explained, now)) | {"left_out": left_out}
 
-    def _logs(self, request: Request, control: Control) -> Document:
+    def _read_logs(self, request: Request, control: Control) -> Document:
         query = request.query_params
         now = control.clock.now()
         log_filter = logs.Filter(
@@ -163,7 +165,7 @@ class ReadHandlers:
             others, silent = hosts.gather(control, _LOGS_TIMEOUT)
         finally:
             hosts.end()
-        limit = _number(request, "limit", 200, 10_000)
+        limit = _query_number(request, "limit", 200, 10_000)
         lines = logs.visible(control, logs.read(control, log_filter, others=others))[-limit:]
         return {"version": VERSION, "kind": "logs", "items": builtin(lines), "silent": list(silent)}
 
@@ -184,7 +186,7 @@ def scope_control(control: Control, token: Token, network: str) -> Control:
 def _found_runs(request: Request, control: Control) -> Document:
     if not (tags := selector(request.query_params.getlist("tag"))):
         raise InvalidInput("no tag given", remedy="GET /v1/find?tag=order=4711")
-    rows = _number(request, "rows", search.ROWS, MAX_ROWS)
+    rows = _query_number(request, "rows", search.ROWS, MAX_ROWS)
     return listing(found_runs(search.find(control, tags, rows), rows, control.clock.now()))
 
 
@@ -196,7 +198,7 @@ def _versions_of(control: Control, network: str) -> Document:
     return listing(versions)
 
 
-def _kind(request: Request) -> str:
+def _kind_of_request(request: Request) -> str:
     name = request.path_params.get("kind", "call")
     try:
         return kind_of(name)
@@ -204,14 +206,14 @@ def _kind(request: Request) -> str:
         raise NotFound("kind", name, message=error.message, remedy=error.remedy) from error
 
 
-def _number(request: Request, name: str, default: int, most: int) -> int:
+def _query_number(request: Request, name: str, default: int, most: int) -> int:
     text = request.query_params.get(name, str(default))
     if not text.isdecimal() or not 1 <= int(text) <= most:
         raise InvalidInput(f"{name} must be a number from 1 to {most:,}")
     return int(text)
 
 
-def _status(text: str) -> CallStatus:
+def _parse_status(text: str) -> CallStatus:
     try:
         return CallStatus(text)
     except ValueError as error:

@@ -1,4 +1,8 @@
-"""The recipe of an `App`: its tasks become the members that decorated classes also give."""
+"""Builds the recipe of an `App`.
+
+The tasks of one processor become a `Member`, as the methods of a decorated class do. So both ways
+to write a network in Python share `network_values`, which turns members into a recipe.
+"""
 
 from __future__ import annotations
 
@@ -32,7 +36,7 @@ def recipe_of_app(app: App, project: str) -> Values:
     _check_hooks(app)
     _check_approvals(app)
     names = dict.fromkeys([*(task.processor for task in app.tasks.values()), *app.processors])
-    members = [_member(app, name, project) for name in names]
+    members = [_processor_member(app, name, project) for name in names]
     options = {key: value for key, value in app.recipe_keys.items() if key in _NETWORK_KEYS}
     plugs = [(source, Edge(target, keys)) for source, target, keys in app.plugs]
     for _, edge in plugs:
@@ -53,7 +57,7 @@ def place_of_app(app: App) -> str:
     """Return `module:name` of an app, as commands take it."""
     module = sys.modules.get(app.module)
     name = home_of(app)[1] if getattr(module, "__file__", None) else app.module
-    return f"{name}:{_attribute(app.module, app) or 'app'}"
+    return f"{name}:{_name_in_module(app.module, app) or 'app'}"
 
 
 def _check_hooks(app: App) -> None:
@@ -75,7 +79,7 @@ def _check_approvals(app: App) -> None:
             raise InvalidInput(f'the approval "{approval.name}": {error}') from None
 
 
-def _member(app: App, name: str, project: str) -> Member:
+def _processor_member(app: App, name: str, project: str) -> Member:
     tasks = [task for task in app.tasks.values() if task.processor == name]
     processor_keys = app.processors.get(name, {})
     if not (tasks or processor_keys.keys() & {"sockets", "type", "network"}):
@@ -85,8 +89,8 @@ def _member(app: App, name: str, project: str) -> Member:
         return Member(name, processor_keys, (), lambda declared: dict(declared or {}))
     shared = {key: value for key, value in app.recipe_keys.items() if key not in _NETWORK_KEYS}
     options = {"typed": True, **shared, **processor_keys}
-    entries = tuple(_entry(app, task) for task in tasks)
-    return Member(name, options, entries, partial(_source, app, project))
+    entries = tuple(_socket_entry(app, task) for task in tasks)
+    return Member(name, options, entries, partial(_source_keys, app, project))
 
 
 def _runs_functions(options: Mapping[str, Any]) -> bool:
@@ -98,7 +102,7 @@ def _runs_functions(options: Mapping[str, Any]) -> bool:
     return names_one or options.get("type") not in SOURCELESS
 
 
-def _source(app: App, project: str, declared: Mapping[str, Any] | None) -> Values:
+def _source_keys(app: App, project: str, declared: Mapping[str, Any] | None) -> Values:
     folder, module = home_of(app)
     if declared and declared.keys() & {"git", "path", "project"}:
         return {"module": module, **declared}
@@ -107,14 +111,14 @@ def _source(app: App, project: str, declared: Mapping[str, Any] | None) -> Value
     return {"project": project, **path, "module": module, **(declared or {})}
 
 
-def _entry(app: App, task: Task[..., Any]) -> DecoratedFunction:
+def _socket_entry(app: App, task: Task[..., Any]) -> DecoratedFunction:
     if misplaced := sorted(task.recipe_keys.keys() & _PROCESSOR_KEYS):
         raise InvalidInput(
             f'{task.name}(): "{misplaced[0]}" is a key of processors, not of tasks',
             remedy=f'write @app.task(processor="{task.name}") and '
             f'app.processor("{task.name}", {misplaced[0]}=...), or set it for all in App(...)',
         )
-    _checked(task, lambda: task.signature)
+    _check_task(task, lambda: task.signature)
     edges = tuple(getattr(task, PLUGS, ()))
     return DecoratedFunction(task.name, _function_name(app, task), task, task.recipe_keys, edges)
 
@@ -122,7 +126,7 @@ def _entry(app: App, task: Task[..., Any]) -> DecoratedFunction:
 def _function_name(app: App, task: Task[..., Any]) -> str:
     """Return the name by which executors find a task: `function`, or `module:function`."""
     for module in (task.__module__, app.module, *app.include):
-        if name := _attribute(module, task):
+        if name := _name_in_module(module, task):
             return name if module == app.module else f"{import_place(module, repr(task))[1]}:{name}"
     raise InvalidInput(
         f"the task {task.__qualname__} is not at the top level of {task.__module__}",
@@ -130,7 +134,8 @@ def _function_name(app: App, task: Task[..., Any]) -> str:
     )
 
 
-def _attribute(module: str, value: object) -> str:
+def _name_in_module(module: str, value: object) -> str:
+    """Return the name of a module's variable that has this value; empty if there is none."""
     names = vars(sys.modules[module]) if module in sys.modules else {}
     return next((name for name, attribute in names.items() if attribute is value), "")
 
@@ -141,10 +146,11 @@ def _check_argument(edge: Edge) -> None:
     if argument and isinstance(target, Task):
         kinds = {parameter.name: parameter.kind.name for parameter in target.signature.parameters}
         if "VAR_KEYWORD" not in kinds.values():
-            _checked(target, lambda: check_names([argument], kinds, (), "argument"))
+            _check_task(target, lambda: check_names([argument], kinds, (), "argument"))
 
 
-def _checked(task: Task[..., Any], action: Callable[[], object]) -> None:
+def _check_task(task: Task[..., Any], action: Callable[[], object]) -> None:
+    """Run a check, and report its mismatch as invalid input with the name of the task."""
     try:
         action()
     except Mismatch as error:

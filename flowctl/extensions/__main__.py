@@ -39,41 +39,42 @@ def serve(kind: Kind, name: str) -> None:
             function = entry_points.load(kind.group, name, kind.noun)
         except Misconfigured as error:
             is_missing = name not in entry_points.installed(kind.group)
-            send(_fault("is not installed" if is_missing else f"cannot be loaded: {error}"))
+            send(_fault_reply("is not installed" if is_missing else f"cannot be loaded: {error}"))
         except BaseException as error:  # noqa: BLE001 - third-party code
             _log.exception('cannot import the %s "%s"', kind.noun, name)
-            send(_fault(f"cannot be imported: {_describe(error)}"))
+            send(_fault_reply(f"cannot be imported: {_error_text(error)}"))
         else:
             send(msgspec.json.encode(Reply()))
             logged: set[str] = set()
             for request in requests:
                 arguments = [decoding.decode(request, kind.input)] if kind.input else []
-                send(_call(function, arguments, logged))
+                send(_call_extension(function, arguments, logged))
 
 
-def _call(function: Any, arguments: list[Any], logged: set[str]) -> bytes:
+def _call_extension(function: Any, arguments: list[Any], logged: set[str]) -> bytes:
+    """Return the encoded reply to one call; `logged` has the types of errors already logged."""
     try:
         result = function(*arguments)
     except BaseException as error:  # noqa: BLE001 - third-party code
         if type(error).__name__ not in logged:  # it is called every few seconds
             logged.add(type(error).__name__)
             _log.exception("an extension failed")
-        return _fault(f"raised {_describe(error)}")
+        return _fault_reply(f"raised {_error_text(error)}")
     if isinstance(result, float) and not isfinite(result):  # JSON would turn it into null
-        return _fault(f"returned {result}")
+        return _fault_reply(f"returned {result}")
     if isinstance(result, str):  # the reason of a check may contain an undecodable file name
         result = result.encode(errors="replace").decode()
     try:
         return msgspec.json.encode(Reply(dict(result) if isinstance(result, Mapping) else result))
     except Exception:  # noqa: BLE001 - any object
-        return _fault(f"returned an invalid value of type {type(result).__name__}")
+        return _fault_reply(f"returned an invalid value of type {type(result).__name__}")
 
 
-def _describe(error: BaseException) -> str:
+def _error_text(error: BaseException) -> str:
     return f"{type(error).__name__}: {error}".removesuffix(": ")
 
 
-def _fault(cause: str) -> bytes:
+def _fault_reply(cause: str) -> bytes:
     return msgspec.json.encode(Reply(fault=line(cause)))
 
 

@@ -1,5 +1,9 @@
 """Starts batches, halves those that fail, and reports the outcomes of their calls.
 
+A socket whose function takes lists has an *open* batch, which collects calls, its *members*, until
+it is full or due. An executor then gets the batch as one call. If that fails, both *halves* run
+again separately, and so on, until the faulty call has failed alone.
+
 The calls of a batch count as running from its first start until they end, also while their half
 waits for an executor. So they are recorded and claimed as other long calls are, and never returned
 to their queue.
@@ -188,8 +192,10 @@ class BatchManager(ExecutorManager):
             self._worker.ended([(call, outcome(call, self._clock)) for call in ended])
 
     def _with_members(self, calls: Iterable[ActiveCall]) -> list[ActiveCall]:
+        """Return those of the calls that are no batches, and the members of all started batches."""
+        single = [call for call in calls if not call.members]
         groups = [*map(unfinished, self._started.values()), *self._halves]
-        return [call for call in calls if not call.members] + [c for g in groups for c in g]
+        return single + [member for group in groups for member in group]
 
     def _start_due(self, rank: int = 2) -> bool:
         """Start halves, and due batches of at least this priority; return whether none is left."""
@@ -218,6 +224,7 @@ class BatchManager(ExecutorManager):
         return True
 
     def _start(self, members: list[ActiveCall]) -> bool:
+        """Give these calls to an executor as one batch; return whether one had room."""
         # Never behind another call: a batch could not be returned to its queue from there.
         if not (self.has_room() and super().take(batch := batch_of(members))):
             return False
@@ -236,6 +243,7 @@ class BatchManager(ExecutorManager):
             self._worker.ended(ended)
 
     def _ends_of(self, call: ActiveCall, outcome: CallEnd) -> list[EndedCall]:
+        """Return the calls that end with this outcome; the halves of a failed batch must wait."""
         if not self._started.pop(id(call.message), None):
             return [(call, outcome)]
         cancelled = self._end_cancelled(call)

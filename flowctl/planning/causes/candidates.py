@@ -1,8 +1,12 @@
 """The conditions that may distinguish calls: by fields of the input, version, host and time.
 
-Calls are numbered, and a set of them is an integer with a bit for each. The conditions about one
-thing, such as the values of a field, are a family. Its `size` counts all that could have been
-chosen, whichever calls failed.
+A *candidate* is a condition such as `country = "DE"` or `amount >= 1000`, with the calls that meet
+it. Calls are numbered, and a set of them is an integer with a bit for each: `0b101` is the calls 0
+and 2. The parameters `failed` and `among` are such sets.
+
+The conditions about one thing, such as the values of a field, are a *family*. Its `size` counts all
+that could have been chosen, whichever calls failed: the more there are, the likelier one of them
+fits by chance.
 """
 
 from __future__ import annotations
@@ -134,7 +138,7 @@ def as_set(calls: Iterable[int]) -> int:
     return bits
 
 
-def _values(
+def _value_families(
     about: CallCondition, pairs: Iterable[tuple[Any, int]], failed: int
 ) -> Iterator[Family]:
     """Yield two families: the values that several calls share, and those that never succeed."""
@@ -143,48 +147,47 @@ def _values(
         groups[value is True or value is False, value].append(call)  # True equals 1
     shared = [(value, calls) for (_, value), calls in groups.items() if len(calls) >= LEAST_CALLS]
     if shared and len(groups) > 1:
-        listed = [(replace(about, value=_shown(value)), as_set(calls)) for value, calls in shared]
+        listed = [
+            (replace(about, value=_shortened(value)), as_set(calls)) for value, calls in shared
+        ]
         yield Family(len(listed), listed)
     if 2 < len(groups) <= 8 * _MOST_LISTED:
-        bad = {
-            key: calls
-            for key, members in groups.items()
-            if not (calls := as_set(members)) & ~failed
-        }
-        if 2 <= len(bad) <= _MOST_LISTED:
-            values = sorted((_shown(value) for _, value in bad), key=str)
-            calls = as_set(call for key in bad for call in groups[key])
+        only_failed = [key for key, members in groups.items() if not as_set(members) & ~failed]
+        if 2 <= len(only_failed) <= _MOST_LISTED:
+            values = sorted((_shortened(value) for _, value in only_failed), key=str)
+            calls = as_set(call for key in only_failed for call in groups[key])
             listing = replace(about, test=about.test.replace("=", "in"), value=values)
             yield Family(2 ** len(groups), [(listing, calls)])
 
 
-def _shown(value: Any) -> Any:
+def _shortened(value: Any) -> Any:
     return f"{value[:MAX_TEXT]}…" if isinstance(value, str) and len(value) > MAX_TEXT else value
 
 
-def _thresholds(about: CallCondition, pairs: list[tuple[Any, int]]) -> Iterator[Family]:
+def _threshold_families(about: CallCondition, pairs: list[tuple[Any, int]]) -> Iterator[Family]:
     if (different := len({value for value, _ in pairs})) > 1:
         yield Thresholds(2 * (different - 1), about=about, ordered=sorted(pairs))
 
 
 def circumstances(calls: Sequence[SampledCall], failed: int) -> list[Family]:
     """Return the families about version, host and time."""
-    numbered = [*enumerate(calls)]
+    versions = [(call.version, number) for number, call in enumerate(calls)]
+    hosts = [(call.agent, number) for number, call in enumerate(calls)]
+    times = [(call.at.timestamp(), number) for number, call in enumerate(calls)]
     families = [
-        *_values(CallCondition("version", "", "="), ((c.version, n) for n, c in numbered), failed),
-        *_values(CallCondition("host", "", "="), ((c.agent, n) for n, c in numbered), failed),
-        *_thresholds(CallCondition("time", "", ""), [(c.at.timestamp(), n) for n, c in numbered]),
+        *_value_families(CallCondition("version", "", "="), versions, failed),
+        *_value_families(CallCondition("host", "", "="), hosts, failed),
+        *_threshold_families(CallCondition("time", "", ""), times),
     ]
-    for (
-        family
-    ) in families:  # calls of older workers have no version, and those that never ran no host
+    # Calls of older workers have no version, and those that never ran have no host.
+    for family in families:
         family.listed = [(about, members) for about, members in family.listed if about.value]
     return families
 
 
 def decoded_inputs(values: Sequence[Value | None]) -> list[Any]:
     """Return inputs as Python values; a single argument has the same form however it was sent."""
-    inputs = [_decoded(value) for value in values]
+    inputs = [_decoded_input(value) for value in values]
     named = [n for n, value in enumerate(values) if value and value.content_type == ARGUMENTS]
     named = [n for n in named if isinstance(inputs[n], dict)]
     for n in named:  # `$celery` and `$django` are no arguments
@@ -196,7 +199,7 @@ def decoded_inputs(values: Sequence[Value | None]) -> list[Any]:
     return inputs
 
 
-def _decoded(value: Value | None) -> Any:
+def _decoded_input(value: Value | None) -> Any:
     if value is None:
         return UNRECORDED
     if value.content_type.startswith("text/"):
@@ -231,36 +234,36 @@ class InputFields:
     def families(self, failed: int) -> list[Family]:
         """Return the families about all fields, those of outer fields first."""
         paths = sorted(self._paths[:MOST_PATHS], key=len)
-        return [family for path in paths for family in self._of_field(path, failed)]
+        return [family for path in paths for family in self._field_families(path, failed)]
 
-    def _of_field(self, path: FieldPlace, failed: int) -> Iterator[Family]:
+    def _field_families(self, path: FieldPlace, failed: int) -> Iterator[Family]:
         name = path_text(path, any_index=True)
         occurrences = self._fields[path]
         about = CallCondition("input", name, "=")
         scalars = [pair for pair in occurrences if isinstance(pair[0], str | int | float)]
-        yield from _values(about, scalars, failed)
+        yield from _value_families(about, scalars, failed)
         texts = [pair for pair in occurrences if type(pair[0]) is str]
         domains = [(match[1].lower(), n) for text, n in texts if (match := _DOMAIN.match(text))]
-        yield from _values(replace(about, test="domain ="), domains, failed)
-        yield from self._forms(about, path)
+        yield from _value_families(replace(about, test="domain ="), domains, failed)
+        yield from self._form_families(about, path)
         if _IDENTIFIER.search(name):  # their order and their length only repeat the time
             return
         numbers = [pair for pair in occurrences if type(pair[0]) in (int, float)]
         numbers += [(float(text), call) for text, call in texts if _NUMBER.fullmatch(text)]
-        yield from _thresholds(replace(about, test=""), numbers)
+        yield from _threshold_families(replace(about, test=""), numbers)
         dates = [(match[0], call) for text, call in texts if (match := _DATE.match(text))]
-        yield from _thresholds(replace(about, test="date "), dates)
+        yield from _threshold_families(replace(about, test="date "), dates)
         lengths = [
-            (size, call) for value, call in occurrences if (size := _length(value)) is not None
+            (size, call) for value, call in occurrences if (size := _length_of(value)) is not None
         ]
-        yield from _thresholds(replace(about, test="length "), lengths)
+        yield from _threshold_families(replace(about, test="length "), lengths)
 
-    def _forms(self, about: CallCondition, path: FieldPlace) -> Iterator[Family]:
+    def _form_families(self, about: CallCondition, path: FieldPlace) -> Iterator[Family]:
         """Yield the family about the presence and the type of a field."""
         occurrences = self._fields[path]
         types = defaultdict[str, list[int]](list)
         for value, call in occurrences:
-            types[_type(value)].append(call)
+            types[_type_name(value)].append(call)
             if type(value) is str and not value.isascii():
                 types["text with non-ASCII characters"].append(call)
         listed = [(replace(about, test="is", value=name), as_set(types[name])) for name in types]
@@ -278,13 +281,15 @@ class InputFields:
             yield Family(len(listed), listed)
 
 
-def _type(value: Any) -> str:
+def _type_name(value: Any) -> str:
     if type(value) is dict and KEY in value:
         return "a large or binary value"
     return _TYPES.get(type(value), "not recorded")
 
 
-def _length(value: Any) -> int | None:
-    if type(value) is dict:  # of a reference, the bytes
-        return size if KEY in value and type(size := value.get("size")) is int else None
+def _length_of(value: Any) -> int | None:
+    """Return the length of a text or list, or the bytes of a large value; None for others."""
+    if type(value) is dict and KEY in value:
+        size = value.get("size")
+        return size if type(size) is int else None
     return len(value) if isinstance(value, str | list | bytes) else None

@@ -1,9 +1,12 @@
 """Chooses the moves that even out the load of agents.
 
-An executor moves if the strategy `balanced` would place it on a strictly emptier agent after it was
-removed. Between equally full agents, the movable executors decide in the same way. Each move
-reduces the sum of `executors * (executors - 1) / slots` over all agents, or else that of the
-movable ones, so moves come to an end.
+The *share* of an agent is the part of its slots that executors use. An executor moves if the
+strategy `balanced` would place it on a strictly emptier agent after it was removed. With equal
+slots, 5 and 3 executors become 4 and 4, but 4 and 3 stay. Between equally full agents, the shares
+of the movable executors decide in the same way.
+
+Each move reduces the sum of `executors * (executors - 1) / slots` over all agents, or else that of
+the movable ones, so moves come to an end.
 """
 
 from __future__ import annotations
@@ -44,38 +47,42 @@ class Balance:
         self._slots = {agent.name: agent.slots for agent in agents}
         self._trusted = targets.trusted() & self._slots.keys()
         self._candidates = {agent.name: movable_on(layout, agent) for agent in agents}
-        self._all = {name: self._count(layout.on_agent[name]) for name in self._slots}
-        self._movable = {name: self._count(self._candidates[name]) for name in self._slots}
+        self._executors = {
+            name: self._count_executors(layout.on_agent[name]) for name in self._slots
+        }
+        self._movable_executors = {
+            name: self._count_executors(self._candidates[name]) for name in self._slots
+        }
         self._emptiest: dict[object, str] = {}
         for move in moves.values():
             spec = layout.processor(move.source).spec
             before = move.source.concurrency
             leaving = spec.executors_for(before) - spec.executors_for(before - move.concurrency)
-            self._add(move.source.agent, -leaving)
+            self._add_executors(move.source.agent, -leaving)
 
     def begin_moves(self, now: float) -> Iterator[Move]:
         """Yield further moves, from the fullest agents first, and add them to the running ones."""
         if not self._trusted:
             return
         least = min(self._share(name) for name in self._trusted)
-        sources = [self._entry(name) for name in self._slots if self._share(name, -1) > least]
+        sources = [self._heap_entry(name) for name in self._slots if self._share(name, -1) > least]
         heapq.heapify(sources)
         while sources and not self._moves.is_full:
             name = heapq.heappop(sources)[-1]
-            if choice := self._choose(name):
-                yield self._begin(choice, now)
-                heapq.heappush(sources, self._entry(name))
+            if choice := self._best_move(name):
+                yield self._begin_move(choice, now)
+                heapq.heappush(sources, self._heap_entry(name))
 
-    def _begin(self, choice: _Choice, now: float) -> Move:
-        executors = self._size(choice)
+    def _begin_move(self, choice: _Choice, now: float) -> Move:
+        executors = self._executors_to_move(choice)
         move = begin(self._layout, choice.source, choice.agent, executors, now)
         self._moves[move.key] = move
-        self._add(choice.source.agent, -executors)
-        self._add(choice.agent, executors)
+        self._add_executors(choice.source.agent, -executors)
+        self._add_executors(choice.agent, executors)
         self._emptiest.clear()
         return move
 
-    def _choose(self, name: str) -> _Choice | None:
+    def _best_move(self, name: str) -> _Choice | None:
         """Return the best move from an agent.
 
         If the emptiest target of a processor is busy, the processor waits for that one.
@@ -84,14 +91,19 @@ class Balance:
             _Choice(source, agent)
             for source in self._candidates[name]
             if owner_of(source) not in self._moves
-            if (agent := self._target(source)) and self._share(agent) < self._share(name, -1)
+            if (agent := self._emptiest_target(source))
+            and self._share(agent) < self._share(name, -1)
         ]
         agents = {choice.agent for choice in choices}
         free = {agent for agent in agents if self._moves.admits(self._layout.agents[agent])}
-        possible = [c for c in choices if c.agent in free and self._may_move(owner_of(c.source))]
+        possible = [
+            choice
+            for choice in choices
+            if choice.agent in free and self._may_move(owner_of(choice.source))
+        ]
         return min(possible, key=self._rank, default=None)
 
-    def _target(self, source: Deployment) -> str:
+    def _emptiest_target(self, source: Deployment) -> str:
         """Return the emptiest agent that may receive an executor of a deployment; else empty."""
         spec = self._layout.processor(source).spec
         capacity = self._layout.capacity
@@ -111,14 +123,14 @@ class Balance:
         has_long_call = bool(worker and worker.call_report and worker.call_report.long_calls)
         return -lead, has_long_call, bool(worker and worker.busy), key
 
-    def _size(self, choice: _Choice) -> int:
+    def _executors_to_move(self, choice: _Choice) -> int:
         """Return how many executors move together, so that no other move must bring one back."""
         source, agent = choice
         spec = self._layout.processor(source).spec
         present = self._layout.executors_on(owner_of(source), agent)
         half = (self._layout.executors(source) - present) // 2
         most = min(MOST_EXECUTORS, half, self._layout.capacity.free(agent, spec.resources))
-        mean = sum(self._all.values()) / sum(self._slots.values())
+        mean = sum(self._executors.values()) / sum(self._slots.values())
         for count in range(most, 1, -1):
             if self._share(agent, count)[0] <= mean <= self._share(source.agent, -count)[0]:
                 return count
@@ -127,16 +139,19 @@ class Balance:
     def _share(self, name: str, more: int = 0) -> tuple[float, float]:
         """Return the parts of the slots that all and the movable executors use, plus `more`."""
         slots = self._slots[name]
-        return (self._all[name] + more) / slots, (self._movable[name] + more) / slots
+        return (self._executors[name] + more) / slots, (
+            self._movable_executors[name] + more
+        ) / slots
 
-    def _entry(self, name: str) -> tuple[float, float, str]:
+    def _heap_entry(self, name: str) -> tuple[float, float, str]:
+        """Return the entry of an agent in a heap that has the fullest first."""
         used, movable = self._share(name)
         return -used, -movable, name
 
-    def _add(self, name: str, executors: int) -> None:
+    def _add_executors(self, name: str, executors: int) -> None:
         if name in self._slots:
-            self._all[name] += executors
-            self._movable[name] += executors
+            self._executors[name] += executors
+            self._movable_executors[name] += executors
 
-    def _count(self, deployments: list[Deployment]) -> int:
+    def _count_executors(self, deployments: list[Deployment]) -> int:
         return sum(map(self._layout.executors, deployments))

@@ -25,8 +25,8 @@ if TYPE_CHECKING:  # Python 3.8 cannot evaluate it
     Parameters = abc.Sequence[tuple[str, str, bool]]
     """The name of each parameter, its kind, and whether it may be omitted."""
 
-_P = inspect.Parameter
-_PLACED = (_P.POSITIONAL_ONLY, _P.POSITIONAL_OR_KEYWORD)
+_Parameter = inspect.Parameter
+_POSITIONAL = (_Parameter.POSITIONAL_ONLY, _Parameter.POSITIONAL_OR_KEYWORD)
 _STREAMS = (abc.Iterable, abc.Iterator, abc.Generator)
 _STREAMS += (abc.AsyncIterable, abc.AsyncIterator, abc.AsyncGenerator)  # type: ignore[assignment]
 _BATCHES = (list, abc.Sequence, abc.Collection, abc.Iterable)
@@ -58,38 +58,41 @@ class Signature:
         self._is_typed = is_typed
         declared = inspect.signature(function, **_FORMAT)
         inner = inspect.unwrap(function)
-        self._names = getattr(inner, "__globals__", {})
-        every = list(declared.parameters.values())[skipped:]
-        self.parameters = [parameter for parameter in every if parameter.name not in offered]
+        self._globals = getattr(inner, "__globals__", {})
+        all_parameters = list(declared.parameters.values())[skipped:]
+        self.parameters = [
+            parameter for parameter in all_parameters if parameter.name not in offered
+        ]
         self.converters = {
             parameter.name: self._of_parameter(parameter) for parameter in self.parameters
         }
-        self._placed = [parameter for parameter in every if parameter.kind in _PLACED]
-        self._rest, self._others = (
-            next((parameter.name for parameter in every if parameter.kind is kind), "")
-            for kind in (_P.VAR_POSITIONAL, _P.VAR_KEYWORD)
-        )
+        self._positional = [
+            parameter for parameter in all_parameters if parameter.kind in _POSITIONAL
+        ]
+        self._args_name = _name_of_kind(all_parameters, _Parameter.VAR_POSITIONAL)
+        self._kwargs_name = _name_of_kind(all_parameters, _Parameter.VAR_KEYWORD)
         self._required = [
             parameter.name
             for parameter in self.parameters
-            if parameter.default is _P.empty and parameter.name not in (self._rest, self._others)
+            if parameter.default is _Parameter.empty
+            and parameter.name not in (self._args_name, self._kwargs_name)
         ]
-        self._by_place = (
-            self._rest
-            or any(parameter.kind is _P.POSITIONAL_ONLY for parameter in every)
-            or _has_positional_wrapper(function, skipped, every)
+        self._passes_by_position = (
+            self._args_name
+            or any(parameter.kind is _Parameter.POSITIONAL_ONLY for parameter in all_parameters)
+            or _has_positional_wrapper(function, skipped, all_parameters)
         )
         self.keyword_defaults = {
             parameter.name: parameter.default
             for parameter in self.parameters
-            if parameter.default is not _P.empty
-            and not (self._by_place and parameter in self._placed)
+            if parameter.default is not _Parameter.empty
+            and not (self._passes_by_position and parameter in self._positional)
         }
         """The defaults of the parameters that `load` passes by name."""
         if is_batch:
             self._check_batch(inner)
-        self._dumps = self._steps("dump")
-        self._loads = self._steps("load")
+        self._dumps = self._conversions("dump")
+        self._loads = self._conversions("load")
         self.yields: Converter = ANY
         self.result = self._of_result(declared.return_annotation, inner)
         self.is_generator = inspect.isgeneratorfunction(inner) or inspect.isasyncgenfunction(inner)
@@ -99,15 +102,15 @@ class Signature:
         return self._convert(self._by_name(args, kwargs), self._dumps)
 
     def _by_name(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> dict[str, Any]:
-        values = {parameter.name: value for parameter, value in zip(self._placed, args)}
+        values = {parameter.name: value for parameter, value in zip(self._positional, args)}
         if len(args) > len(values):
-            if not self._rest:
+            if not self._args_name:
                 noun = "argument" if len(values) == 1 else "arguments"
                 most = f"{len(values)} positional {noun}"
                 raise Mismatch(f"expected at most {most}, got {len(args)}")
-            values[self._rest] = args[len(values) :]
+            values[self._args_name] = args[len(values) :]
         for name in kwargs:
-            if name in values or name == self._rest:
+            if name in values or name == self._args_name:
                 raise Mismatch(f'more than one value for the argument "{name}"')
         return {**values, **kwargs}
 
@@ -119,13 +122,13 @@ class Signature:
         if not self.parameters:
             return self.dump(args, kwargs)
         first = self.parameters[0].name
-        if first in (self._rest, self._others):
+        if first in (self._args_name, self._kwargs_name):
             raise Mismatch("the result of the previous step needs a named first parameter")
         if first in kwargs:
             raise Mismatch(f'the argument "{first}" is the result of the previous step')
         steps = self._dumps.copy()
         steps[first] = lambda _value: None
-        if self._placed:
+        if self._positional:
             values = self._by_name((None, *args), kwargs)
         else:
             values = self._by_name(args, {**kwargs, first: None})
@@ -137,40 +140,41 @@ class Signature:
         """Return the positional and the keyword arguments for a JSON object of arguments."""
         if values.keys() != self._loads.keys():
             values = {name: value for name, value in values.items() if name != UNSET}
-            values = values if self._others else unknown_fields.known_only(values, self._loads)
+            values = values if self._kwargs_name else unknown_fields.known_only(values, self._loads)
         kwargs = {**self._convert(values, self._loads), **offered}
-        if not self._by_place:
+        if not self._passes_by_position:
             return [], kwargs
-        args = [kwargs.pop(parameter.name, parameter.default) for parameter in self._placed]
-        return [*args, *kwargs.pop(self._rest, ())], kwargs
+        args = [kwargs.pop(parameter.name, parameter.default) for parameter in self._positional]
+        return [*args, *kwargs.pop(self._args_name, ())], kwargs
 
     def _check_batch(self, function: Any) -> None:
         if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
             raise Mismatch("a batch function must return a list, not yield")
-        if self._rest or self._others or not self.parameters:
+        if self._args_name or self._kwargs_name or not self.parameters:
             raise Mismatch("a batch function needs named parameters, and no *args or **kwargs")
 
     def _convert(self, values: dict[str, Any], steps: dict[str, Any]) -> dict[str, Any]:
-        if values.keys() != steps.keys() or self._others:
-            check_names(values, values if self._others else steps, self._required, "argument")
+        if values.keys() != steps.keys() or self._kwargs_name:
+            check_names(values, values if self._kwargs_name else steps, self._required, "argument")
         try:
-            return convert_each(values, steps.copy() if self._others else steps)
+            return convert_each(values, steps.copy() if self._kwargs_name else steps)
         except RecursionError:
             raise Mismatch("a value is nested too deeply, or contains itself") from None
 
-    def _steps(self, direction: str) -> dict[str, Any]:
+    def _conversions(self, direction: str) -> dict[str, Any]:
+        """Return the method `dump` or `load` of each parameter's converter, by its name."""
         steps = {
             name: getattr(of_parameter, direction) for name, of_parameter in self.converters.items()
         }
-        if not self._others:
+        if not self._kwargs_name:
             return steps
-        other = steps.pop(self._others)
+        other = steps.pop(self._kwargs_name)
         return defaultdict(lambda: other, steps)
 
     def _of_parameter(self, parameter: inspect.Parameter) -> Converter:
         try:
-            hint = self._evaluate(parameter.annotation)
-            if parameter.kind is _P.VAR_POSITIONAL:
+            hint = self._type_of(parameter.annotation)
+            if parameter.kind is _Parameter.VAR_POSITIONAL:
                 hint = typing.List[hint]  # type: ignore[valid-type]
             is_optional = parameter.default is None and hint is not Any
             return converter(typing.Optional[hint] if is_optional else hint)
@@ -179,7 +183,7 @@ class Signature:
 
     def _of_result(self, annotation: Any, function: Any) -> Converter:
         try:
-            hint = self._evaluate(annotation)
+            hint = self._type_of(annotation)
             if not (inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function)):
                 never = getattr(hint, "_name", "") in ("NoReturn", "Never")
                 return ANY if never else converter(_final_result(hint))
@@ -189,26 +193,36 @@ class Signature:
         except Mismatch as error:
             raise error.inside("result") from None
 
-    def _evaluate(self, annotation: Any) -> Any:
-        if annotation is _P.empty or not self._is_typed:
+    def _type_of(self, annotation: Any) -> Any:
+        if annotation is _Parameter.empty or not self._is_typed:
             return Any
         holder = types.SimpleNamespace(__annotations__={"value": annotation})
-        hint = hints(holder, self._names)["value"]
+        hint = hints(holder, self._globals)["value"]
         return _item_of(hint) if self._is_batch else hint
+
+
+def _name_of_kind(parameters: list[inspect.Parameter], kind: object) -> str:
+    """Return the name of the first parameter of a kind; empty if there is none."""
+    return next((parameter.name for parameter in parameters if parameter.kind is kind), "")
 
 
 def _final_result(hint: Any) -> Any:
     """Return the type of a result with the result of each composition in its place."""
-    members = _members(hint)
-    if not any((typing.get_origin(member) or member) is Composition for member in members):
+    members = _union_members(hint)
+    if not any(map(_is_composition, members)):
         return hint
-    results = [
-        (typing.get_args(member) or (Any,))[0]
-        if (typing.get_origin(member) or member) is Composition
-        else member
-        for member in members
-    ]
+    results = [_first_argument(member) if _is_composition(member) else member for member in members]
     return typing.Union[tuple(results)]
+
+
+def _is_composition(hint: Any) -> bool:
+    return (typing.get_origin(hint) or hint) is Composition
+
+
+def _first_argument(hint: Any) -> Any:
+    """Return `int` for `list[int]`, and `Any` for `list`."""
+    arguments = typing.get_args(hint)
+    return arguments[0] if arguments else Any
 
 
 def _item_of(hint: Any) -> Any:
@@ -217,16 +231,16 @@ def _item_of(hint: Any) -> Any:
     >>> _item_of(typing.List[typing.Union[int, ValueError]]), _item_of(list)
     (<class 'int'>, typing.Any)
     """
-    lists = [part for part in _members(hint) if part is not type(None)]
+    lists = [part for part in _union_members(hint) if part is not type(None)]
     if hint is Any or not lists:
         return hint
     if lists[1:] or (typing.get_origin(lists[0]) or lists[0]) not in _BATCHES:
         raise Mismatch("a batch function takes and returns lists; annotate it as list[...]")
-    items = _members((typing.get_args(lists[0]) or (Any,))[0])
+    items = _union_members(_first_argument(lists[0]))
     return typing.Union[tuple(item for item in items if not _is_exception(item)) or Any]
 
 
-def _members(hint: Any) -> tuple[Any, ...]:
+def _union_members(hint: Any) -> tuple[Any, ...]:
     return typing.get_args(hint) if typing.get_origin(hint) in UNIONS else (hint,)
 
 
@@ -235,10 +249,14 @@ def _is_exception(hint: Any) -> bool:
     return is_class and issubclass(hint, BaseException)
 
 
-def _has_positional_wrapper(function: Any, skipped: int, every: list[inspect.Parameter]) -> bool:
+def _has_positional_wrapper(
+    function: Any, skipped: int, all_parameters: list[inspect.Parameter]
+) -> bool:
     """Return whether a decorator takes the arguments by position only, as `wrapper(*args)` does."""
-    placed = [parameter.name for parameter in every if parameter.kind in _PLACED]
-    named = [parameter.name for parameter in every if parameter.kind is _P.KEYWORD_ONLY]
+    placed = [parameter.name for parameter in all_parameters if parameter.kind in _POSITIONAL]
+    named = [
+        parameter.name for parameter in all_parameters if parameter.kind is _Parameter.KEYWORD_ONLY
+    ]
 
     def accepts(count: int, names: list[str]) -> bool:
         try:

@@ -2,6 +2,9 @@
 
 `parse(dump(spec)) == spec` for every spec that `parse` can return. The keys are in the order of
 `schema`. Short mappings and lists are written in one line.
+
+`recipe_values` turns a spec into plain values, with a function `_…_value` for each kind of object,
+and PyYAML writes those. Some structs have a *short form*: `retry: 3` stands for `retry: {max: 3}`.
 """
 
 from __future__ import annotations
@@ -70,18 +73,23 @@ def recipe_values(spec: NetworkSpec) -> dict[str, Any]:
     pinned = Counter[str]()
     for deployment in spec.deployments:
         pinned[deployment.processor] += deployment.concurrency
+    processors = {
+        processor.name: _processor_value(processor, pinned[processor.name])
+        for processor in spec.processors
+    }
+    deployments = {deployment.name: _record_value(deployment) for deployment in spec.deployments}
     return {
         "version": 1,
         "network": spec.name,
-        **_unless({"strategy": spec.strategy.lower()}, {"strategy": "balanced"}),
+        **_without_defaults({"strategy": spec.strategy.lower()}, {"strategy": "balanced"}),
         **_unless_empty("description", spec.description),
+        **_unless_empty("processors", processors),
+        **_unless_empty("plugs", [_plug_value(plug) for plug in spec.plugs]),
+        **_unless_empty("agents", {agent.name: _agent_value(agent) for agent in spec.agents}),
+        **_unless_empty("deployments", deployments),
         **_unless_empty(
-            "processors", {p.name: _processor(p, pinned[p.name]) for p in spec.processors}
+            "pages", {page.name: [*map(_record_value, page.charts)] for page in spec.pages}
         ),
-        **_unless_empty("plugs", [_plug(plug) for plug in spec.plugs]),
-        **_unless_empty("agents", {agent.name: _agent(agent) for agent in spec.agents}),
-        **_unless_empty("deployments", {d.name: _record(d) for d in spec.deployments}),
-        **_unless_empty("pages", {page.name: [*map(_record, page.charts)] for page in spec.pages}),
     }
 
 
@@ -97,11 +105,11 @@ def text_of(values: Mapping[str, Any] | Sequence[Any]) -> str:
     return str(text)
 
 
-class _Flow(dict[str, Any]):
+class _OneLineMap(dict[str, Any]):
     """A mapping that is written in one line."""
 
 
-class _FlowList(list[Any]):
+class _OneLineList(list[Any]):
     """A list that is written in one line."""
 
 
@@ -126,7 +134,7 @@ def _write_text(dumper: Any, text: str) -> Any:
     return dumper.represent_scalar(_TEXT_TAG, text, style=style)
 
 
-def _whole(pattern: re.Pattern[str]) -> re.Pattern[str]:
+def _anchored(pattern: re.Pattern[str]) -> re.Pattern[str]:
     return re.compile(f"(?:{pattern.pattern})$")
 
 
@@ -134,11 +142,11 @@ def _fits_block(line: str) -> bool:
     return line == line.rstrip() and line.isprintable()
 
 
-def _write_flow(dumper: Any, values: Mapping[str, Any]) -> Any:
+def _write_one_line_map(dumper: Any, values: Mapping[str, Any]) -> Any:
     return dumper.represent_mapping("tag:yaml.org,2002:map", values.items(), flow_style=True)
 
 
-def _write_flow_list(dumper: Any, values: Iterable[Any]) -> Any:
+def _write_one_line_list(dumper: Any, values: Iterable[Any]) -> Any:
     return dumper.represent_sequence("tag:yaml.org,2002:seq", values, flow_style=True)
 
 
@@ -153,15 +161,15 @@ def _write_on(dumper: Any, _: _On) -> Any:
 _Dumper.add_representer(str, _write_text)
 _Dumper.add_representer(_On, _write_on)
 _Dumper.add_representer(float, _write_float)
-_Dumper.add_representer(_Flow, _write_flow)
-_Dumper.add_representer(_FlowList, _write_flow_list)
+_Dumper.add_representer(_OneLineMap, _write_one_line_map)
+_Dumper.add_representer(_OneLineList, _write_one_line_list)
 # Quote text that `document` would read as a number; YAML's own rules quote other cases.
-_Dumper.add_implicit_resolver("tag:yaml.org,2002:int", _whole(INTEGER), None)
-_Dumper.add_implicit_resolver("tag:yaml.org,2002:float", _whole(FLOAT), None)
+_Dumper.add_implicit_resolver("tag:yaml.org,2002:int", _anchored(INTEGER), None)
+_Dumper.add_implicit_resolver("tag:yaml.org,2002:float", _anchored(FLOAT), None)
 _Dumper.ignore_aliases = lambda self, data: True
 
 
-def _unless(values: Mapping[str, Any], defaults: Mapping[str, Any]) -> dict[str, Any]:
+def _without_defaults(values: Mapping[str, Any], defaults: Mapping[str, Any]) -> dict[str, Any]:
     """Return the values that differ from their defaults."""
     return {key: value for key, value in values.items() if value != defaults.get(key)}
 
@@ -170,7 +178,7 @@ def _unless_empty(key: str, value: Any) -> dict[str, Any]:
     return {key: value} if value else {}
 
 
-def _keys(struct: Struct, **defaults: Any) -> dict[str, Any]:
+def _keys_of(struct: Struct, **defaults: Any) -> dict[str, Any]:
     """Return the keys of a struct that differ from their defaults, each in one line."""
     values = to_recipe_keys(struct, **defaults).items()
     return {_On(key) if key == "on" else key: _in_line(value) for key, value in values}
@@ -178,50 +186,50 @@ def _keys(struct: Struct, **defaults: Any) -> dict[str, Any]:
 
 def _in_line(value: Any) -> Any:
     if isinstance(value, Struct):
-        write = _SHORT.get(type(value))
-        return write(value) if write else _record(value)
+        write = _SHORT_FORMS.get(type(value))
+        return write(value) if write else _record_value(value)
     if isinstance(value, tuple):
-        return _FlowList(value)
-    return _Flow(value) if isinstance(value, dict) else value
+        return _OneLineList(value)
+    return _OneLineMap(value) if isinstance(value, dict) else value
 
 
-def _record(struct: Struct) -> Any:
-    return _Flow(_keys(struct))
+def _record_value(struct: Struct) -> Any:
+    return _OneLineMap(_keys_of(struct))
 
 
-def _short(struct: Struct, **first: Any) -> Any:
+def _short_form(struct: Struct, **first: Any) -> Any:
     """Return the keys of a struct with `first`, which is written alone if there are no others."""
-    values = first | _keys(struct)
-    return _Flow(values) if len(values) > 1 else next(iter(values.values()))
+    values = first | _keys_of(struct)
+    return _OneLineMap(values) if len(values) > 1 else next(iter(values.values()))
 
 
-def _rate(rate: Rate) -> Any:
+def _rate_value(rate: Rate) -> Any:
     short = rate_text(rate.calls, rate.per)
-    return short if short and rate.scope is RateScope.PROCESSOR else _record(rate)
+    return short if short and rate.scope is RateScope.PROCESSOR else _record_value(rate)
 
 
-def _join(join: Join) -> Any:
+def _join_value(join: Join) -> Any:
     """Return a join; `zip` is written only if the user chose it, as it differs from no rule."""
     has_mode = join.by_arrival or join.mode is not JoinMode.ZIP
     mode = {"mode": join.mode.value} if has_mode else {}
-    values = mode | _unless_empty("by", join.by) | _keys(join)
-    return values["mode"] if values.keys() == {"mode"} else _Flow(values)
+    values = mode | _unless_empty("by", join.by) | _keys_of(join)
+    return values["mode"] if values.keys() == {"mode"} else _OneLineMap(values)
 
 
-def _webhook(webhook: Webhook) -> Any:
-    values = _keys(webhook)
-    return _Flow(values) if values.keys() - {"signature"} else values.get("signature", True)
+def _webhook_value(webhook: Webhook) -> Any:
+    values = _keys_of(webhook)
+    return _OneLineMap(values) if values.keys() - {"signature"} else values.get("signature", True)
 
 
-_SHORT: dict[type[Struct], Callable[[Any], Any]] = {
-    Scale: lambda scale: _short(scale, min=scale.min, max=scale.max),
-    Retry: lambda retry: _short(retry, max=retry.max),
-    Join: _join,
-    Delay: lambda delay: _record(delay) if delay.until else _short(delay),
-    Canary: _short,
-    Rate: _rate,
-    Webhook: _webhook,
-    Container: lambda container: _short(container, image=container.image),
+_SHORT_FORMS: dict[type[Struct], Callable[[Any], Any]] = {
+    Scale: lambda scale: _short_form(scale, min=scale.min, max=scale.max),
+    Retry: lambda retry: _short_form(retry, max=retry.max),
+    Join: _join_value,
+    Delay: lambda delay: _record_value(delay) if delay.until else _short_form(delay),
+    Canary: _short_form,
+    Rate: _rate_value,
+    Webhook: _webhook_value,
+    Container: lambda container: _short_form(container, image=container.image),
 }
 
 
@@ -229,26 +237,28 @@ def _in_order(keys: Iterable[Key], values: Mapping[str, Any]) -> dict[str, Any]:
     return {key.name: values[key.name] for key in keys if key.name in values}
 
 
-def _processor(spec: ProcessorSpec, pinned: int) -> dict[str, Any]:
-    sockets = {socket.name: _socket(socket) for socket in canvases.own(spec)}
+def _processor_value(spec: ProcessorSpec, pinned: int) -> dict[str, Any]:
+    sockets = {socket.name: _socket_value(socket) for socket in canvases.own(spec)}
     values = {
-        **_keys(spec, concurrency=0 if spec.network else default_concurrency(spec.scale, pinned)),
-        **({} if is_without_code(spec) else {"source": _source(spec)}),
+        **_keys_of(
+            spec, concurrency=0 if spec.network else default_concurrency(spec.scale, pinned)
+        ),
+        **({} if is_without_code(spec) else {"source": _source_value(spec)}),
         **canvases.to_recipe_keys(spec),
         # One line for each variable
         **_unless_empty("env", {name: _in_line(value) for name, value in spec.env.items()}),
-        **_unless_empty("env_file", [*map(_env_file, spec.env_file)]),
+        **_unless_empty("env_file", [*map(_env_file_value, spec.env_file)]),
         **_unless_empty("sockets", sockets),
     }
     return _in_order(PROCESSOR.keys, values)
 
 
-def _env_file(file: EnvFile) -> Mapping[str, Any]:
-    origin = {"shell": _FlowList(file.shell)} if file.shell else {"path": file.path}
-    return _Flow(origin, secret=file.secret)
+def _env_file_value(file: EnvFile) -> Mapping[str, Any]:
+    origin = {"shell": _OneLineList(file.shell)} if file.shell else {"path": file.path}
+    return _OneLineMap(origin, secret=file.secret)
 
 
-def _source(spec: ProcessorSpec) -> Mapping[str, Any]:
+def _source_value(spec: ProcessorSpec) -> Mapping[str, Any]:
     source = spec.source
     line = shlex.join(source.command)
     is_plain = line == " ".join(source.command)
@@ -257,61 +267,62 @@ def _source(spec: ProcessorSpec) -> Mapping[str, Any]:
     values = {
         "project": source.project,
         "snapshot": source.snapshot,
-        "exclude": _FlowList(source.exclude),
+        "exclude": _OneLineList(source.exclude),
         "git": source.url,
         "ref": source.ref,
         "commit": source.commit,
-        "command": line if is_plain else _FlowList(source.command),
+        "command": line if is_plain else _OneLineList(source.command),
         "path": source.path,
         "module": "" if is_default else source.module,
         "celery": source.celery,
         "django": source.django,
-        "watch": _FlowList(source.watch),
+        "watch": _OneLineList(source.watch),
         "code": source.code,
         "dependencies": "" if source.dependencies == usual else source.dependencies or "none",
-        "extras": _FlowList(source.extras),
-        "groups": _FlowList(source.groups),
+        "extras": _OneLineList(source.extras),
+        "groups": _OneLineList(source.groups),
     }
     is_short = source.kind in (SourceKind.COMMAND, SourceKind.PATH)
-    return (_Flow if is_short else dict)({key: value for key, value in values.items() if value})
+    present = {key: value for key, value in values.items() if value}
+    return _OneLineMap(present) if is_short else present
 
 
-def _socket(spec: SocketSpec) -> Any:
+def _socket_value(spec: SocketSpec) -> Any:
     values = {
-        **_keys(spec),
-        **(_keys(spec.schedule) if spec.schedule else {}),
-        **_schemas(spec),
-        **(_inline(spec.inline) if spec.inline else {}),
+        **_keys_of(spec),
+        **(_keys_of(spec.schedule) if spec.schedule else {}),
+        **_schema_keys(spec),
+        **(_inline_keys(spec.inline) if spec.inline else {}),
     }
     is_short = not values.keys() - {"task"}
     if is_short:
-        return spec.task or _Flow()
-    return _Flow(_in_order(SOCKET_KEYS, values))
+        return spec.task or _OneLineMap()
+    return _OneLineMap(_in_order(SOCKET_KEYS, values))
 
 
-def _schemas(spec: SocketSpec) -> dict[str, Any]:
+def _schema_keys(spec: SocketSpec) -> dict[str, Any]:
     schemas = {name: json.loads(text) for name, text in spec.schemas.items()}
     whole = {"schema": schemas.pop("")} if "" in schemas else {}
-    arguments = {name: _Flow({"schema": schema}) for name, schema in schemas.items()}
-    return {**whole, **_unless_empty("arguments", _Flow(arguments))}
+    arguments = {name: _OneLineMap({"schema": schema}) for name, schema in schemas.items()}
+    return {**whole, **_unless_empty("arguments", _OneLineMap(arguments))}
 
 
-def _inline(inline: Inline) -> dict[str, Any]:
+def _inline_keys(inline: Inline) -> dict[str, Any]:
     is_json = inline.kind is InlineKind.JSON
     return {inline.kind.value: json.loads(inline.text) if is_json else inline.text}
 
 
-def _plug(plug: PlugSpec) -> Any:
+def _plug_value(plug: PlugSpec) -> Any:
     is_named = plug.name != plug_name(structs.replace(plug, name=""))
-    values = _keys(plug if is_named else structs.replace(plug, name=""))
+    values = _keys_of(plug if is_named else structs.replace(plug, name=""))
     fits_arrow = values.keys() <= {"from", "to", "on", "route"}
     if plug.kind not in (PlugKind.RESULT, PlugKind.ERROR) or not fits_arrow:
-        return _Flow(values)
+        return _OneLineMap(values)
     source = f"{plug.source}:{plug.route}" if plug.route else plug.source
     return f"{source} {'!>' if plug.kind is PlugKind.ERROR else '->'} {plug.target}"
 
 
-def _agent(agent: AgentSpec) -> Mapping[str, Any]:
-    values = _keys(agent)
+def _agent_value(agent: AgentSpec) -> Mapping[str, Any]:
+    values = _keys_of(agent)
     ssh = {name: values.pop(name) for name in [*values] if name in ("user", "key")}
-    return _Flow(_in_order(AGENT.keys, values | _unless_empty("ssh", _Flow(ssh))))
+    return _OneLineMap(_in_order(AGENT.keys, values | _unless_empty("ssh", _OneLineMap(ssh))))

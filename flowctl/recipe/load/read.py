@@ -2,6 +2,9 @@
 
 Invalid values are reported and left out. The rest is still read, so that all problems of a recipe
 are found at once.
+
+A `Kind` describes what is expected, a `Node` is what the YAML contains, and `path` is where, such
+as `processors.price.retry`. Problems are added to `notes`.
 """
 
 from __future__ import annotations
@@ -44,22 +47,23 @@ def read(kind: Kind, node: Node, path: str, notes: Notes) -> Any:
     """
     match kind:
         case Plain():
-            return _plain(kind, node, path, notes)
+            return _read_plain(kind, node, path, notes)
         case ListOf():
-            return _list(kind, node, path, notes)
+            return _read_list(kind, node, path, notes)
         case MapOf():
-            return _map(kind, node, path, notes)
+            return _read_map(kind, node, path, notes)
         case RecordKind():
-            return _record(kind, node, path, notes)
+            return _read_record(kind, node, path, notes)
         case Anything() | Variants() | Forms():
-            return _open(kind, node, path, notes)
+            return _read_by_shape(kind, node, path, notes)
 
 
-def _open(kind: Anything | Variants | Forms, node: Node, path: str, notes: Notes) -> Any:
+def _read_by_shape(kind: Anything | Variants | Forms, node: Node, path: str, notes: Notes) -> Any:
+    """Read a node whose shape decides what it is."""
     if isinstance(kind, Variants):
-        return _variant(kind, node, path, notes)
+        return _read_variant(kind, node, path, notes)
     if isinstance(kind, Forms):
-        return read(_form(kind, node), node, path, notes)
+        return read(_chosen_form(kind, node), node, path, notes)
     _refuse_ambiguous(node, path, notes)
     return json_text(plain_value(node))
 
@@ -71,13 +75,13 @@ def _refuse_ambiguous(node: Node, path: str, notes: Notes) -> None:
             _refuse_ambiguous(item, f"{path}[{index}]", notes)
     elif isinstance(node, MappingNode):
         for entry in node.entries:
-            _refuse_ambiguous(entry.value, _join(path, entry.key), notes)
+            _refuse_ambiguous(entry.value, _child_path(path, entry.key), notes)
     elif is_ambiguous(node):
         remedy = f'write {json_text(node.value)}, or "{node.text}" with quotes'
         notes.add(path, f"{node.text} is a number or a text", remedy, place=node.place)
 
 
-def _plain(kind: Plain, node: Node, path: str, notes: Notes) -> Any:
+def _read_plain(kind: Plain, node: Node, path: str, notes: Notes) -> Any:
     try:
         if not isinstance(node, Scalar):
             raise ValueError
@@ -102,23 +106,23 @@ def _suggest_spelling(kind: Plain, node: Node) -> str:
     return f"write {word} without quotes" if word == node.text else f'did you mean "{word}"?'
 
 
-def _list(kind: ListOf, node: Node, path: str, notes: Notes) -> tuple[Any, ...] | None:
+def _read_list(kind: ListOf, node: Node, path: str, notes: Notes) -> tuple[Any, ...] | None:
     if _is_nothing(node):
         return ()
     if not isinstance(node, Listing):
         notes.add(path, f"expected a list, found {name_of(node)}", place=node.place)
         return None
-    return tuple(_items(kind, node, path, notes))
+    return tuple(_read_items(kind, node, path, notes))
 
 
-def _items(kind: ListOf, node: Listing, path: str, notes: Notes) -> Iterator[Any]:
+def _read_items(kind: ListOf, node: Listing, path: str, notes: Notes) -> Iterator[Any]:
     for index, item in enumerate(node.items):
         inner = f"{path}[{index}]"
         notes.mark(inner, item.place)
         yield read(kind.item, item, inner, notes)
 
 
-def _map(kind: MapOf, node: Node, path: str, notes: Notes) -> dict[str, Any] | None:
+def _read_map(kind: MapOf, node: Node, path: str, notes: Notes) -> dict[str, Any] | None:
     if _is_nothing(node):
         return {}
     if not isinstance(node, MappingNode):
@@ -126,9 +130,9 @@ def _map(kind: MapOf, node: Node, path: str, notes: Notes) -> dict[str, Any] | N
         return None
     values = {}
     for entry in node.entries:
-        inner = _join(path, entry.key)
+        inner = _child_path(path, entry.key)
         notes.mark(inner, entry.place)
-        key = _plain(kind.key, Scalar(entry.place, entry.key, entry.key), inner, notes)
+        key = _read_plain(kind.key, Scalar(entry.place, entry.key, entry.key), inner, notes)
         value = read(kind.value, entry.value, inner, notes)
         # An invalid name still counts as defined, so that references to it are not reported as
         # well.
@@ -138,20 +142,25 @@ def _map(kind: MapOf, node: Node, path: str, notes: Notes) -> dict[str, Any] | N
     return {key: {} if value is None else value for key, value in values.items()}
 
 
-def _record(kind: RecordKind, node: Node, path: str, notes: Notes) -> dict[str, Any] | None:
+def _read_record(kind: RecordKind, node: Node, path: str, notes: Notes) -> dict[str, Any] | None:
     if _is_nothing(node):
         node = MappingNode(node.place, (), 1, 1)
     if not isinstance(node, MappingNode):
         notes.add(path, f"expected a mapping, found {name_of(node)}", place=node.place)
         return None
-    values = _values(kind, node, path, notes)
+    values = _read_keys(kind, node, path, notes)
     for key in kind.keys:
         if key.required and key.name not in values:
-            notes.add(path, f'"{key.name}" is missing', _meaning(key), place=_where(path, node))
+            notes.add(
+                path,
+                f'"{key.name}" is missing',
+                _help_as_remedy(key),
+                place=_root_place(path, node),
+            )
     return {name: value for name, value in values.items() if value is not None}
 
 
-def _values(kind: RecordKind, node: MappingNode, path: str, notes: Notes) -> dict[str, Any]:
+def _read_keys(kind: RecordKind, node: MappingNode, path: str, notes: Notes) -> dict[str, Any]:
     """Return the value of each written key, under its current name; None if it is invalid."""
     values: dict[str, Any] = {}
     written: dict[str, KeyValue] = {}
@@ -159,7 +168,7 @@ def _values(kind: RecordKind, node: MappingNode, path: str, notes: Notes) -> dic
         key = _find_key(kind, entry, path, notes)
         if not key or (entry.merged and key.name in written):
             continue
-        value = _value(key, entry, path, notes)
+        value = _read_key(key, entry, path, notes)
         if None not in (value, values.get(key.name)) and value != values[key.name]:
             _refuse_both(key, written[key.name], entry, path, notes)
         elif value is not None or key.name not in values:
@@ -171,7 +180,7 @@ def _values(kind: RecordKind, node: MappingNode, path: str, notes: Notes) -> dic
 def _refuse_both(key: Key, first: KeyValue, second: KeyValue, path: str, notes: Notes) -> None:
     """Report a key that is written under its older name too, with another value."""
     message = f'"{first.key}" and "{second.key}" are the same key and have different values'
-    notes.add(_join(path, key.name), message, f'write only "{key.name}"', place=second.place)
+    notes.add(_child_path(path, key.name), message, f'write only "{key.name}"', place=second.place)
 
 
 def _find_key(kind: RecordKind, entry: KeyValue, path: str, notes: Notes) -> Key | None:
@@ -180,21 +189,21 @@ def _find_key(kind: RecordKind, entry: KeyValue, path: str, notes: Notes) -> Key
         names = [key.name for key in kind.keys]
         hint = meaning_of(kind, entry.key) or notes.hint(entry.key, names)
         message = f'unknown key "{entry.key}"'
-        notes.add(_join(path, entry.key), message, hint, place=entry.place)
+        notes.add(_child_path(path, entry.key), message, hint, place=entry.place)
     return key
 
 
-def _value(key: Key, entry: KeyValue, path: str, notes: Notes) -> Any:
-    inner = _join(path, key.name)
+def _read_key(key: Key, entry: KeyValue, path: str, notes: Notes) -> Any:
+    inner = _child_path(path, key.name)
     notes.mark(inner, entry.place)
     if _is_nothing(entry.value) and not isinstance(key.kind, Anything):
         if key.required:
-            notes.add(inner, "expected a value, found nothing", _meaning(key))
+            notes.add(inner, "expected a value, found nothing", _help_as_remedy(key))
         return None
     return read(key.kind, entry.value, inner, notes)
 
 
-def _variant(kind: Variants, node: Node, path: str, notes: Notes) -> dict[str, Any] | None:
+def _read_variant(kind: Variants, node: Node, path: str, notes: Notes) -> dict[str, Any] | None:
     if not isinstance(node, MappingNode):
         shapes = ", ".join(name for name, _ in kind.records)
         actual = name_of(node)
@@ -205,13 +214,15 @@ def _variant(kind: Variants, node: Node, path: str, notes: Notes) -> dict[str, A
     keys = {entry.key for entry in node.entries}
     for name, record in kind.records:
         if name in keys:
-            return _record(record, node, path, notes)
+            return _read_record(record, node, path, notes)
     shapes = ", ".join(name for name, _ in kind.records)
-    notes.add(path, f"cannot determine {kind.title}", f"one of {shapes}", place=_where(path, node))
+    notes.add(
+        path, f"cannot determine {kind.title}", f"one of {shapes}", place=_root_place(path, node)
+    )
     return None
 
 
-def _form(kind: Forms, node: Node) -> Kind:
+def _chosen_form(kind: Forms, node: Node) -> Kind:
     needs_keys = isinstance(kind.long, RecordKind) and any(key.required for key in kind.long.keys)
     is_short = isinstance(node, Scalar) and (needs_keys or not _is_nothing(node))
     return kind.short if is_short else kind.long
@@ -221,15 +232,15 @@ def _is_nothing(node: Node) -> bool:
     return isinstance(node, Scalar) and node.value is None
 
 
-def _join(path: str, key: str) -> str:
+def _child_path(path: str, key: str) -> str:
     return f"{path}.{key}" if path else key
 
 
-def _meaning(key: Key) -> str:
+def _help_as_remedy(key: Key) -> str:
     return key.doc[0].lower() + key.doc[1:].rstrip(".")
 
 
-def _where(path: str, node: Node) -> Any:
+def _root_place(path: str, node: Node) -> Any:
     """Return the position of the root; for other nodes that of their key is used."""
     return None if path else node.place
 

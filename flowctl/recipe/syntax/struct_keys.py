@@ -1,4 +1,8 @@
-"""Recipe keys of the fields of model structs: their grammar, and conversion in both directions."""
+"""Derives recipe keys from the fields of model structs, so that each is declared only once.
+
+For a struct such as `Retry`, `keys` returns the grammar by which its part of a recipe is read,
+`construct` makes the struct from what was read, and `to_recipe_keys` is the way back.
+"""
 
 from __future__ import annotations
 
@@ -55,17 +59,17 @@ _FORMATS = {str: scalars.TEXT, bool: scalars.BOOLEAN, float: scalars.DURATION}
 @cache
 def keys(struct: type[Struct]) -> tuple[Key, ...]:
     """Return the grammar of the keys that the fields of a struct declare."""
-    return tuple(_key(field) for field in declared_fields(struct))
+    return tuple(_key_of(field) for field in declared_fields(struct))
 
 
-def _key(field: DeclaredField) -> Key:
-    kind = _kind(field)
+def _key_of(field: DeclaredField) -> Key:
+    kind = _kind_of(field)
     is_required = field.default is NODEFAULT
     default = field.key.default or ("" if is_required else _in_words(kind, field.default))
     return Key(field.key.name, kind, field.key.help, is_required, default)
 
 
-def _kind(field: DeclaredField) -> Kind:
+def _kind_of(field: DeclaredField) -> Kind:
     names = field.key.format.upper().split()
     formats: list[Plain] = [getattr(scalars, name) for name in names]
     if get_origin(field.type) is tuple:
@@ -74,7 +78,7 @@ def _kind(field: DeclaredField) -> Kind:
         values = _kind_of_values(field, formats)
         return MapOf(formats[0], values)
     if field.type in _RECORDS:
-        return _record(field.type)
+        return _record_kind(field.type)
     if issubclass(field.type, Enum):
         return scalars.choice(*field.type)
     if formats:
@@ -88,10 +92,10 @@ def _kind_of_values(field: DeclaredField, formats: list[Plain]) -> Kind:
     record = _record_in(field)
     if formats[1:]:
         return formats[1]
-    return _record(record) if record else scalars.TEXT
+    return _record_kind(record) if record else scalars.TEXT
 
 
-def _record(struct: Any) -> Kind:
+def _record_kind(struct: Any) -> Kind:
     title, short = _RECORDS[struct]
     record = RecordKind(title, keys(struct))
     return Forms(short, record) if short else record
@@ -118,14 +122,14 @@ def construct(struct: type[S], values: Mapping[str, Any], **others: Any) -> S:
     `others` are fields without a key, or with a value that depends on more than their key.
     """
     fields = {
-        field.name: _value(field, values[field.key.name])
+        field.name: _field_value(field, values[field.key.name])
         for field in declared_fields(struct)
         if field.key.name in values
     }
     return struct(**{**fields, **others})
 
 
-def _value(field: DeclaredField, value: Any) -> Any:
+def _field_value(field: DeclaredField, value: Any) -> Any:
     """Return the value of a field; invalid parts, which `read` has reported, are left out."""
     if isinstance(value, tuple):
         return tuple(element for element in value if element is not None)
@@ -159,11 +163,11 @@ def to_recipe_keys(struct: Struct, **defaults: Any) -> dict[str, Any]:
     for field, key in zip(declared_fields(type(struct)), keys(type(struct)), strict=True):
         value = getattr(struct, field.name)
         if value != defaults.get(field.name, field.default):
-            values[key.name] = _text(key.kind, value)
+            values[key.name] = _recipe_value(key.kind, value)
     return values
 
 
-def _text(kind: Kind, value: Any) -> Any:
+def _recipe_value(kind: Kind, value: Any) -> Any:
     if isinstance(kind, Anything):
         return json.loads(value)
     return kind.write(value) if isinstance(kind, Plain) else value

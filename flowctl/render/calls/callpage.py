@@ -25,12 +25,12 @@ _ONE_LINE = 140
 
 def call_lines(page: CallRecords) -> list[Line]:
     """Return the page as lines, the failure first."""
-    return list(_lines(page))
+    return list(_page_lines(page))
 
 
-def _lines(page: CallRecords) -> Iterator[Line]:
+def _page_lines(page: CallRecords) -> Iterator[Line]:
     call = page.call
-    yield _head(call)
+    yield _title_line(call)
     if call.failure:
         yield from failure_section(failure_text(call), call.failure)
     if page.dropped_sends:
@@ -40,15 +40,15 @@ def _lines(page: CallRecords) -> Iterator[Line]:
     yield from _input_lines(page.given, call.status)
     if page.result or not call.failure:
         yield from section("Result")
-        yield from _result(page.result, call.status)
+        yield from _result_lines(page.result, call.status)
     if call.output:
         yield from section("Output")
         yield from (line("  ", printable(row)) for row in final_text(call.output).splitlines())
     yield from section("Times")
-    yield from _times(call)
-    yield from _details(call, tags_text(page.tags))
-    yield from _others("Next calls", page.sent)
-    yield from _others("Replayed as", page.again)
+    yield from _time_lines(call)
+    yield from _call_details(call, tags_text(page.tags))
+    yield from _related_calls("Next calls", page.sent)
+    yield from _related_calls("Replayed as", page.again)
     if page.events:
         yield from section("Events")
         yield from (
@@ -92,14 +92,14 @@ def detail_lines(pairs: Iterable[tuple[str, str]]) -> Iterator[Line]:
             yield line((f"  {printable(name):<9} ", Tone.DIM), printable(value))
 
 
-def _head(call: Call) -> Line:
+def _title_line(call: Call) -> Line:
     took = "" if call.duration is None else f"  in {duration(call.duration)}"
     attempt = f"  attempt {call.attempt}" if call.attempt > 1 else ""
     status = (call.status.value, tone_of("status", call.status.value))
     return line((call.socket, Tone.NAME), "  ", status, took, (attempt, Tone.WARN))
 
 
-def _details(call: Call, tags: str) -> Iterator[Line]:
+def _call_details(call: Call, tags: str) -> Iterator[Line]:
     return detail_lines(
         (
             ("id", call.id),
@@ -116,7 +116,7 @@ def _details(call: Call, tags: str) -> Iterator[Line]:
     )
 
 
-def _times(call: Call) -> Iterator[Line]:
+def _time_lines(call: Call) -> Iterator[Line]:
     steps = (
         ("sent", call.sent_at, ""),
         ("received", call.received_at, "waiting in the queue"),
@@ -147,7 +147,7 @@ def _input_lines(given: Value | None, status: CallStatus) -> Iterator[Line]:
     yield from value_lines(given)
 
 
-def _result(result: Result | None, status: CallStatus) -> Iterator[Line]:
+def _result_lines(result: Result | None, status: CallStatus) -> Iterator[Line]:
     if result is None:
         why = "not recorded" if status in TERMINAL else "recorded when the call ends"
         yield line((f"  {why}", Tone.DIM))
@@ -155,7 +155,7 @@ def _result(result: Result | None, status: CallStatus) -> Iterator[Line]:
         yield from value_lines(result)
 
 
-def _others(title: str, calls: Sequence[Call]) -> Iterator[Line]:
+def _related_calls(title: str, calls: Sequence[Call]) -> Iterator[Line]:
     if not calls:
         return
     yield from section(title)

@@ -1,4 +1,4 @@
-"""Rollouts: their table, and both sides of one."""
+"""The table of rollouts, and the details of one, which compare its *sides*: old and new version."""
 
 from __future__ import annotations
 
@@ -16,11 +16,11 @@ from flowctl.render.networks.flow_tables import properties
 from flowctl.text.formatting import NOTHING, age, duration
 
 
-def _percent(value: float, _now: datetime) -> str:
+def _percent_text(value: float, _now: datetime) -> str:
     return f"{value:g}%"
 
 
-def _seconds(value: float | None, _now: datetime) -> str:
+def _duration_text(value: float | None, _now: datetime) -> str:
     return duration(value)
 
 
@@ -28,12 +28,12 @@ _FIELDS = (
     Field("name"),
     Field("status", attrgetter("state")),
     Field("processors", lambda rollout: sorted(rollout.previous)),
-    Field("share", show=_percent, right=True),
+    Field("share", show=_percent_text, right=True),
     Field("started_at", show=age, title="AGE"),
     Field("note", attrgetter("reason"), short(120)),
     Field("who", wide=True),
     Field("ended_at", show=age, title="ENDED", wide=True),
-    Field("within", show=_seconds, wide=True),
+    Field("within", show=_duration_text, wide=True),
     Field("network", wide=True),
     Field("version", right=True, wide=True),
 )
@@ -44,34 +44,34 @@ def rollouts(listed: Sequence[Rollout], now: datetime) -> Table:
     return build("rollouts", _FIELDS, listed, now)
 
 
-class _Row(NamedTuple):
+class _SideRow(NamedTuple):
     name: str
     role: str
     side: Side
 
 
-def _failed(side: Side) -> str:
+def _failures_text(side: Side) -> str:
     return f"{side.failed:,} ({side.failed / side.calls:.1%})" if side.calls else NOTHING
 
 
-_SIDES = (
+_SIDE_FIELDS = (
     Field("name", title="VERSION"),
     Field("role", title="SIDE"),
-    Field("share", attrgetter("side.share"), _percent, right=True),
+    Field("share", attrgetter("side.share"), _percent_text, right=True),
     Field("calls", lambda row: f"{row.side.calls:,}", right=True),
-    Field("failed", lambda row: _failed(row.side), right=True),
-    Field("median", attrgetter("side.median"), _seconds, right=True),
-    Field("p95", attrgetter("side.p95"), _seconds, right=True),
+    Field("failed", lambda row: _failures_text(row.side), right=True),
+    Field("median", attrgetter("side.median"), _duration_text, right=True),
+    Field("p95", attrgetter("side.p95"), _duration_text, right=True),
 )
 
 
-def _sides(network: str, pairs: Sequence[Sides], now: datetime) -> Table:
+def _sides_table(network: str, pairs: Sequence[Sides], now: datetime) -> Table:
     rows = [
-        _Row(f"{address_of(network, both.processor)}@{side.version}", role, side)
+        _SideRow(f"{address_of(network, both.processor)}@{side.version}", role, side)
         for both in pairs
         for role, side in (("old", both.old), ("new", both.new))
     ]
-    return build("sides", _SIDES, rows, now)
+    return build("sides", _SIDE_FIELDS, rows, now)
 
 
 def rollout_sheet(rollout: Rollout, now: datetime) -> Sheet:
@@ -93,6 +93,6 @@ def rollout_sheet(rollout: Rollout, now: datetime) -> Sheet:
         rollout.name,
         tuple(pairs.items()),
         document,
-        tables=(("First attempts", _sides(rollout.network, sides, now)),),
+        tables=(("First attempts", _sides_table(rollout.network, sides, now)),),
         texts=(("Error", reason),) if "\n" in reason else (),
     )

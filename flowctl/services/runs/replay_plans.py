@@ -1,6 +1,9 @@
 """Replays all calls that a version ran, or that runs with some tags contain.
 
-First a plan is made; then its calls are sent.
+`plan` only reads. It selects the calls, counts those that *followed* from them in their runs, and
+skips each call that must not be repeated, with a `Skip` as the reason: for example one that follows
+from another selected call, whose replay runs it again anyway. `carry_out` then retries the failed
+calls in their runs, and sends the others as new runs.
 """
 
 from __future__ import annotations
@@ -89,23 +92,37 @@ class _Planner:
         self._ids = {call.id for call in selected}
         processors = control.store.flows.processors()
         self._canvases = {
-            address_of(p.network, socket_name(p.name, START)) for p in processors if p.spec.canvas
+            address_of(processor.network, socket_name(processor.name, START))
+            for processor in processors
+            if processor.spec.canvas
         }
         self._without_keys = {
-            (p.network, p.name) for p in processors if p.spec.canvas or p.spec.source.application
+            (processor.network, processor.name)
+            for processor in processors
+            if processor.spec.canvas or processor.spec.source.application
         }
         """Processors whose calls have derived IDs that are no keys."""
         self._join_sockets = join_sockets(
             control.store.flows.sockets(), control.store.flows.plugs()
         )
-        named = [p for p in processors if (p.network, p.name) in call_filter.ran_by]
-        self._serving = [p.name for p in named if p.network_version == call_filter.version]
-        self._untracked = [p.name for p in named if p.spec.track is not Track.ALL]
+        named = [
+            processor
+            for processor in processors
+            if (processor.network, processor.name) in call_filter.ran_by
+        ]
+        self._still_serving = [
+            processor.name
+            for processor in named
+            if processor.network_version == call_filter.version
+        ]
+        self._untracked = [
+            processor.name for processor in named if processor.spec.track is not Track.ALL
+        ]
         self._plan = ReplayPlan(selected=len(selected))
         self._skips: dict[str, Skip] = {}
         self._followers: set[str] = set()
         self._reached_runs: set[tuple[str, str]] = set()
-        self._joins: dict[tuple[str, str], Lack | list[JoinValue]] = {}
+        self._join_effects: dict[tuple[str, str], Lack | list[JoinValue]] = {}
         """By selected call and socket."""
         self._has_repeats = False
         self._keyed: dict[str, str] = {}
@@ -118,7 +135,7 @@ class _Planner:
         runs = list(dict.fromkeys(call.run_id for call in self._selected))
         planned.runs = len(runs)
         for begin in range(0, len(runs), _RUNS):
-            self._follow(self._lineage(runs[begin : begin + _RUNS]))
+            self._follow_selected(self._read_lineage(runs[begin : begin + _RUNS]))
         for skip, calls in self._obstacles():
             self._skips = dict.fromkeys((call.id for call in calls), skip) | self._skips
         for call in self._selected:
@@ -131,12 +148,11 @@ class _Planner:
         return planned
 
     def _warnings(self) -> Iterator[str]:
-        present = (
-            f"version @{self._filter.version} is still the present one of {first_of(self._serving)}"
-        )
-        if self._serving and self._plan.calls:
+        serving = first_of(self._still_serving)
+        present = f"version @{self._filter.version} is still the present one of {serving}"
+        if self._still_serving and self._plan.calls:
             yield f"{present}, and would run the calls again"
-        if self._serving and self._has_repeats:
+        if self._still_serving and self._has_repeats:
             yield (
                 f"{present}; the calls that it ran in a replay are repeated only "
                 "after it is replaced"
@@ -147,23 +163,15 @@ class _Planner:
                 "and cannot be repeated"
             )
         chosen = {call.id for call in self._plan.calls}
-        for calls, text in (
-            (
-                self._keyed,
-                (
-                    "sent with a key, so not run again unless that changes; "
-                    "`flowctl replay ID` repeats one"
-                ),
-            ),
-            (
-                self._unfinished,
-                "not ended yet, so run beside the new ones; `flowctl cancel ID` stops one",
-            ),
-        ):
+        keyed = (
+            "sent with a key, so not run again unless that changes; `flowctl replay ID` repeats one"
+        )
+        unfinished = "not ended yet, so run beside the new ones; `flowctl cancel ID` stops one"
+        for calls, text in ((self._keyed, keyed), (self._unfinished, unfinished)):
             if ids := [id_[:12] for id_, source in calls.items() if source in chosen]:
                 yield f"{plural(len(ids), 'call')} that followed ({first_of(ids)}): {text}"
 
-    def _lineage(self, runs: Sequence[str]) -> Lineage:
+    def _read_lineage(self, runs: Sequence[str]) -> Lineage:
         """Read runs, and those in which their values continue after a join by a field."""
         calls = list[Call]()
         links = dict[str, str]()
@@ -178,15 +186,16 @@ class _Planner:
             known.update(runs)
         return Lineage(calls, links, self._canvases)
 
-    def _follow(self, lineage: Lineage) -> None:
+    def _follow_selected(self, lineage: Lineage) -> None:
+        """Count what followed from the selected calls, and note which of these are skipped."""
         selected = [call for call in lineage.calls.values() if call.id in self._ids]
         origins = lineage.origins(selected)
         for call in (call for call in lineage.calls.values() if call.id in origins):
             if call.id not in self._followers and "." in call.socket and not call.is_relay:
-                self._count(call, origins[call.id], lineage)
+                self._count_follower(call, origins[call.id], lineage)
         if self._join_sockets:
             self._follow_into_joins(list(lineage.arrivals(selected, origins)))
-        repeated = self._repeated(lineage)
+        repeated = self._already_repeated(lineage)
         redone = lineage.origins(repeated).keys() | {call.id for call in repeated}
         for call in selected:
             if call.id in redone:
@@ -202,15 +211,16 @@ class _Planner:
     def _follow_into_joins(self, arrivals: Sequence[tuple[Call, Mapping[str, list[Call]]]]) -> None:
         present = renamed_queues.present_sockets(self._control, [call for call, _ in arrivals])
         for call, by_source in arrivals:
-            if join := self._join_sockets.get(place := present[call.id]):
+            place = present[call.id]
+            if join := self._join_sockets.get(place):
                 for source, effect in join.effects(by_source):
-                    self._joins[source, address_of(*place)] = effect
+                    self._join_effects[source, address_of(*place)] = effect
 
     def _add_joins(self) -> None:
         """Add the values that complete the joins of new runs; count those that stay incomplete."""
         planned = self._plan
         new_runs = {call.id for call in planned.calls if call.status is not CallStatus.FAILED}
-        joins = {key: effect for key, effect in self._joins.items() if key[0] in new_runs}
+        joins = {key: effect for key, effect in self._join_effects.items() if key[0] in new_runs}
         values = [effect[0] for effect in joins.values() if isinstance(effect, list)]
         lost = self._calls.without_input([value.recorded_in for value in values])
         for (source, socket), effect in joins.items():
@@ -219,20 +229,21 @@ class _Planner:
             else:
                 planned.joins[socket] += 1
 
-    def _count(self, call: Call, source: str, lineage: Lineage) -> None:
+    def _count_follower(self, call: Call, source: str, lineage: Lineage) -> None:
         self._followers.add(call.id)
         processor = call.network, processor_of(call.socket)
         if processor not in self._without_keys and lineage.has_key(call):
             self._keyed[call.id] = source
         elif call.status not in TERMINAL:
             self._unfinished[call.id] = source
-        reached = self._plan.reached[socket := address_of(call.network, call.socket)]
+        socket = address_of(call.network, call.socket)
+        reached = self._plan.reached[socket]
         reached.calls += 1
         reached.failed += call.status is CallStatus.FAILED and not call.fails_with_step
         reached.runs += (socket, call.run_id) not in self._reached_runs
         self._reached_runs.add((socket, call.run_id))
 
-    def _repeated(self, lineage: Lineage) -> list[Call]:
+    def _already_repeated(self, lineage: Lineage) -> list[Call]:
         """Return the calls whose work was repeated, by a plan or by ID.
 
         A queued replay has only an event.
@@ -249,7 +260,7 @@ class _Planner:
             if call.status is not CallStatus.FAILED
             and (call.id in retried or (call.replays and call.id == repeat_id(call.replays)))
         ]
-        if repeats and (self._serving or not self._filter.version):
+        if repeats and (self._still_serving or not self._filter.version):
             repeated_ids |= {call.id for call in repeats}
             self._has_repeats = True
         return [call for call in lineage.calls.values() if call.id in repeated_ids]
@@ -257,15 +268,18 @@ class _Planner:
     def _obstacles(self) -> Iterator[tuple[Skip, Sequence[Call]]]:
         """Yield the selected calls that cannot be repeated, by reason; the first reason counts."""
         control = self._control
-        left = [c for c in self._selected if c.id not in self._skips]
+        left = [call for call in self._selected if call.id not in self._skips]
         yield Skip.UNFINISHED, [call for call in left if call.status not in TERMINAL]
         if self._filter.version:  # a tag names what is to run, also after a cancellation
             yield Skip.CANCELLED, [call for call in left if call.status is CallStatus.CANCELLED]
         failed = [call for call in left if call.status is CallStatus.FAILED]
         yield Skip.CANCELLED, replays.by_cancelled_run(control, failed)[1]
         yield Skip.REMOVED, replays.by_removed_socket(control, left)[1]
-        unpaired = {key[0] for key, effect in self._joins.items() if effect is Lack.OUT_OF_STEP}
-        yield Skip.JOIN, [c for c in left if c.id in unpaired and c.status is not CallStatus.FAILED]
+        unpaired = {
+            key[0] for key, effect in self._join_effects.items() if effect is Lack.OUT_OF_STEP
+        }
+        not_failed = [call for call in left if call.status is not CallStatus.FAILED]
+        yield Skip.JOIN, [call for call in not_failed if call.id in unpaired]
         missing = self._calls.without_input([call.id for call in left])
         lost = [call for call in failed if call.id in missing and call.id not in self._skips]
         for (network, socket), group in replays.by_socket(control, lost).items():
@@ -308,7 +322,7 @@ def carry_out(
             others = [call for call in calls if call.status is not CallStatus.FAILED]
             for batch in call_pages.by_input_size(control, others, _BATCH):
                 before = len(repeats)
-                repeats += _send(control, planned, socket, batch)
+                repeats += _send_as_new_runs(control, planned, socket, batch)
                 if before // 5000 != len(repeats) // 5000:
                     on_progress(f"{len(repeats):,} of {len(planned.calls):,} calls sent")
     finally:
@@ -318,7 +332,7 @@ def carry_out(
     return repeats
 
 
-def _send(
+def _send_as_new_runs(
     control: Control, planned: ReplayPlan, socket: Socket, calls: Sequence[Call]
 ) -> list[Repeat]:
     """Send calls as new runs, without those whose records have expired since the plan."""

@@ -1,4 +1,8 @@
-"""Failures grouped by socket and exception, with what they have in common, retry and delete."""
+"""Failures grouped by socket and exception, with what they have in common, retry and delete.
+
+A row is a *group*, named `SOCKET EXCEPTION`. A group without an exception consists of dead letters
+whose calls are not recorded; actions on it go to the queue instead of the calls.
+"""
 
 from __future__ import annotations
 
@@ -31,62 +35,66 @@ from flowctl.tui.core.view_history import ViewPlace
 from flowctl.tui.widgets.canvas import Canvas
 
 
-def _parts(target: Target) -> tuple[str, str]:
+def _socket_and_exception(target: Target) -> tuple[str, str]:
     socket, _, kind = target.name.partition(" ")
     return socket, kind
 
 
-def _selectors(target: Target) -> Selectors:
+def _selectors_of(target: Target) -> Selectors:
     """Return the selectors of the listing: a group consists only of the calls that they match."""
     return split_selectors(str(target.document.get("filter", "")))[0]
 
 
-def _calls(control: Control, target: Target, *, repeated: bool = False) -> list[Call]:
-    within = _selectors(target).applied(control, CallFilter())
-    return failures.of_group(control, target.network, *_parts(target), within, repeated=repeated)
+def _calls_of(control: Control, target: Target, *, repeated: bool = False) -> list[Call]:
+    within = _selectors_of(target).applied(control, CallFilter())
+    return failures.of_group(
+        control, target.network, *_socket_and_exception(target), within, repeated=repeated
+    )
 
 
-def _retry(control: Control, target: Target, _argument: str) -> str:
-    socket, kind = _parts(target)
+def _retry_group(control: Control, target: Target, _argument: str) -> str:
+    socket, kind = _socket_and_exception(target)
     if not kind:
         dead = queues.find(control, address_of(target.network, socket), dead=True)
         count = sum(queues.retry(control, dead, []).values())
         message = f"{target.name}: {plural(count, 'call')} retried"
         return "; ".join(filter(None, [message, describe_left_out(control, dead)]))
-    failed, notes = replays.retriable(control, _calls(control, target))
+    failed, notes = replays.retriable(control, _calls_of(control, target))
     count = len(replays.retry(control, failed))
     return "; ".join([f"{target.name}: {plural(count, 'call')} retried", *notes])
 
 
-def _forget(control: Control, target: Target, _argument: str) -> str:
-    socket, kind = _parts(target)
+def _delete_group(control: Control, target: Target, _argument: str) -> str:
+    socket, kind = _socket_and_exception(target)
     if not kind:
         dead = queues.find(control, address_of(target.network, socket), dead=True)
         return f"{dead}: {plural(queues.purge(control, dead), 'message')} moved to the trash"
-    failed = _calls(control, target, repeated=True)
+    failed = _calls_of(control, target, repeated=True)
     return f"{target.name}: {plural(removed_failures.remove(control, failed), 'failure')} deleted"
 
 
-def _command(verb: str, dead: str) -> Callable[[Target, str], str]:
+def _command_line(verb: str, dead: str) -> Callable[[Target, str], str]:
+    """Return a function for the equivalent command: `errors VERB`, or `queue DEAD` for letters."""
+
     def format_command(target: Target, _argument: str) -> str:
-        socket, kind = _parts(target)
+        socket, kind = _socket_and_exception(target)
         scope = ["-n", target.network] if target.network else []
-        sure = ["-y"] if verb == "rm" else []
+        confirmation = ["-y"] if verb == "rm" else []
         if not kind:
             return line(
                 "flowctl",
                 "queue",
                 dead,
                 dead_queue(queue_of(target.network, SocketName(socket))),
-                *sure,
+                *confirmation,
             )
-        which = "--socket", socket, "--type", kind, *_selectors(target).options()
-        return line("flowctl", *scope, "errors", verb, *which, *sure)
+        which = "--socket", socket, "--type", kind, *_selectors_of(target).options()
+        return line("flowctl", *scope, "errors", verb, *which, *confirmation)
 
     return format_command
 
 
-def _amount(target: Target) -> str:
+def _number_of_calls(target: Target) -> str:
     return plural(int(target.document.get("calls") or target.document.get("letters") or 0), "call")
 
 
@@ -96,19 +104,19 @@ CHANGES = (
         "Q",
         "retry all calls of this group",
         Danger.MODERATE,
-        Effect(_command("retry", "retry"), _retry, "retry", warning=_amount),
+        Effect(_command_line("retry", "retry"), _retry_group, "retry", warning=_number_of_calls),
     ),
     change(
         "failure.forget",
         "D",
         "delete these failures and their dead letters",
         Danger.SEVERE,
-        Effect(_command("rm", "purge"), _forget, "forget", warning=_amount),
+        Effect(_command_line("rm", "purge"), _delete_group, "forget", warning=_number_of_calls),
     ),
 )
 
 
-def _kind(row: Row) -> failures.ErrorKind:
+def _error_kind(row: Row) -> failures.ErrorKind:
     socket, _, exception = row.name.partition(" ")
     return row.network, socket, exception
 
@@ -177,7 +185,8 @@ class Failures(ListView):
             rows = [*filter(None, [self.grid.row]), *self.grid.rows[: failures.MOST_EXPLAINED]]
             self._explanations.select(self.selectors())
             self._explanations.request(
-                ShownError(_kind(row), row.document["calls"], row.document["error"]) for row in rows
+                ShownError(_error_kind(row), row.document["calls"], row.document["error"])
+                for row in rows
             )
             lines = self._explanation(self.size.width - 4)[: self.size.height // 2 - 1]
             self._panel.styles.height = len(lines)
@@ -187,7 +196,7 @@ class Failures(ListView):
     def _explanation(self, width: int) -> list[Line]:
         if (row := self.grid.row) is None:
             return []
-        reading = self._explanations.reading(_kind(row))
+        reading = self._explanations.reading(_error_kind(row))
         if reading.at is None and reading.error is None:
             return []
         causes = (
@@ -202,7 +211,7 @@ class Failures(ListView):
         """Open the calls of the group, or its dead letters if no call is recorded."""
         target = self.target()
         if target is not None:
-            kind = _parts(target)[1]
+            kind = _socket_and_exception(target)[1]
             about = Target("failure", target.name, target.network)
             self.main_screen.navigation.go(
                 ViewPlace("calls" if kind else "peek", about, filter=self.selectors().terms()),

@@ -22,7 +22,7 @@ from flowctl.features.monitoring.rules.live import Overlay
 
 ROOM = 3
 """Width of the letters at the end of a row."""
-_DOWN = frozenset(' │┆╎|:"')
+_VERTICAL = frozenset(' │┆╎|:"')
 _LETTERS = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ"
 
 
@@ -50,28 +50,30 @@ def sheets(
     narrow: list[Graph] = []
     wrapped: list[GraphSheet] = []
     for names, edges in parts(graph):
-        part = _part(graph, set(names), edges)
-        sheet = _sheet(part, options, seed)
+        part = _subgraph(graph, set(names), edges)
+        sheet = _sheet_of(part, options, seed)
         if sheet.cuts:
             wrapped.append(sheet)
         else:
             narrow.append(part)
-    rest = _together(graph, narrow)
+    rest = _united(graph, narrow)
     return (*wrapped, GraphSheet(draw(rest, options, seed))) if rest.vertices else tuple(wrapped)
 
 
-def _part(graph: Graph, names: set[str], edges: Sequence[Edge]) -> Graph:
+def _subgraph(graph: Graph, names: set[str], edges: Sequence[Edge]) -> Graph:
     vertices = tuple(vertex for vertex in graph.vertices if vertex.name in names)
     return Graph(name=graph.name, vertices=vertices, edges=tuple(edges))
 
 
-def _together(graph: Graph, subgraphs: Sequence[Graph]) -> Graph:
+def _united(graph: Graph, subgraphs: Sequence[Graph]) -> Graph:
     vertices = tuple(vertex for part in subgraphs for vertex in part.vertices)
     edges = tuple(edge for part in subgraphs for edge in part.edges)
     return Graph(name=graph.name, vertices=vertices, edges=edges)
 
 
-def _sheet(graph: Graph, options: PictureOptions, seed: Mapping[str, float] | None) -> GraphSheet:
+def _sheet_of(
+    graph: Graph, options: PictureOptions, seed: Mapping[str, float] | None
+) -> GraphSheet:
     drawing = draw(graph, options, seed)
     if drawing.layout.width <= options.width:
         return GraphSheet(drawing)
@@ -79,9 +81,9 @@ def _sheet(graph: Graph, options: PictureOptions, seed: Mapping[str, float] | No
     for level in levels:
         free = replace(options, width=0, height=0, orient=Orient.LR, level=level, columns=21)
         wide = draw(graph, free, seed)
-        where = cuts(wide.picture, options.width)
-        if where:
-            return GraphSheet(wide, tuple(where))
+        cut_list = cuts(wide.picture, options.width)
+        if cut_list:
+            return GraphSheet(wide, tuple(cut_list))
     return GraphSheet(drawing)
 
 
@@ -99,14 +101,14 @@ def squeeze(rows: Sequence[str]) -> list[str]:
     return [
         row
         for number, row in enumerate(rows)
-        if not number or row != rows[number - 1] or set(row) - _DOWN
+        if not number or row != rows[number - 1] or set(row) - _VERTICAL
     ]
 
 
 def cuts(picture: Picture, width: int) -> list[Cut] | None:
     """Return the cuts that limit a picture to a number of columns, or None if it cannot be cut."""
     layout = picture.layout
-    free = _free(picture)
+    free = _cuttable_columns(picture)
     chosen: list[Cut] = []
     start = 0
     while layout.width - start + (ROOM if chosen else 0) > width:
@@ -119,7 +121,7 @@ def cuts(picture: Picture, width: int) -> list[Cut] | None:
     return chosen
 
 
-def _free(picture: Picture) -> list[bool]:
+def _cuttable_columns(picture: Picture) -> list[bool]:
     """Return for each column whether it and the one before it contain only horizontal lines."""
     layout = picture.layout
     free = [True] * (layout.width + 1)
@@ -134,65 +136,64 @@ def _free(picture: Picture) -> list[bool]:
         take(slot.x, slot.x + slot.width - 1)
     for wire in layout.wires.values():
         take(wire.points[-1].x, wire.points[-1].x)
-        for one, two in runs(wire):
-            if one.x == two.x:
-                take(one.x, one.x)
+        for start, end in runs(wire):
+            if start.x == end.x:
+                take(start.x, start.x)
     return free
 
 
 def _crossing_rows(layout: Layout, x: int) -> tuple[int, ...]:
     rows = {
-        one.y
+        start.y
         for wire in layout.wires.values()
-        for one, two in runs(wire)
-        if one.y == two.y and one.x <= x <= two.x
+        for start, end in runs(wire)
+        if start.y == end.y and start.x <= x <= end.x
     }
     return tuple(sorted(rows))
 
 
-def fold(rows: Sequence[str], where: Sequence[Cut]) -> list[str]:
+def fold(rows: Sequence[str], cut_list: Sequence[Cut]) -> list[str]:
     """Return the pieces of a cut picture one below the other, separated by an empty row."""
     folded: list[str] = []
-    for piece in pieces(rows, where):
+    for piece in pieces(rows, cut_list):
         folded += ["", *_trim(piece)]
     return folded[1:]
 
 
-def pieces(rows: Sequence[str], where: Sequence[Cut]) -> list[list[str]]:
+def pieces(rows: Sequence[str], cut_list: Sequence[Cut]) -> list[list[str]]:
     """Return the rows of each piece of a picture, with the letters of the lines that were cut."""
-    wide = max(map(len, rows), default=0)
-    even = [row.ljust(wide) for row in rows]
-    tags = [{}, *(_tags(cut, before) for cut, before in _number_cuts(where)), {}]
-    ends = [0, *(cut.x for cut in where), wide]
-    return [
-        [
-            _piece(
-                row, ends[number], ends[number + 1], (tags[number].get(y), tags[number + 1].get(y))
-            )
-            for y, row in enumerate(even)
+    width = max(map(len, rows), default=0)
+    padded = [row.ljust(width) for row in rows]
+    # The left and the right edge of the picture are borders without letters.
+    borders = [0, *(cut.x for cut in cut_list), width]
+    letters = [{}, *_letters_by_row(cut_list), {}]
+    all_pieces = []
+    for number in range(len(cut_list) + 1):
+        first, last = borders[number : number + 2]
+        entering, leaving = letters[number : number + 2]
+        piece = [
+            _part_of_row(row, first, last, (entering.get(y), leaving.get(y)))
+            for y, row in enumerate(padded)
         ]
-        for number in range(len(where) + 1)
-    ]
+        all_pieces.append(piece)
+    return all_pieces
 
 
-def _number_cuts(where: Sequence[Cut]) -> Iterator[tuple[Cut, int]]:
-    before = 0
-    for cut in where:
-        yield cut, before
-        before += len(cut.rows)
+def _letters_by_row(cut_list: Sequence[Cut]) -> Iterator[dict[int, str]]:
+    """Yield for each cut the letters of the lines that it crosses; none is used twice."""
+    used = 0
+    for cut in cut_list:
+        yield {y: _letter(number) for number, y in enumerate(cut.rows, used)}
+        used += len(cut.rows)
 
 
-def _tags(cut: Cut, before: int) -> dict[int, str]:
-    return {y: _name(before + number) for number, y in enumerate(cut.rows)}
-
-
-def _name(number: int) -> str:
+def _letter(number: int) -> str:
     """Return the letter of a line; after the last letter, one with a number."""
     lap, at = divmod(number, len(_LETTERS))
     return _LETTERS[at] + (str(lap) if lap else "")
 
 
-def _piece(row: str, first: int, last: int, tags: tuple[str | None, str | None]) -> str:
+def _part_of_row(row: str, first: int, last: int, tags: tuple[str | None, str | None]) -> str:
     """Return a part of a row with the letters at the ends of its cut line."""
     entering, leaving = tags
     before = entering.ljust(ROOM, row[first]) if entering else " " * (ROOM if first else 0)

@@ -45,26 +45,26 @@ def adaptors(variables: Mapping[str, str]) -> tuple[str, ...]:
 
     They are often set for all programs of a host. So the scheduler also runs if it cannot use them.
     """
-    place = variables.get(f"{_PREFIX}TRACES_ENDPOINT", "")
-    if not place and (base := variables.get(f"{_PREFIX}ENDPOINT", "")):
-        place = f"{base.rstrip('/')}/v1/traces"
+    endpoint = variables.get(f"{_PREFIX}TRACES_ENDPOINT", "")
+    if not endpoint and (base := variables.get(f"{_PREFIX}ENDPOINT", "")):
+        endpoint = f"{base.rstrip('/')}/v1/traces"
     is_off = variables.get("OTEL_SDK_DISABLED", "").lower() == "true"
-    if not place or is_off or variables.get("OTEL_TRACES_EXPORTER", "otlp") != "otlp":
+    if not endpoint or is_off or variables.get("OTEL_TRACES_EXPORTER", "otlp") != "otlp":
         return ()
-    if why := _obstacle(place, variables):
+    if why := _obstacle(endpoint, variables):
         log.warning("no traces are exported: %s%s", _PREFIX, why)
         return ()
-    return (f"otlp+{place}#task",)
+    return (f"otlp+{endpoint}#task",)
 
 
-def _obstacle(place: str, variables: Mapping[str, str]) -> str:
+def _obstacle(endpoint: str, variables: Mapping[str, str]) -> str:
     """Return the end of an unusable variable's name, with the reason; empty if there is none."""
-    if urlsplit(place).scheme not in ("http", "https"):
-        shown = place.rpartition("@")[2]  # without a password
+    if urlsplit(endpoint).scheme not in ("http", "https"):
+        shown = endpoint.rpartition("@")[2]  # without a password
         return f'ENDPOINT: "{shown}" is not a URL such as http://localhost:4318'
-    if _option("PROTOCOL", variables) == "grpc":
+    if _exporter_option("PROTOCOL", variables) == "grpc":
         return "PROTOCOL: use http/json and the HTTP port of the collector, usually 4318, not gRPC"
-    timeout = _option("TIMEOUT", variables)
+    timeout = _exporter_option("TIMEOUT", variables)
     if timeout and not (timeout.isdecimal() and int(timeout)):
         return f'TIMEOUT: "{timeout}" is not a number of milliseconds, such as 10000'
     return ""
@@ -79,7 +79,7 @@ def export(url: str, documents: Sequence[dict[str, Any]]) -> None:
     ended = [document for document in documents if document["action"] == "postrun"]
     spans = [(document, span) for document in ended if (span := span_of(document))]
     for start in range(0, len(spans), MOST_SPANS):
-        _post(url.removeprefix("otlp+"), spans[start : start + MOST_SPANS])
+        _post_spans(url.removeprefix("otlp+"), spans[start : start + MOST_SPANS])
 
 
 def span_of(document: Mapping[str, Any]) -> Span | None:
@@ -102,7 +102,7 @@ def span_of(document: Mapping[str, Any]) -> Span | None:
         "kind": _CONSUMER,
         "startTimeUnixNano": str(ended - round(document["duration"] * 1e9)),
         "endTimeUnixNano": str(ended),
-        "attributes": _attributes(
+        "attributes": _as_attributes(
             {
                 "flowctl.call": call,
                 "flowctl.run": run,
@@ -124,7 +124,7 @@ def _nanoseconds(text: str) -> int:
     return int(moment.replace(microsecond=0).timestamp()) * 10**9 + moment.microsecond * 1000
 
 
-def _attributes(values: Mapping[str, object]) -> list[dict[str, object]]:
+def _as_attributes(values: Mapping[str, object]) -> list[dict[str, object]]:
     return [
         {"key": key, "value": {"intValue" if isinstance(value, int) else "stringValue": str(value)}}
         for key, value in values.items()
@@ -132,7 +132,7 @@ def _attributes(values: Mapping[str, object]) -> list[dict[str, object]]:
     ]
 
 
-def _request(spans: Sequence[tuple[Mapping[str, Any], Span]]) -> dict[str, object]:
+def _request_body(spans: Sequence[tuple[Mapping[str, Any], Span]]) -> dict[str, object]:
     """Return the body of a request: each processor is a service."""
     groups: dict[tuple[str, str], list[Span]] = {}
     for document, span in spans:
@@ -140,19 +140,16 @@ def _request(spans: Sequence[tuple[Mapping[str, Any], Span]]) -> dict[str, objec
     common = dict(_pairs(environ.get("OTEL_RESOURCE_ATTRIBUTES", "")))
     if name := environ.get("OTEL_SERVICE_NAME"):
         common["service.name"] = name
-    return {
-        "resourceSpans": [
+    resources = []
+    for (network, processor), group in groups.items():
+        service = {"service.namespace": network, "service.name": processor} | common
+        resources.append(
             {
-                "resource": {
-                    "attributes": _attributes(
-                        {"service.namespace": network, "service.name": processor} | common
-                    )
-                },
+                "resource": {"attributes": _as_attributes(service)},
                 "scopeSpans": [{"scope": {"name": "flowctl"}, "spans": group}],
             }
-            for (network, processor), group in groups.items()
-        ]
-    }
+        )
+    return {"resourceSpans": resources}
 
 
 def _pairs(text: str) -> Iterator[tuple[str, str]]:
@@ -166,28 +163,29 @@ def _pairs(text: str) -> Iterator[tuple[str, str]]:
         yield unquote(key.strip()), unquote(value.strip())
 
 
-def _option(name: str, variables: Mapping[str, str] = environ) -> str:
+def _exporter_option(name: str, variables: Mapping[str, str] = environ) -> str:
+    """Return OTEL_EXPORTER_OTLP_TRACES_NAME, or else OTEL_EXPORTER_OTLP_NAME."""
     return variables.get(f"{_PREFIX}TRACES_{name}") or variables.get(f"{_PREFIX}{name}", "")
 
 
-def _post(place: str, spans: Sequence[tuple[Mapping[str, Any], Span]]) -> None:
+def _post_spans(endpoint: str, spans: Sequence[tuple[Mapping[str, Any], Span]]) -> None:
     import requests  # slow to import, and few clusters export traces
 
-    body = msgspec.json.encode(_request(spans))
-    headers = dict(_pairs(_option("HEADERS"))) | {"Content-Type": "application/json"}
-    if _option("COMPRESSION") == "gzip":
+    body = msgspec.json.encode(_request_body(spans))
+    headers = dict(_pairs(_exporter_option("HEADERS"))) | {"Content-Type": "application/json"}
+    if _exporter_option("COMPRESSION") == "gzip":
         body = gzip.compress(body, 1)
         headers["Content-Encoding"] = "gzip"
-    client = _option("CLIENT_CERTIFICATE"), _option("CLIENT_KEY")
+    client = _exporter_option("CLIENT_CERTIFICATE"), _exporter_option("CLIENT_KEY")
     session = requests.Session()
-    if authority := _option("CERTIFICATE"):
+    if authority := _exporter_option("CERTIFICATE"):
         tls.allow_in_session(session)
     try:
         answer = session.post(
-            place,
+            endpoint,
             data=body,
             headers=headers,
-            timeout=int(_option("TIMEOUT") or 10_000) / 1000,
+            timeout=int(_exporter_option("TIMEOUT") or 10_000) / 1000,
             verify=authority or True,
             cert=client if all(client) else None,
             allow_redirects=False,

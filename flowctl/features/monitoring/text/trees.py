@@ -43,23 +43,23 @@ COLUMNS = (
 )
 
 
-def _cells(node: TreeItem) -> tuple[str, ...]:
+def _cells_of(node: TreeItem) -> tuple[str, ...]:
     known = node.document
     return (
-        _text(node.label or node.name),
+        _printable_text(node.label or node.name),
         str(known.get("status") or NOTHING),
         node.concurrency or NOTHING,
         _format_known(known, "busy", lambda value: f"{value:.0f}%"),
         _format_known(known, "depth", count),
-        _format_known(known, "in", _rate),
-        _format_known(known, "out", _rate),
+        _format_known(known, "in", _rate_text),
+        _format_known(known, "out", _rate_text),
         _format_known(known, "memory", size),
         node.kind,
-        _text(one_line(node.note, 80)) if node.note else NOTHING,
+        _printable_text(one_line(node.note, 80)) if node.note else NOTHING,
     )
 
 
-def _text(text: str) -> str:
+def _printable_text(text: str) -> str:
     return text if text.isprintable() else printable(text)
 
 
@@ -69,7 +69,7 @@ def _format_known(known: Mapping[str, Any], key: str, show: Callable[[float], st
     return "?" if known[key] is None else show(known[key])
 
 
-def _rate(value: float) -> str:
+def _rate_text(value: float) -> str:
     return f"{count(round(value, 1))}/s" if value else "0"
 
 
@@ -100,21 +100,21 @@ def table(nodes: Iterable[TreeItem], levels: int = 0) -> Table:
         level = branch.depth + 1
         if levels and level > levels:
             continue
-        name, *rest = _cells(node)
+        name, *rest = _cells_of(node)
         rows.append((f"{branch.rails()}{name}", *rest))
-        items.append(_document(node, level))
-        names.append(f"{node.kind}/{_address(node)}")
+        items.append(_document_of(node, level))
+        names.append(f"{node.kind}/{_address_of_item(node)}")
     return Table("objects", COLUMNS, tuple(rows), tuple(items), tuple(names))
 
 
-def _document(node: TreeItem, level: int) -> Document:
+def _document_of(node: TreeItem, level: int) -> Document:
     identity = {"kind": node.kind, "name": node.name, "network": node.network, "level": level}
     note = {"note": node.note} if node.note else {}
     known = with_current("processor", node.document)
     return {**identity, **{key: builtin(value) for key, value in known.items()}, **note}
 
 
-def _address(node: TreeItem) -> str:
+def _address_of_item(node: TreeItem) -> str:
     scoped = node.network and node.kind in ("processor", "socket", "plug", "task")
     return address_of(node.network, node.name) if scoped else node.name
 
@@ -151,7 +151,7 @@ class Forest:
 
     def __post_init__(self) -> None:
         """Compute the rows once, in the thread that reads them."""
-        all_leaves = list(_all(self.leaves))
+        all_leaves = list(_flattened(self.leaves))
         rows = tuple(leaf.open for leaf in all_leaves)
         object.__setattr__(self, "board", Board("objects", COLUMNS, rows))
         object.__setattr__(self, "deepest", max((leaf.level for leaf in all_leaves), default=1))
@@ -164,39 +164,33 @@ class Forest:
 
 def forest(nodes: Iterable[TreeItem]) -> Forest:
     """Return trees as rows."""
-    return Forest(_leaves(nodes, "", 1))
+    return Forest(_leaves_of(nodes, "", 1))
 
 
-def _leaves(nodes: Iterable[TreeItem], path: str, level: int) -> tuple[Leaf, ...]:
+def _leaves_of(nodes: Iterable[TreeItem], path: str, level: int) -> tuple[Leaf, ...]:
     leaves = []
     for node in nodes:
         key = f"{path}{node.kind} {node.name}/"
         known = with_current("processor", node.document)
-        cells = _cells(node)
+        cells = _cells_of(node)
         document = {**known, "kind": node.kind, "name": node.name}
         tones = _tones(document)
         text = "\n".join((*cells, node.name))
         indent = "  " * (level - 1)
+        signs = ("▸ ", "▾ ") if node.children else ("  ", "  ")
+        labels = [f"{indent}{sign}{cells[0]}" for sign in signs]
         shut, opened = (
-            Row(
-                key,
-                node.name,
-                node.network,
-                (f"{indent}{sign}{cells[0]}", *cells[1:]),
-                tones,
-                document,
-                text,
-            )
-            for sign in (("▸ ", "▾ ") if node.children else ("  ", "  "))
+            Row(key, node.name, node.network, (label, *cells[1:]), tones, document, text)
+            for label in labels
         )
-        leaves.append(Leaf(shut, opened, _leaves(node.children, key, level + 1), level))
+        leaves.append(Leaf(shut, opened, _leaves_of(node.children, key, level + 1), level))
     return tuple(leaves)
 
 
-def _all(leaves: Iterable[Leaf]) -> Iterator[Leaf]:
+def _flattened(leaves: Iterable[Leaf]) -> Iterator[Leaf]:
     for leaf in leaves:
         yield leaf
-        yield from _all(leaf.leaves)
+        yield from _flattened(leaf.leaves)
 
 
 @dataclass(frozen=True)
