@@ -17,8 +17,9 @@ from kombu import Exchange, Queue
 from kombu.common import Broadcast
 
 from flowctl.portable.celery import support
+from flowctl.portable.celery.code_scan import scan_code
+from flowctl.portable.celery.description import django_queues
 from flowctl.portable.celery.differences import differences
-from flowctl.portable.celery.named_queues import named_queues
 
 MOVED = {"broker_transport": "flowctl.celery:Transport", "result_backend": "flowctl://"}
 OF_NEWER_RELEASES = """beat_enable_remote_control beat_remote_control_max_tick_age
@@ -45,7 +46,7 @@ def application(**settings: Any) -> Celery:
 
 
 def subjects(app: Celery, *tasks: Any) -> list[str]:
-    return [sentence.partition(": ")[0] for sentence in differences(app, tasks)]
+    return [sentence.partition(": ")[0] for sentence in differences(app, tasks, scan_code())]
 
 
 def test_every_setting_and_signal_of_celery_is_classified() -> None:
@@ -64,7 +65,7 @@ def test_defaults_and_what_works_are_not_listed() -> None:
 
 def test_settings_with_one_effect_share_a_sentence_without_their_values() -> None:
     app = application(broker_url="amqp://me:s3cret@host", broker_heartbeat=0, worker_invented=1)
-    assert differences(app, []) == [
+    assert differences(app, [], scan_code()) == [
         f"worker_invented: {support.UNKNOWN}",
         f"broker_heartbeat, broker_url: {support.SETTINGS['broker_*']}",
     ]
@@ -169,6 +170,10 @@ def test_schedulers_that_would_not_run_are_listed() -> None:
         ("kombu.Connection(url)", "connections of kombu"),
         ("app.connection_for_write(url, transport='amqp')", "connections of kombu"),
         ("redis.llen('mail')", "queue lengths in Redis"),
+        ("client().llen('mail')", "queue lengths in Redis"),
+        ("from celery.app.control import Inspect", "control and inspect"),
+        ("app.events.Receiver(connection)", "event receivers"),
+        ("if a:\n  @shared_task\n  def stop(r):\n    r.revoke()", "revoke or purge in tasks"),
     ],
 )
 def test_code_that_reaches_the_old_broker_is_listed(code: str, feature: str, tmp_path) -> None:
@@ -176,8 +181,14 @@ def test_code_that_reaches_the_old_broker_is_listed(code: str, feature: str, tmp
     assert subjects(application()) == [f"{feature} (jobs.py)"]
 
 
+def test_comments_and_texts_are_not_code(tmp_path) -> None:
+    code = "import celery\n# app.control.inspect()\nHINT = 'use redis.llen(name)'\n"
+    (tmp_path / "jobs.py").write_text(code)
+    assert subjects(application()) == []
+
+
 def test_django_that_is_imported_without_settings_is_ignored(monkeypatch) -> None:
     monkeypatch.delenv("DJANGO_SETTINGS_MODULE", raising=False)
     monkeypatch.setattr(django.conf, "settings", django.conf.LazySettings())
     assert subjects(application()) == []
-    assert list(named_queues()) == []
+    assert django_queues() == []

@@ -17,7 +17,8 @@ from importlib import import_module, metadata
 from importlib.util import find_spec
 from typing import Any, Iterator, NoReturn
 
-from flowctl.portable.applications.settings import STANDARD_LIBRARY, django_settings, setting_fields
+from flowctl.portable.applications.settings import STANDARD_LIBRARY, setting_fields
+from flowctl.portable.django_settings import django_settings
 from flowctl.portable.tasks.lasting_folder import FILES_VARIABLE
 
 _PORTABLE = os.path.dirname(os.path.dirname(__file__))

@@ -14,6 +14,8 @@ from pathlib import PurePath
 from types import MappingProxyType
 from typing import Any, Iterator
 
+from flowctl.portable.django_settings import django_settings
+
 _URL = re.compile(r"(?:file://|[\w+]*sqlite[\w+]*:///)(?!:memory:)([^?]+).*")
 _NAME_OF_PATH = re.compile(r"(?i:root|dir|directory|folder|filename)$|\.location$")
 """Names whose values are paths even if they are relative, and nothing exists there yet."""
@@ -50,15 +52,6 @@ def setting_fields(project: str) -> dict[str, Any]:
             portable = rest.replace(project, "").encode(errors="replace")
             values.add((f"{name}.rest", hashlib.sha256(portable).hexdigest()))
     return {"settings": list(values), "path_settings": paths}
-
-
-def django_settings() -> Any:
-    """Return Django's settings if the application has loaded them, or else None."""
-    settings = getattr(sys.modules.get("django.conf"), "settings", None)
-    # The truth value of the lazy object would load the settings, and fail if there are none.
-    if settings is None or not settings.configured:
-        return None
-    return settings
 
 
 def _settings(modules: dict[str, Any]) -> Iterator[tuple[str, Any]]:

@@ -2,17 +2,20 @@
 
 from __future__ import annotations
 
+import re
 from collections import defaultdict
 from typing import Any, Iterable
 
+from flowctl.portable.celery.code_scan import CodeScan, scan_code
 from flowctl.portable.celery.loading import load
-from flowctl.portable.celery.named_queues import named_queues
 from flowctl.portable.celery.names import OTHER_TASKS, name_of
 from flowctl.portable.celery.other_brokers import overriding_url
 from flowctl.portable.celery.pools import SHARING, pool_of
 from flowctl.portable.celery.support import Harmless
+from flowctl.portable.django_settings import django_settings
 
 _SECONDS = {"": 1, "s": 1, "m": 60, "h": 3600}
+_QUEUE_SETTING = re.compile(r".*CELERY.*_QUEUE(?:_NAME)?")
 _BROADCAST = "bcast."
 """The start of the names that kombu invents for broadcast queues, different ones in each process.
 """
@@ -37,7 +40,8 @@ def describe(target: str) -> dict[str, Any]:
         )
     routed = {task.name: _queue(app, task, warnings) for task in tasks}
     declared = [name for name in app.amqp.queues if not name.startswith(_BROADCAST)]
-    queues = [conf.task_default_queue, *routed.values(), *declared, *named_queues()]
+    code = scan_code()
+    queues = [conf.task_default_queue, *routed.values(), *declared, *django_queues(), *code.queues]
     processors: dict[str, Any] = {
         name_of(queue): {**_pool(conf), "sockets": {OTHER_TASKS: {"task": OTHER_TASKS}}}
         for queue in queues
@@ -53,7 +57,7 @@ def describe(target: str) -> dict[str, Any]:
         if name_of(task.name) not in {*shared, OTHER_TASKS}:
             processors[name_of(routed[task.name])]["sockets"][name_of(task.name)] = _socket(task)
     entries: list[dict[str, Any]] = []
-    warnings += _schedules_and_differences(app, tasks, processors, entries)
+    warnings += _schedules_and_differences(app, tasks, code, processors, entries)
     is_named = app.main and app.main != "__main__"
     derived_name = name_of(app.main if is_named else target.replace(":", ".").partition(".")[0])
     chosen = (conf.broker_transport_options or {}).get("network")
@@ -67,6 +71,13 @@ def describe(target: str) -> dict[str, Any]:
         "warnings": [text for text in warnings if not isinstance(text, Harmless)],
         "notes": [text for text in warnings if isinstance(text, Harmless)],
     }
+
+
+def django_queues() -> list[str]:
+    """Return the queues that Django's settings name, such as `MAIL_CELERY_QUEUE`."""
+    settings = django_settings()
+    values = (getattr(settings, name) for name in dir(settings) if _QUEUE_SETTING.fullmatch(name))
+    return [queue for queue in values if queue and isinstance(queue, str)]
 
 
 def _load(target: str) -> Any:
@@ -87,7 +98,11 @@ def _load(target: str) -> Any:
 
 
 def _schedules_and_differences(
-    app: Any, tasks: list[Any], processors: dict[str, Any], entries: list[dict[str, Any]]
+    app: Any,
+    tasks: list[Any],
+    code: CodeScan,
+    processors: dict[str, Any],
+    entries: list[dict[str, Any]],
 ) -> list[str]:
     """Add the entries of beat and their processors; return what works differently in flowctl."""
     # They import Celery, whose absence `load` has to report.
@@ -107,7 +122,11 @@ def _schedules_and_differences(
         entries.append({"name": entry.name, "processor": name_of(queue), "keys": keys})
 
     remarks = schedules.add_schedules(app, sockets_of, add_entry)
-    return [*differences.other_applications(app), *remarks, *differences.differences(app, tasks)]
+    return [
+        *differences.other_applications(app),
+        *remarks,
+        *differences.differences(app, tasks, code),
+    ]
 
 
 def _queue(app: Any, task: Any, warnings: list[str], entry: Any = None) -> str:

@@ -6,11 +6,8 @@ Only names are reported, never values: these may contain passwords.
 from __future__ import annotations
 
 import os
-import re
 import sys
 from collections.abc import Iterator, Sequence
-from contextlib import suppress
-from os.path import relpath
 from typing import Any
 
 from celery.app.defaults import DEFAULTS
@@ -20,49 +17,21 @@ from kombu.common import Broadcast
 
 from celery import Task, _state, signals
 from celery.beat import PersistentScheduler
-from flowctl.portable.applications.settings import django_settings
 from flowctl.portable.celery import beat, support
+from flowctl.portable.celery.code_scan import CodeScan
 from flowctl.portable.celery.handlers import has_handlers, is_foreign
-from flowctl.portable.celery.named_queues import python_files
 from flowctl.portable.celery.other_brokers import uses_flowctl
 from flowctl.portable.celery.publishing import REDIS_OPTIONS
 from flowctl.portable.celery.support import FEATURES, SAME, Harmless, effect_of
+from flowctl.portable.django_settings import django_settings
 
 _MOST_NAMES = 3
 _FAMILIES = ("beat_", "broker_", "result_", "task_", "worker_")
 _OPTIONS = ("network", *REDIS_OPTIONS)
 """The transport options that have an effect."""
-_BODY = (
-    rb"[^\n]*\n(?:[@) \t][^\n]*\n)*?(?:async )?def [^\n]*\n(?:(?:[) \t\r][^\n]*)?\n)*?[ \t][^\n]*"
-)
-"""From a decorator to a line of its function."""
-_IN_CODE = {
-    "revoke or purge in tasks": re.compile(
-        rb"\n@(?:\w+\.)*(?:shared_)?task\b" + _BODY + rb"(?:\.revoke|\bcontrol\.purge)\("
-    ),
-    "sends in worker signals": re.compile(
-        rb"\n@(?:\w+\.)*(?:worker|celeryd)_\w+\.connect\b"
-        + _BODY
-        + rb"\.(?:delay|apply_async|send_task)\("
-    ),
-    "control and inspect": re.compile(
-        rb"\bcontrol\.(?:inspect|broadcast|ping|purge|discard_all|rate_limit|time_limit|autoscale"
-        rb"|shutdown|heartbeat|pool_\w+|\w+_consumer|\w+_events|revoke_by_stamped_headers)\("
-        rb"|\bcelery\.app\.control import\b"
-    ),
-    "connections of kombu": re.compile(
-        rb"\bkombu\.(?:connection\.)?Connection\("
-        rb"|\bfrom kombu(?:\.connection)? import (?:\([^)]*|[^\n]*)\b(?:Broker)?Connection\b"
-        rb"|\.connection(?:_for_\w+)?\([^)]*\btransport="
-    ),
-    "queue lengths in Redis": re.compile(rb"\.llen\("),
-    "event receivers": re.compile(
-        rb"\bevents\.(?:Receiver|State)\(|\bEventReceiver\(|\bsend_event\("
-    ),
-}
 
 
-def differences(app: Any, tasks: Sequence[Any]) -> list[str]:
+def differences(app: Any, tasks: Sequence[Any], code: CodeScan) -> list[str]:
     """Return one sentence for each effect, with everything in the application that has it.
 
     `Harmless` ones are last.
@@ -77,7 +46,7 @@ def differences(app: Any, tasks: Sequence[Any]) -> list[str]:
         *_queues(app),
         *_connections(app),
         *_results(app),
-        *_code(),
+        *code.files_by_feature.items(),
     ):
         if names:
             names_by_effect.setdefault(FEATURES[feature], []).append(
@@ -212,17 +181,3 @@ def other_applications(app: Any) -> list[str]:
     names = {str(other.main) for other in others if not uses_flowctl(other)} - {"default"}
     feature = "another application"
     return [f"{feature} ({_first_names(sorted(names))}): {FEATURES[feature]}"] if names else []
-
-
-def _code() -> Iterator[tuple[str, list[str]]]:
-    """Yield what only the code of the project shows, with its files."""
-    files_by_feature: dict[str, list[str]] = {feature: [] for feature in _IN_CODE}
-    for file in python_files():
-        with suppress(OSError), open(file, "rb") as stream:
-            code = stream.read()
-            if b"celery" not in code.lower():
-                continue
-            for feature, pattern in _IN_CODE.items():
-                if pattern.search(code):
-                    files_by_feature[feature].append(relpath(file))
-    yield from files_by_feature.items()

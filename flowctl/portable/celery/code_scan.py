@@ -1,0 +1,161 @@
+"""Reads from the code of a project what its import cannot show.
+
+An import runs neither tasks nor views, and a worker does not even import most senders. So only
+the text has the queue in `apply_async(queue="urgent")`, or a call that needs another broker.
+"""
+
+from __future__ import annotations
+
+import ast
+import os
+import re
+import sys
+from contextlib import suppress
+from typing import Any, Iterator, NamedTuple
+
+from flowctl.portable.django_settings import django_settings
+
+_NOT_CODE = re.compile(r"\..*|tests?|test_.*|conftest\.py|node_modules|site-packages|__pycache__")
+_MAY_NAME_QUEUE = re.compile(rb"\bqueue\s*=")
+_SENDING = re.compile(r"apply_async\w*|send_task|signature|subtask|set|retry")
+
+
+class _Feature(NamedTuple):
+    """How code uses a feature of `support.FEATURES`."""
+
+    use: str
+    """A pattern for the texts of `_uses`."""
+    decorator: str = ""
+    """If given, only functions with a matching decorator count."""
+
+
+_FEATURES = {
+    "revoke or purge in tasks": _Feature(
+        r"(?:\.revoke|\bcontrol\.purge)\(", decorator=r"\b(?:shared_)?task$"
+    ),
+    "sends in worker signals": _Feature(
+        r"\.(?:delay|apply_async|send_task)\(", decorator=r"\b(?:worker|celeryd)_\w+\.connect$"
+    ),
+    "control and inspect": _Feature(
+        r"\bcontrol\.(?:inspect|broadcast|ping|purge|discard_all|rate_limit|time_limit|autoscale"
+        r"|shutdown|heartbeat|pool_\w+|\w+_consumer|\w+_events|revoke_by_stamped_headers)\("
+        r"|^from celery\.app\.control import "
+    ),
+    "connections of kombu": _Feature(
+        r"\bkombu\.(?:connection\.)?Connection\("
+        r"|^from kombu(?:\.connection)? import (?:Broker)?Connection$"
+        r"|\.connection(?:_for_\w+)?\(.*\btransport="
+    ),
+    "queue lengths in Redis": _Feature(r"\.llen\("),
+    "event receivers": _Feature(r"\bevents\.(?:Receiver|State)\(|\bEventReceiver\(|\bsend_event\("),
+}
+
+
+class CodeScan(NamedTuple):
+    """What the code of a project shows."""
+
+    queues: list[str]
+    """The queues that it names where it sends."""
+    files_by_feature: dict[str, list[str]]
+    """The files that use each feature that works differently in flowctl."""
+
+
+def scan_code() -> CodeScan:
+    """Read the code below the working directory, after the application has been imported."""
+    scan = CodeScan([], {feature: [] for feature in _FEATURES})
+    namespaces = (getattr(module, "__dict__", {}) for module in [*sys.modules.values()])
+    names_by_file = {names.get("__file__"): names for names in namespaces}
+    for file in _python_files():
+        with suppress(OSError, SyntaxError, ValueError, RecursionError):
+            _add_file(scan, file, names_by_file.get(file, {}))
+    return scan
+
+
+def _add_file(scan: CodeScan, file: str, imported_names: dict[str, Any]) -> None:
+    # `discovery` counts this as a read by the application. So a plan also names the ignored
+    # modules that only a running task imports.
+    with open(file, "rb") as stream:
+        code = stream.read()
+    uses_celery = b"celery" in code.lower()
+    if not (uses_celery or _MAY_NAME_QUEUE.search(code)):
+        return
+    module = ast.parse(code)
+    queues = _queues_in(module, {"settings": django_settings(), **imported_names})
+    scan.queues.extend(queue for queue in queues if queue and isinstance(queue, str))
+    if uses_celery:
+        for feature in _features_in(module):
+            scan.files_by_feature[feature].append(os.path.relpath(file))
+
+
+def _python_files() -> Iterator[str]:
+    """Yield the code below the working directory, without tests and environments."""
+    for folder, inner, files in os.walk(os.getcwd()):
+        is_environment = "pyvenv.cfg" in files or "conda-meta" in inner
+        inner[:] = sorted(n for n in inner if not (is_environment or _NOT_CODE.fullmatch(n)))
+        for name in sorted(files):
+            if name.endswith(".py") and not _NOT_CODE.fullmatch(name):
+                yield os.path.join(folder, name)
+
+
+def _queues_in(module: ast.Module, names: dict[str, Any]) -> Iterator[object]:
+    for statement in module.body:  # constants of a module that workers do not import
+        if isinstance(statement, ast.Assign) and isinstance(statement.targets[0], ast.Name):
+            names.setdefault(statement.targets[0].id, _value(statement.value, names))
+    for call in ast.walk(module):
+        if not isinstance(call, ast.Call):
+            continue
+        if not _SENDING.fullmatch(_dotted_name(call.func).rpartition(".")[2]):
+            continue
+        for queue in (keyword.value for keyword in call.keywords if keyword.arg == "queue"):
+            choices = [queue.body, queue.orelse] if isinstance(queue, ast.IfExp) else [queue]
+            yield from (_value(choice, names) for choice in choices)
+
+
+def _value(node: ast.expr, names: dict[str, Any]) -> object:
+    """Return the value of a literal or of a dotted name; None for anything else."""
+    if isinstance(node, ast.Attribute):
+        with suppress(Exception):  # a property or proxy of the application
+            return getattr(_value(node.value, names), node.attr)
+    if isinstance(node, ast.Name):
+        return names.get(node.id)
+    return node.value if isinstance(node, ast.Constant) else None
+
+
+def _features_in(module: ast.Module) -> Iterator[str]:
+    module_uses = list(_uses(module))
+    for name, feature in _FEATURES.items():
+        uses = _uses_in_functions(module, feature.decorator) if feature.decorator else module_uses
+        if any(map(re.compile(feature.use).search, uses)):
+            yield name
+
+
+def _uses_in_functions(module: ast.Module, decorator: str) -> Iterator[str]:
+    for node in ast.walk(module):
+        if not isinstance(node, (ast.FunctionDef, ast.AsyncFunctionDef)):
+            continue
+        applied = (
+            mark.func if isinstance(mark, ast.Call) else mark for mark in node.decorator_list
+        )
+        if any(re.search(decorator, _dotted_name(mark)) for mark in applied):
+            yield from _uses(node)
+
+
+def _uses(code: ast.AST) -> Iterator[str]:
+    """Yield the imported names, and the calls with the names of their keyword arguments.
+
+    >>> list(_uses(ast.parse("from kombu import Queue as Q; app.connection(url, ssl=True)")))
+    ['from kombu import Queue', 'app.connection(ssl=)']
+    """
+    for node in ast.walk(code):
+        if isinstance(node, ast.ImportFrom):
+            yield from (f"from {node.module} import {alias.name}" for alias in node.names)
+        elif isinstance(node, ast.Call):
+            keywords = ", ".join(f"{keyword.arg}=" for keyword in node.keywords)
+            yield f"{_dotted_name(node.func)}({keywords})"
+
+
+def _dotted_name(node: ast.expr) -> str:
+    """Return a name such as `app.control.ping`; of `client().llen` only `.llen`."""
+    if isinstance(node, ast.Attribute):
+        return f"{_dotted_name(node.value)}.{node.attr}"
+    return node.id if isinstance(node, ast.Name) else ""
