@@ -1,4 +1,7 @@
-"""Finds in the source of a function which tasks and approvals it makes steps of a composition."""
+"""Finds in the source of a function which tasks and approvals it makes steps of a composition.
+
+The composition itself exists only when the function runs, which a plan must not cause.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Find the packages that Python code imports, from its text."""
+"""Find the packages that Python code imports, from its text.
+
+A plan does not import the modules of a recipe: their packages may exist only on the hosts.
+"""
 
 from __future__ import annotations
 

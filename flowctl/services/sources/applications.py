@@ -21,14 +21,15 @@ from flowctl.recipe.dependencies.detect import optional_parts, read_dependencies
 from flowctl.recipe.load.applications import Application
 from flowctl.recipe.load.dump import recipe_values
 from flowctl.recipe.load.validate import from_values
-from flowctl.services.sources import env_files, installed_versions, shell_variables
+from flowctl.services.sources import env_files, installed_versions, shell_variables, variable_scan
 from flowctl.services.sources.application_hosts import Hosts
 from flowctl.services.sources.application_networks import NetworkChoice
 from flowctl.services.sources.copy_differences import CopyDifferences, source_line
-from flowctl.services.sources.probes import Description, Report, probe, report_of
+from flowctl.services.sources.loaded_dotenv import read_dotenv
+from flowctl.services.sources.probes import Description, HomeImport, Report, probe, report_of
 from flowctl.services.sources.project_files import file_statuses
-from flowctl.services.sources.trial_imports import HomeImport
-from flowctl.services.sources.upload_warnings import UploadWarnings
+from flowctl.services.sources.trial_imports import Trial, try_upload
+from flowctl.services.sources.upload_warnings import upload_warnings
 from flowctl.text import texts
 from flowctl.text.formatting import first_of, printable
 
@@ -86,7 +87,7 @@ class Discovery:
         copy = CopyDifferences(root, report, uploaded)
         is_in_place = self._choose(spec, report, copy, hosts) if hosts else not source.project
         keys = _in_place(spec, report, hosts) if is_in_place else self._for_copy(spec, report, copy)
-        looked_up = {*report.variables, *shell_variables.mentioned(str(root), uploaded)}
+        looked_up = {*report.variables, *variable_scan.mentioned_variables(str(root), uploaded)}
         if not (spec.env_file or self._is_private):
             self.unset |= looked_up - environ.keys()
         if is_in_place and hosts and hosts.is_like_shell:
@@ -96,8 +97,7 @@ class Discovery:
             passed = self._passed(spec, shell, looked_up)
         if not is_in_place:
             of_tasks = {name: environ[name] for name in passed} | given
-            home = _as_at_home(spec, HomeImport(report, environ), shell)
-            self.warnings += UploadWarnings(spec, home, copy, of_tasks).find()
+            self.warnings += _try_copy(spec, HomeImport(report, environ), copy, shell, of_tasks)
         if passed:
             keys.setdefault("env_file", []).append({"shell": passed, "secret": SHELL_SECRET})
         self.warnings += map(printable, report.description.warnings)
@@ -366,6 +366,20 @@ def _unlisted(source: Source, python: str) -> str:
 def _import_path(folders: Iterable[str]) -> dict[str, str]:
     path = os.pathsep.join(folders)
     return {"PYTHONPATH": path} if path else {}
+
+
+def _try_copy(
+    spec: ProcessorSpec,
+    first: HomeImport,
+    copy: CopyDifferences,
+    shell: list[str],
+    of_tasks: dict[str, str],
+) -> list[str]:
+    """Import an application again in a copy, and return the warnings about its upload."""
+    home = _as_at_home(spec, first, shell)
+    dotenv = read_dotenv(spec, copy)
+    trial = Trial() if copy.fatal() else try_upload(spec, home, dotenv, of_tasks)
+    return list(upload_warnings(spec.source, home, copy, dotenv, trial))
 
 
 def _as_at_home(spec: ProcessorSpec, first: HomeImport, shell: list[str]) -> HomeImport:

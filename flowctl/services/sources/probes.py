@@ -15,7 +15,7 @@ import tempfile
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 from msgspec import Struct
 
@@ -112,6 +112,14 @@ class Report(Struct, frozen=True, kw_only=True):
             if Path(file).is_relative_to(folder.resolve()) and "site-packages" not in file
         ]
         return printable("".join(places[-1:]))
+
+
+class HomeImport(NamedTuple):
+    """An import in the project."""
+
+    report: Report
+    environ: Mapping[str, str]
+    """The variables with which it began."""
 
 
 def probe(source: Source, environ: Mapping[str, str], interpreter: str = "") -> Report:

@@ -27,7 +27,7 @@ from flowctl.recipe.changes.diff import Changes
 from flowctl.recipe.load.tasks import module_files, text_of
 from flowctl.recipe.syntax.imports import foreign_packages
 from flowctl.services.control import Control
-from flowctl.services.sources import dotenv_readers
+from flowctl.services.sources import variable_scan
 from flowctl.text import texts
 from flowctl.text.formatting import first_of, printable
 
@@ -128,7 +128,7 @@ class ProjectCode:
         contents = {file: self.content(source.snapshot, file) for file in files}
         modules = {file: content for file, content in contents.items() if content}
         names = {os.path.basename(file.path) for file in env_files if file.path}  # noqa: PTH119
-        self._warn(list(dotenv_readers.warnings(modules, names)))
+        self._warn(list(variable_scan.dotenv_warnings(modules, names)))
         if missing := sorted(file for file, content in contents.items() if content is None):
             ignored = _outermost_missing(missing[0], self.entries(source.snapshot))
             warning = (

@@ -9,7 +9,6 @@ import json
 import os
 import re
 from collections.abc import Collection, Iterable, Mapping
-from contextlib import suppress
 from pathlib import Path
 
 from flowctl.model.networks.secret import MAX_SIZE
@@ -42,9 +41,6 @@ _OF_PROGRAMS = re.compile(
 """The variables of a session that change what programs do on this machine."""
 _OF_FRAMEWORKS = ("DJANGO_", "CELERY_", "FLASK_", "DYNACONF_", "PG")
 """Beginnings of names that are not looked up by their name, or not in Python."""
-_QUOTED = re.compile(rb"""["']([A-Za-z][A-Za-z0-9]*_(?=["'{])|[A-Z][A-Z0-9_]+(?=["'{]))""")
-_FIELD = re.compile(rb"^ +(\w+) *:", re.MULTILINE)
-_TEST = re.compile(r"/(?:tests?/|test_[^/]*$|conftest\.py)")
 _LIKELY = re.compile(r"URL|URI|DSN|HOST|KEY|SECRET|TOKEN|PASS|AWS_")
 
 
@@ -88,21 +84,6 @@ def fit_in_secret(names: Iterable[str], environ: Mapping[str, str]) -> bool:
     values = {name: environ[name] for name in names}
     is_text = all(text.encode(errors="replace").decode() == text for text in values.values())
     return is_text and len(json.dumps(values)) <= MAX_SIZE
-
-
-def mentioned(folder: str, files: Iterable[str]) -> set[str]:
-    """Return the names that Python files of a folder may look up.
-
-    A name that ends with `_` is a prefix.
-    """
-    names = set[bytes]()
-    for file in files:
-        if file.endswith(".py") and not _TEST.search(file.removeprefix(folder)):
-            with suppress(OSError):
-                code = Path(file).read_bytes()
-                names.update(_QUOTED.findall(code))
-                names.update(_FIELD.findall(code) if b"BaseSettings" in code else ())
-    return {name.decode().upper() for name in names}
 
 
 def used(names: Iterable[str], looked_up: Collection[str]) -> list[str]:

@@ -11,22 +11,17 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
+from flowctl.errors import FlowError
+from flowctl.model.networks.flow import ProcessorSpec
 from flowctl.model.networks.source import Source
-from flowctl.services.sources.probes import Report, report_of
+from flowctl.services.sources.loaded_dotenv import LoadedDotenv
+from flowctl.services.sources.probes import HomeImport, Report, report_of
 from flowctl.services.sources.project_files import copy_project
 
 _OF_HOSTS = re.compile(
     r"PATH|HOME|USER|LOGNAME|TMPDIR|LANG|LC_.*|LD_LIBRARY_PATH|PYTHON(?:HOME|USERBASE)"
 )
 """The variables that tasks get from their host, or that Python needs to start."""
-
-
-class HomeImport(NamedTuple):
-    """An import in the project."""
-
-    report: Report
-    environ: Mapping[str, str]
-    """The variables with which it began."""
 
 
 class Trial(NamedTuple):
@@ -40,7 +35,25 @@ class Trial(NamedTuple):
     """The settings whose paths move with the copy, with their places in the project."""
 
 
-def import_in_copy(
+def try_upload(
+    spec: ProcessorSpec, home: HomeImport, dotenv: LoadedDotenv, given: Mapping[str, str]
+) -> Trial:
+    """Import an application as its tasks would; they get `given` from the recipe and the shell."""
+    loaded = home.report.environ
+    # The secrets of the recipe are not known here; those of the application stand in for them.
+    secrets = {name: loaded[name] for name in spec.env if name in loaded}
+    environ = {**dotenv.new_variables, **secrets, **given}
+    variables = {name for values in dotenv.values.values() for name in values if name in loaded}
+    variables.discard("PYTHONPATH")  # the trial has its own
+    try:
+        return _import_in_copy(spec.source, home, environ, dotenv.env_files, variables)
+    except OSError as error:
+        return Trial(f"no temporary copy can be made ({error.strerror})")
+    except FlowError:  # the upload reports it
+        return Trial()
+
+
+def _import_in_copy(
     source: Source,
     home: HomeImport,
     environ: Mapping[str, str],

@@ -19,7 +19,7 @@ from flowctl.model.states import AgentStatus
 from flowctl.services.control import Control
 from flowctl.services.networks import applying, canaries, python_flows, renaming
 from flowctl.services.networks.recipes import Plan
-from flowctl.services.sources import application_hosts, applications, upload_warnings
+from flowctl.services.sources import application_hosts, applications
 from flowctl.services.sources.probes import Description, Report
 from flowctl.services.sources.trial_imports import Trial
 from tests import stores
@@ -47,7 +47,7 @@ def found(project: Path, monkeypatch: pytest.MonkeyPatch) -> dict[str, Any]:
     """The fields of the report that the import gives."""
     fields: dict[str, Any] = {"description": TASKS, "python": "3.11", "interpreter": sys.executable}
     monkeypatch.setattr(applications, "probe", lambda *_: Report(**fields))
-    monkeypatch.setattr(upload_warnings, "import_in_copy", lambda *_: Trial())
+    monkeypatch.setattr(applications, "try_upload", lambda *_: Trial())
     return fields
 
 

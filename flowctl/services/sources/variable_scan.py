@@ -1,19 +1,44 @@
-"""Finds the functions that open a file of variables, which tasks get only as variables. Pure."""
+"""Reads from the code of a project how its functions get their variables.
+
+An import shows only what modules read while they load. Tasks look up variables and open files when
+they run, and `BaseSettings` of pydantic copies all variables instead of looking up its fields.
+"""
 
 from __future__ import annotations
 
 import ast
 import posixpath
-from collections.abc import Collection, Iterator, Mapping
+import re
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from contextlib import suppress
+from pathlib import Path
 
 from flowctl.text.formatting import first_of, printable
 
+_QUOTED = re.compile(rb"""["']([A-Za-z][A-Za-z0-9]*_(?=["'{])|[A-Z][A-Z0-9_]+(?=["'{]))""")
+_FIELD = re.compile(rb"^ +(\w+) *:", re.MULTILINE)
+_TEST = re.compile(r"/(?:tests?/|test_[^/]*$|conftest\.py)")
 _READERS = frozenset(
     {"open", "read_text", "read_bytes", "dotenv_values", "get_key", "RepositoryEnv"}
 )
 
 
-def warnings(modules: Mapping[str, bytes], names: Collection[str]) -> Iterator[str]:
+def mentioned_variables(folder: str, files: Iterable[str]) -> set[str]:
+    """Return the names that Python files of a folder may look up.
+
+    A name that ends with `_` is a prefix.
+    """
+    names = set[bytes]()
+    for file in files:
+        if file.endswith(".py") and not _TEST.search(file.removeprefix(folder)):
+            with suppress(OSError):
+                code = Path(file).read_bytes()
+                names.update(_QUOTED.findall(code))
+                names.update(_FIELD.findall(code) if b"BaseSettings" in code else ())
+    return {name.decode().upper() for name in names}
+
+
+def dotenv_warnings(modules: Mapping[str, bytes], names: Collection[str]) -> Iterator[str]:
     """Yield a warning if functions in these modules (by path) open a file of these names."""
     places = [
         f"{printable(path)}:{line}"
