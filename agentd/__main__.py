@@ -39,7 +39,7 @@ from flowctl.lazy_modules import stop_deferring
 from flowctl.model.cluster.labels import check_labels
 from flowctl.model.synonyms import option
 from flowctl.process import log
-from flowctl.process.daemon_options import add_health_options, epilog
+from flowctl.process.daemon_options import add_health_options, add_version_option, epilog
 from flowctl.process.hardening import hide
 from flowctl.process.workers import agent_folder, agent_lock
 from flowctl.services.access import secret_keys
@@ -261,12 +261,7 @@ def command_line() -> argparse.ArgumentParser:
         "--drain-timeout", type=_duration, default=0.0, metavar="SECONDS",
         help="time for running calls to end after SIGTERM with --stop-workers [default: no limit]",
     )  # fmt: skip
-    parser.add_argument(
-        "--version",
-        action="version",
-        version=flowctl.__version__,
-        help="print the version and exit",
-    )
+    add_version_option(parser, flowctl.__version__)
     return parser
 
 

@@ -15,7 +15,12 @@ from flowctl.config import settings
 from flowctl.errors import FlowError, Misconfigured
 from flowctl.lazy_modules import stop_deferring
 from flowctl.process import log
-from flowctl.process.daemon_options import add_health_options, epilog, read_timeouts
+from flowctl.process.daemon_options import (
+    add_health_options,
+    add_version_option,
+    epilog,
+    read_timeouts,
+)
 from flowctl.process.hardening import hide
 from flowctl.services.control import open_control
 from schedulerd import features
@@ -78,12 +83,7 @@ def command_line() -> argparse.ArgumentParser:
         "--observe", action="store_true", help="log what would be done, but change no deployment"
     )
     add_health_options(parser, "/health")
-    parser.add_argument(
-        "--version",
-        action="version",
-        version=flowctl.__version__,
-        help="print the version and exit",
-    )
+    add_version_option(parser, flowctl.__version__)
     return parser
 
 

@@ -55,6 +55,16 @@ def add_health_options(parser: argparse.ArgumentParser, pages: str) -> None:
     )  # fmt: skip
 
 
+def add_version_option(parser: argparse.ArgumentParser, version: str) -> None:
+    """Add `--version`."""
+    parser.add_argument(
+        "--version",
+        action="version",
+        version=version,
+        help="print the version and exit",
+    )
+
+
 def epilog(group: type[object], signals: Mapping[str, str], examples: str) -> str:
     """Return the end of a help text: environment variables, signals and examples."""
     timeouts = {

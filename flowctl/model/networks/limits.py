@@ -79,7 +79,7 @@ class RateScope(StrEnum):
     WORKER = "worker"  # each worker separately
 
 
-_RATE_UNITS = {"s": 1.0, "m": 60.0, "h": 3600.0, "d": 86400.0}
+RATE_UNITS = {"s": 1.0, "m": 60.0, "h": 3600.0, "d": 86400.0}
 """The seconds of the intervals that have a short form, as in `10/m`."""
 
 
@@ -100,7 +100,7 @@ class Rate(Struct, frozen=True, kw_only=True):
         >>> Rate(calls=10, per=60).text, Rate(calls=5, per=7).text
         ('10/m', '5 calls in 7 s')
         """
-        for unit, seconds in _RATE_UNITS.items():
+        for unit, seconds in RATE_UNITS.items():
             if seconds == self.per:
                 return f"{self.calls:.15g}/{unit}"
         return f"{self.calls:g} calls in {self.per:g} s"

@@ -6,7 +6,7 @@ import base64
 import inspect
 import json
 from datetime import datetime
-from typing import Any, NamedTuple, NoReturn
+from typing import Any, NamedTuple
 
 from celery.utils.time import maybe_iso8601, maybe_make_aware
 from kombu import compression, serialization
@@ -14,6 +14,7 @@ from kombu.utils import json as tagged
 
 from flowctl.portable.celery.messages import CANVAS, CELERY, REST, pack_arguments, pack_headers
 from flowctl.portable.celery.names import priority_of, socket_of
+from flowctl.portable.formats import json_values
 from flowctl.portable.tasks.durations import to_delay
 
 JSON = "application/json"
@@ -141,11 +142,7 @@ def _input(
     return pack_arguments(args, kwargs, parameters, entry)
 
 
-def _refuse_constant(name: str) -> NoReturn:
-    raise ValueError(name)
-
-
-_decode = json.JSONDecoder(parse_constant=_refuse_constant).decode
+_decode = json.JSONDecoder(parse_constant=json_values.refuse_constant).decode
 
 
 def _strict_json(body: str | bytes) -> Any:
@@ -156,8 +153,7 @@ def _strict_json(body: str | bytes) -> Any:
     try:
         text = body if isinstance(body, str) else body.decode()
         value = _decode(text)
-        if "\\ud" in text:
-            json.dumps(value, ensure_ascii=False).encode()
+        json_values.refuse_half_characters(value, text)
     except ValueError:
         return None
     return None if '"$flowctl' in text else value

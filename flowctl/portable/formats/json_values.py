@@ -21,8 +21,15 @@ def _object(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
     return members
 
 
-def _refuse_constant(name: str) -> NoReturn:
+def refuse_constant(name: str) -> NoReturn:
+    """Raise ValueError for NaN and Infinity, as `parse_constant` of a decoder."""
     raise ValueError(f"{name} is not valid JSON")
+
+
+def refuse_half_characters(value: Any, text: str) -> None:
+    """Raise ValueError if the value of a JSON text has half a surrogate pair."""
+    if "\\ud" in text or "\\uD" in text:
+        json.dumps(value, ensure_ascii=False).encode()
 
 
 def _finite(text: str) -> float:
@@ -35,7 +42,7 @@ def _finite(text: str) -> float:
 def parser(fraction: Callable[[str], object]) -> Callable[[str], Any]:
     """Return a function like `parse` that reads numbers other than integers with `fraction`."""
     return json.JSONDecoder(
-        parse_float=fraction, parse_constant=_refuse_constant, object_pairs_hook=_object
+        parse_float=fraction, parse_constant=refuse_constant, object_pairs_hook=_object
     ).decode
 
 

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import re
 
+from flowctl.model.networks.limits import RATE_UNITS
 from flowctl.portable.tasks.durations import seconds_of
 from flowctl.regex import lazy_compile
 
@@ -16,7 +17,6 @@ LONGEST = 10 * 365 * 86400.0
 _SIZES = {"": 1, "K": 2**10, "M": 2**20, "G": 2**30, "T": 2**40}
 _SIZE = lazy_compile(r"(\d{1,18}(?:\.\d{1,6})?)\s?([KMGT]?)(?:i?B)?", re.IGNORECASE)
 _SHARE = lazy_compile(r"([0-9]{1,3}(?:\.[0-9]{1,2})?)\s?%")
-_PERIODS = {"s": 1.0, "m": 60.0, "h": 3600.0, "d": 86400.0}
 _RATE = lazy_compile(r"(\d{1,12}(?:\.\d{1,17})?)\s?/\s?([smhd])")
 
 
@@ -83,12 +83,12 @@ def parse_rate(text: str) -> tuple[float, float]:
     match = _RATE.fullmatch(text)
     if not match or float(match[1]) <= 0:
         raise ValueError("not a rate")
-    return float(match[1]), _PERIODS[match[2]]
+    return float(match[1]), RATE_UNITS[match[2]]
 
 
 def rate_text(calls: float, per: float) -> str:
     """Return the short form of a rate, or an empty text if it has none."""
-    for unit, seconds in _PERIODS.items():
+    for unit, seconds in RATE_UNITS.items():
         text = f"{number_text(calls)}/{unit}"
         if seconds == per and _RATE.fullmatch(text) and parse_rate(text) == (calls, per):
             return text

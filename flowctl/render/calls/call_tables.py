@@ -22,6 +22,7 @@ from flowctl.model.calls.tags import Tag, tags_text
 from flowctl.model.calls.values import JSON, Value
 from flowctl.model.states import ACTIVE, CallStatus
 from flowctl.model.summaries import CallRecords, RunRow
+from flowctl.portable.formats.json_values import refuse_half_characters
 from flowctl.portable.formats.references import full_size
 from flowctl.portable.formats.unset_marks import without_marks
 from flowctl.render.basics.message_bodies import with_descriptions
@@ -275,8 +276,7 @@ def _json_value(body: bytes) -> Any:
     if decoding.depth(body) > decoding.MAX_DEPTH:
         raise ValueError(decoding.TOO_DEEP)
     value = json.loads(without_marks(body))
-    if b"\\ud" in body.lower():
-        json.dumps(value, ensure_ascii=False).encode()  # raises for half a pair
+    refuse_half_characters(value, body.decode(errors="replace"))
     return value
 
 

@@ -216,18 +216,10 @@ class Shell:
             TimedOut: it did not end in time.
         """
         try:
-            done = subprocess.run(
-                [*self._program, self._command(words)],
-                input=content,
-                capture_output=True,
-                timeout=timeout,
-                check=False,
-            )
+            done = self._run_with_input(words, content, timeout)
         except subprocess.TimeoutExpired as error:
             raise TimedOut(f"no result after {timeout:g} s: {shlex.join(words)[:80]}") from error
         output, errors = (text.decode(errors="replace") for text in (done.stdout, done.stderr))
-        if done.returncode == _LOST:
-            raise _connection_error(errors)
         if done.returncode:
             message, remedy = reason(errors.splitlines(), output, done.returncode)
             raise Refused(message, remedy=remedy)
@@ -238,22 +230,25 @@ class Shell:
         aside = f"{path}.new"
         # The size tells a complete file from one that ended with the connection.
         script = 'umask 077; cat > "$1" && [ "$(wc -c < "$1")" -eq "$2" ] && mv -f -- "$1" "$3"'
-        command = self._command(["sh", "-c", script, "sh", aside, str(len(content)), path])
+        words = ["sh", "-c", script, "sh", aside, str(len(content)), path]
         try:
-            done = subprocess.run(
-                [*self._program, command],
-                input=content,
-                capture_output=True,
-                timeout=LONG,
-                check=False,
-            )
+            done = self._run_with_input(words, content, LONG)
         except subprocess.TimeoutExpired as error:
             raise TimedOut(f"{path} was not written within {LONG:g} s") from error
-        if done.returncode == _LOST:
-            raise _connection_error(done.stderr.decode(errors="replace"))
         if done.returncode:
             reason = done.stderr.decode(errors="replace").strip() or "incomplete"
             raise Refused(f"cannot write {path}: {reason}")
+
+    def _run_with_input(
+        self, words: Sequence[str], content: bytes, timeout: float
+    ) -> subprocess.CompletedProcess[bytes]:
+        command = [*self._program, self._command(words)]
+        done = subprocess.run(
+            command, input=content, capture_output=True, timeout=timeout, check=False
+        )
+        if done.returncode == _LOST:
+            raise _connection_error(done.stderr.decode(errors="replace"))
+        return done
 
 
 def _give_up(runner: Any, interrupt: KeyboardInterrupt) -> NoReturn:

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 
+from msgspec import structs
+
 from flowctl.features.monitoring.rules.live import PlugLive
 from flowctl.features.monitoring.services import flow_graphs
 from flowctl.model.cluster.findings import Finding
@@ -69,38 +71,14 @@ def _live(numbers: Measured) -> Mapping[str, PlugLive]:
 
 
 def _level(row: QueueRow, live: PlugLive | None) -> QueueRates:
-    moving = live is not None and bool(live.in_rate or live.out_rate or live.depth)
-    if live is None or not moving:
-        return QueueRates(
-            row.name,
-            row.network,
-            row.role,
-            row.owner,
-            row.ready,
-            row.unacked,
-            row.consumers,
-            reason=row.reason,
-            target=row.target,
-            delayed=row.delayed,
-            held_calls=row.held_calls,
-            is_paused=row.is_paused,
-        )
-    return QueueRates(
-        row.name,
-        row.network,
-        row.role,
-        row.owner,
-        row.ready,
-        row.unacked,
-        row.consumers,
+    idle = QueueRates(**structs.asdict(row))
+    if live is None or not (live.in_rate or live.out_rate or live.depth):
+        return idle
+    return structs.replace(
+        idle,
         in_rate=live.in_rate,
         out_rate=live.out_rate,
         trend=str(live.trend if live.in_rate is not None and live.depth else Trend.STEADY),
         seconds=(live.fills_in or live.drains_in) if live.depth else None,
         limit=live.limit,
-        reason=row.reason,
-        target=row.target,
-        delayed=row.delayed,
-        held_calls=row.held_calls,
-        is_paused=row.is_paused,
     )
