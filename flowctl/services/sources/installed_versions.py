@@ -56,8 +56,8 @@ def _describe_differences(dependencies: Dependencies, installed: Mapping[str, st
     for name in sorted(allowed.keys() & installed.keys()):
         choices = allowed[name]
         if not any(choice.contains(installed[name], prereleases=True) for choice in choices):
-            wanted = " or ".join(str(choice).removeprefix("==") for choice in choices)
-            texts.append(f"{name} {wanted} (here {installed[name]})")
+            required = " or ".join(str(choice).removeprefix("==") for choice in choices)
+            texts.append(f"{name} {required} (here {installed[name]})")
     return texts
 
 
