@@ -129,7 +129,7 @@ class _SocketRun:
         self._old = start(False, False) if sample.runs_applied else None
         self._differing: deque[_Differing] = deque()
         self._group: Sequence[ComparedCall] = ()
-        self._timeouts = self._stored = self._waiting_bytes = 0
+        self._timeouts = self._stored_bytes = self._waiting_bytes = 0
         self._due = 0.0
         """When the calls of `_group` may run again."""
         self._slowest = 0.0
@@ -140,77 +140,81 @@ class _SocketRun:
         end = self._clock.monotonic() + seconds
         stopped = ""
         try:
-            for number, calls in enumerate(self._groups()):
-                if stopped := self._limit(end, seconds):
+            for number, calls in enumerate(self._batches()):
+                if stopped := self._reached_limit(end, seconds):
                     break
-                self._compare(calls, is_new_first=bool(number % 2))
-                self._repeat(_MOST_WAITING)
-            self._repeat(0)
+                self._compare_batch(calls, is_new_first=bool(number % 2))
+                self._repeat_differing(_MOST_WAITING)
+            self._repeat_differing(0)
         except FlowError as error:
             stopped = shortened(error.message, _DETAIL)
         for differing in self._differing:  # without a second run
             self._write_changes(differing, None)
         return stopped
 
-    def _limit(self, end: float, seconds: float) -> str:
+    def _reached_limit(self, end: float, seconds: float) -> str:
         """Return which limit was reached, or an empty text."""
         if self._timeouts >= _MOST_TIMEOUTS:
             return "too many other calls timed out"
-        if self._stored > MAX_BYTES:
+        if self._stored_bytes > MAX_BYTES:
             return f"stopped after {MAX_BYTES >> 30} GiB of large results"
         if self._clock.monotonic() > end:
             return f"the time limit of {duration(seconds)} is over"
         return ""
 
-    def _groups(self) -> Iterator[list[ComparedCall]]:
+    def _batches(self) -> Iterator[list[ComparedCall]]:
+        """Yield the sampled calls in batches of the socket's size, or one at a time."""
         batch = self._new.sockets[self._sample.socket].spec.batch
         with Path(self._sample.file).open("rb") as lines:
             while group := list(islice(lines, batch.size if batch else 1)):
                 yield [decoding.decode(line, ComparedCall) for line in group]
 
-    def _call(self, version: SingleCalls, calls: Sequence[ComparedCall]) -> list[CallEnd]:
+    def _run_calls(self, version: SingleCalls, calls: Sequence[ComparedCall]) -> list[CallEnd]:
         usual = sum(max(call.duration, self._slowest) for call in calls)
         messages = [call.message for call in calls]
         outcomes = version.call(self._sample.socket, messages, max(_LEAST_LIMIT, _SLOWER * usual))
-        self._stored += sum(output_size(outcome) for outcome in outcomes if ids_of(outcome))
+        self._stored_bytes += sum(output_size(outcome) for outcome in outcomes if ids_of(outcome))
         return outcomes
 
-    def _compare(self, calls: Sequence[ComparedCall], *, is_new_first: bool) -> None:
+    def _compare_batch(self, calls: Sequence[ComparedCall], *, is_new_first: bool) -> None:
         self._group = calls
-        new_outcomes = self._call(self._new, calls) if is_new_first else []
-        old_outcomes = self._call(self._old, calls) if self._old else []
+        new_outcomes = self._run_calls(self._new, calls) if is_new_first else []
+        old_outcomes = self._run_calls(self._old, calls) if self._old else []
         self._slowest = max(
             [self._slowest, *(old.duration for old in old_outcomes if not old.failure)]
         )
-        new_outcomes = new_outcomes or self._call(self._new, calls)
+        new_outcomes = new_outcomes or self._run_calls(self._new, calls)
         self._due = self._clock.monotonic() + _CLOCK_TICK
         for number, (call, new) in enumerate(zip(calls, new_outcomes, strict=True)):
-            self._judge(call, old_outcomes[number] if old_outcomes else None, new)
+            self._judge_call(call, old_outcomes[number] if old_outcomes else None, new)
 
-    def _judge(self, call: ComparedCall, old: CallEnd | None, new: CallEnd) -> None:
+    def _judge_call(self, call: ComparedCall, old: CallEnd | None, new: CallEnd) -> None:
+        """Write the finding about one call; `old` is None if the applied code did not run."""
         passed = old if old and not old.failure else None
         finding = CallFinding(
             socket=self._sample.socket,
             call=call.message.id,
-            input=shortened(self._hide(without_marks(call.message.body).decode(errors="replace"))),
+            input=shortened(
+                self._hide_secrets(without_marks(call.message.body).decode(errors="replace"))
+            ),
             effect=Effect.SAME,
             is_beside=passed is not None,
         )
         if call.has_failed and not passed:
             if old and old.failure and new.failure and old.failure.type != new.failure.type:
                 reason = shortened(new.failure.type)
-                detail = self._describe(new.failure)
+                detail = self._describe_failure(new.failure)
                 finding = replace(finding, reason=reason, detail=detail)
             self._write(
                 replace(finding, effect=Effect.STILL_FAILING if new.failure else Effect.FIXED)
             )
         elif new.failure and old and old.failure:
-            detail = self._describe(old.failure)
+            detail = self._describe_failure(old.failure)
             self._write(_untried(finding, "the applied code fails here, too", detail))
         elif new.failure:
             self._timeouts += new.failure.type == "timeout"
             reason = shortened(new.failure.type)
-            detail = self._describe(new.failure)
+            detail = self._describe_failure(new.failure)
             self._write(replace(finding, effect=Effect.FAILING, reason=reason, detail=detail))
         else:
             finding = replace(finding, seconds=((passed or call).duration, new.duration))
@@ -242,7 +246,7 @@ class _SocketRun:
         else:
             self._write(finding)
 
-    def _repeat(self, most: int) -> None:
+    def _repeat_differing(self, most: int) -> None:
         """Run the differing calls again, until the waiting outputs have at most `most` bytes."""
         for _ in poll(_CLOCK_TICK / 10):
             self._repeat_due()
@@ -250,12 +254,15 @@ class _SocketRun:
                 return
 
     def _repeat_due(self) -> None:
+        """Run the differing calls again whose time has come, and write their findings."""
         again: dict[str, tuple[SingleCalls, CallEnd]] = {}
         while self._differing and self._differing[0].due <= self._clock.monotonic():
             differing = self._differing[0]
             version = self._start(not differing.finding.is_beside, True)
             if again.get(differing.finding.call, [None])[0] is not version:
-                outcomes = zip(differing.group, self._call(version, differing.group), strict=True)
+                outcomes = zip(
+                    differing.group, self._run_calls(version, differing.group), strict=True
+                )
                 again = {call.message.id: (version, outcome) for call, outcome in outcomes}
             outcome = again[differing.finding.call][1]
             self._write_changes(differing, None if outcome.failure else version.outputs(outcome))
@@ -264,14 +271,14 @@ class _SocketRun:
     def _write_changes(self, differing: _Differing, again: Outputs | None) -> None:
         first = differing.before if differing.finding.is_beside else differing.after
         noise = differences(first, {name: again[name] for name in first}) if again else iter(())
-        field_changes = changes(differing.before, differing.after, noise, self._hide)
+        field_changes = changes(differing.before, differing.after, noise, self._hide_secrets)
         self._write(replace(differing.finding, effect=Effect.DIFFERENT, changes=field_changes))
 
-    def _hide(self, text: str) -> str:
+    def _hide_secrets(self, text: str) -> str:
         text = self._new.mask.hide_whole(text)
         return self._old.mask.hide_whole(text) if self._old else text
 
-    def _describe(self, failure: Failure) -> str:
+    def _describe_failure(self, failure: Failure) -> str:
         """Return a failure in one line, with the place that raised it."""
         places = [row.strip() for row in failure.traceback.splitlines() if row[:8] == '  File "']
         place = (

@@ -35,9 +35,9 @@ class Danger(IntEnum):
     """How much is at stake, and so what the cockpit asks for."""
 
     NONE = 0  # nothing is changed
-    MILD = 1  # nothing: the opposite is as easy
-    MODERATE = 2  # `y`
-    SEVERE = 3  # the name of the object
+    MILD = 1  # no confirmation, because the opposite is as easy
+    MODERATE = 2  # the user confirms with `y`
+    SEVERE = 3  # the user types the name of the object
 
 
 @dataclass(frozen=True)
@@ -73,11 +73,11 @@ def find(verb: str, kind: str) -> Operation:
     )
 
 
-def _processor(desired: Desired) -> Run:
+def _set_processor_state(desired: Desired) -> Run:
     return lambda control, name, _: processors.request(control, name, desired)
 
 
-def _socket(desired: Desired) -> Run:
+def _set_socket_state(desired: Desired) -> Run:
     def run(control: Control, address: str, _argument: str) -> Socket:
         from flowctl.services.cluster import socket_pauses
         from flowctl.services.networks import sockets
@@ -94,7 +94,7 @@ def _replace_address(control: Control, address: str, _argument: str) -> str:
     return webhook_addresses.replace_address(control, sockets.find(control, address))
 
 
-def _network(verb: str) -> Run:
+def _act_on_network(verb: str) -> Run:
     def run(control: Control, name: str, _argument: str) -> Requested:
         from flowctl.services.networks import network_requests
 
@@ -105,7 +105,7 @@ def _network(verb: str) -> Run:
     return run
 
 
-def _rename(control: Control, address: str, name: str) -> str:
+def _rename_processor(control: Control, address: str, name: str) -> str:
     """Return the network of the processor."""
     from flowctl.services.networks import renaming
 
@@ -130,18 +130,18 @@ def _copy(kind: str) -> Run:
     return run
 
 
-def _agent(desired: Desired, *, move: bool = False) -> Run:
+def _set_agent_state(desired: Desired, *, move: bool = False) -> Run:
     return lambda control, name, _: fleet.request_agent(control, name, desired, move=move)
 
 
-def _purge(control: Control, name: str, _argument: str) -> int:
+def _purge_queue(control: Control, name: str, _argument: str) -> int:
     """Return the number of messages."""
     from flowctl.services.queues import queues
 
     return queues.purge(control, queues.find(control, name))
 
 
-def _requeue(control: Control, name: str, _argument: str) -> tuple[str, int]:
+def _retry_dead_letters(control: Control, name: str, _argument: str) -> tuple[str, int]:
     """Return the queue of the dead letters and their number."""
     from flowctl.services.queues import queues
 
@@ -149,7 +149,7 @@ def _requeue(control: Control, name: str, _argument: str) -> tuple[str, int]:
     return queue, sum(queues.retry(control, queue, []).values())
 
 
-def _move(control: Control, name: str, target: str) -> tuple[str, int]:
+def _move_messages(control: Control, name: str, target: str) -> tuple[str, int]:
     """Return the target queue and the number of messages."""
     from flowctl.services.queues import queues
 
@@ -157,13 +157,13 @@ def _move(control: Control, name: str, target: str) -> tuple[str, int]:
     return goal, queues.move(control, queues.find(control, name), goal, [])
 
 
-def _cancel(control: Control, name: str, _argument: str) -> CancelledCall:
+def _cancel_call(control: Control, name: str, _argument: str) -> CancelledCall:
     from flowctl.services.calls import cancellations
 
     return cancellations.cancel(control, name)
 
 
-def _restore(control: Control, name: str, _argument: str) -> Plan:
+def _restore_version(control: Control, name: str, _argument: str) -> Plan:
     """Return what was changed."""
     from flowctl.services.networks import versions
 
@@ -185,20 +185,25 @@ _QUEUED = frozenset({"queue", "plug", "socket"})
 
 OPERATIONS = (
     Operation(("scale",), _PROCESSOR, processors.scale),
-    Operation(("pause",), _PROCESSOR, _processor(Desired.PAUSED)),
-    Operation(("resume", "start"), _PROCESSOR, _processor(Desired.RUNNING)),
+    Operation(("pause",), _PROCESSOR, _set_processor_state(Desired.PAUSED)),
+    Operation(("resume", "start"), _PROCESSOR, _set_processor_state(Desired.RUNNING)),
     Operation(
         ("restart",),
         _PROCESSOR,
         lambda control, name, _: processors.restart(control, name),
         Danger.MODERATE,
     ),
-    Operation(("stop",), _PROCESSOR, _processor(Desired.STOPPED), Danger.MODERATE),
-    Operation(("rename",), _PROCESSOR, _rename, Danger.MODERATE, "rename processor"),
+    Operation(("stop",), _PROCESSOR, _set_processor_state(Desired.STOPPED), Danger.MODERATE),
+    Operation(("rename",), _PROCESSOR, _rename_processor, Danger.MODERATE, "rename processor"),
     Operation(("copy",), _PROCESSOR, _copy("processor"), command="copy processor"),
-    Operation(("pause",), frozenset({"socket"}), _socket(Desired.PAUSED), command="pause socket"),
     Operation(
-        ("resume",), frozenset({"socket"}), _socket(Desired.RUNNING), command="resume socket"
+        ("pause",), frozenset({"socket"}), _set_socket_state(Desired.PAUSED), command="pause socket"
+    ),
+    Operation(
+        ("resume",),
+        frozenset({"socket"}),
+        _set_socket_state(Desired.RUNNING),
+        command="resume socket",
     ),
     Operation(
         ("readdress",),
@@ -208,23 +213,27 @@ OPERATIONS = (
         "update socket --new-address",
         prompts=True,
     ),
-    Operation(("pause",), _NETWORK, _network("pause"), command="pause network"),
-    Operation(("resume",), _NETWORK, _network("resume"), command="resume network"),
-    Operation(("start",), _NETWORK, _network("start"), command="start network"),
-    Operation(("restart",), _NETWORK, _network("restart"), Danger.MODERATE, "restart network"),
-    Operation(("stop",), _NETWORK, _network("stop"), Danger.MODERATE, "stop network"),
+    Operation(("pause",), _NETWORK, _act_on_network("pause"), command="pause network"),
+    Operation(("resume",), _NETWORK, _act_on_network("resume"), command="resume network"),
+    Operation(("start",), _NETWORK, _act_on_network("start"), command="start network"),
+    Operation(
+        ("restart",), _NETWORK, _act_on_network("restart"), Danger.MODERATE, "restart network"
+    ),
+    Operation(("stop",), _NETWORK, _act_on_network("stop"), Danger.MODERATE, "stop network"),
     Operation(("rename",), _NETWORK, _rename_network, Danger.MODERATE, "rename network"),
     Operation(("copy",), _NETWORK, _copy("network"), Danger.MODERATE, "copy network"),
-    Operation(("drain", "pause"), _AGENT, _agent(Desired.PAUSED), command="agent drain"),
+    Operation(("drain", "pause"), _AGENT, _set_agent_state(Desired.PAUSED), command="agent drain"),
     Operation(
         ("evacuate",),
         _AGENT,
-        _agent(Desired.PAUSED, move=True),
+        _set_agent_state(Desired.PAUSED, move=True),
         Danger.MODERATE,
         "agent drain --move",
     ),
-    Operation(("resume", "start"), _AGENT, _agent(Desired.RUNNING), command="agent resume"),
-    Operation(("stop",), _AGENT, _agent(Desired.STOPPED), Danger.SEVERE, "agent stop"),
+    Operation(
+        ("resume", "start"), _AGENT, _set_agent_state(Desired.RUNNING), command="agent resume"
+    ),
+    Operation(("stop",), _AGENT, _set_agent_state(Desired.STOPPED), Danger.SEVERE, "agent stop"),
     Operation(
         ("kill",),
         frozenset({"worker"}),
@@ -233,20 +242,28 @@ OPERATIONS = (
         prompts=True,
         atomic=False,
     ),
-    Operation(("restore",), frozenset({"version"}), _restore, Danger.MODERATE, prompts=True),
-    Operation(("cancel",), frozenset({"call"}), _cancel, Danger.MODERATE, atomic=False),
     Operation(
-        ("purge",), _QUEUED, _purge, Danger.MODERATE, "queue purge", prompts=True, atomic=False
+        ("restore",), frozenset({"version"}), _restore_version, Danger.MODERATE, prompts=True
+    ),
+    Operation(("cancel",), frozenset({"call"}), _cancel_call, Danger.MODERATE, atomic=False),
+    Operation(
+        ("purge",),
+        _QUEUED,
+        _purge_queue,
+        Danger.MODERATE,
+        "queue purge",
+        prompts=True,
+        atomic=False,
     ),
     Operation(
         ("requeue",),
         frozenset({"queue", "socket"}),
-        _requeue,
+        _retry_dead_letters,
         Danger.MODERATE,
         "queue retry",
         atomic=False,
     ),
-    Operation(("move",), _QUEUED, _move, Danger.MODERATE, "queue move", atomic=False),
+    Operation(("move",), _QUEUED, _move_messages, Danger.MODERATE, "queue move", atomic=False),
     *(
         Operation(
             ("delete",), frozenset({kind}), _delete(kind), danger, f"delete {kind}", prompts=True

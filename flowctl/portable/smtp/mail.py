@@ -50,8 +50,9 @@ def compose(given: Mapping[str, Any], unique: str, *, is_automatic: bool = False
     Raises:
         ValueError: an address or the subject is invalid.
     """
-    people = {key: _addresses(key, given.get(key)) for key in KEYS[3:]}
-    recipients = list(dict.fromkeys(a for key in ("to", "cc", "bcc") for _, a in people[key]))
+    people = {key: _parse_addresses(key, given.get(key)) for key in KEYS[3:]}
+    receivers = people["to"] + people["cc"] + people["bcc"]
+    recipients = list(dict.fromkeys(address for _, address in receivers))
     if len(people["from"]) != 1:
         raise ValueError("from: expected one address")
     del people["bcc"]
@@ -61,18 +62,18 @@ def compose(given: Mapping[str, Any], unique: str, *, is_automatic: bool = False
         "Date": utils.formatdate(localtime=True),
         "Message-ID": f"<{digest}@{sender.rpartition('@')[2]}>",
         **{
-            key.replace("_", "-").title(): _mailboxes(addresses)
+            key.replace("_", "-").title(): _address_header(addresses)
             for key, addresses in people.items()
             if addresses
         },
-        "Subject": _subject(given.get("subject") or ""),
+        "Subject": _subject_header(given.get("subject") or ""),
         **({"Auto-Submitted": "auto-generated"} if is_automatic else {}),  # no replies (RFC 3834)
     }
     head = "".join(f"{name}: {value}\r\n" for name, value in headers.items())
-    return Mail(sender, recipients, head.encode() + _body(given))
+    return Mail(sender, recipients, head.encode() + _mime_body(given))
 
 
-def _addresses(key: str, value: Any) -> list[tuple[str, str]]:
+def _parse_addresses(key: str, value: Any) -> list[tuple[str, str]]:
     """Return names and addresses of a text with commas, or of a list of such texts."""
     if not value:
         return []
@@ -80,7 +81,9 @@ def _addresses(key: str, value: Any) -> list[tuple[str, str]]:
     people = []
     for text in texts:
         try:
-            header = policy.default.header_factory("To", _line(key, text).strip().rstrip(","))
+            header = policy.default.header_factory(
+                "To", _single_line(key, text).strip().rstrip(",")
+            )
             defects = [defect for defect in header.defects if not isinstance(defect, _HARMLESS)]
             parsed = (
                 header.addresses if not defects and all(a.domain for a in header.addresses) else ()
@@ -105,7 +108,7 @@ def _ascii_domain(address: str) -> str:
     return address
 
 
-def _line(key: str, text: str) -> str:
+def _single_line(key: str, text: str) -> str:
     lines = [line for line in text.splitlines() if line.strip()]
     if lines[1:]:
         raise ValueError(f"{key}: expected one line, got {text!r:.100}")
@@ -117,24 +120,24 @@ def _is_plain(text: str) -> bool:
     return bool(re.fullmatch(r"[ -~]{0,900}", text)) and "=?" not in text and text == text.strip()
 
 
-def _encoded(text: str) -> str:
+def _encoded_header(text: str) -> str:
     return Header(text, "utf-8", header_name="Reply-To").encode(linesep="\r\n")
 
 
-def _subject(text: str) -> str:
-    text = _line("subject", text)
-    return text if _is_plain(text) else _encoded(text)
+def _subject_header(text: str) -> str:
+    text = _single_line("subject", text)
+    return text if _is_plain(text) else _encoded_header(text)
 
 
-def _mailboxes(people: list[tuple[str, str]]) -> str:
+def _address_header(people: list[tuple[str, str]]) -> str:
     def mailbox(name: str, address: str) -> str:
-        shown = f'"{utils.quote(name)}"' if _is_plain(name) else _encoded(name)
+        shown = f'"{utils.quote(name)}"' if _is_plain(name) else _encoded_header(name)
         return f"{shown} <{address}>" if name else address
 
     return ",\r\n ".join(mailbox(*person) for person in people)
 
 
-def _body(given: Mapping[str, Any]) -> bytes:
+def _mime_body(given: Mapping[str, Any]) -> bytes:
     """Return the MIME headers and the content in short ASCII lines, which all servers accept."""
     mail = EmailMessage(policy.SMTP.clone(cte_type="7bit"))
     parts = [
@@ -164,15 +167,17 @@ def deliver(server: MailServer, mail: Mail, *, skip_refused: bool = False) -> Re
             skipped = _send_envelope(session, server.host, mail, skip_refused)
             _set_timeout(session, 600)  # RFC 5321, 4.5.3.2.6
             is_sending = True
-            _check({f"the e-mail to {', '.join(mail.recipients)}": session.data(mail.content)})
+            _raise_if_refused(
+                {f"the e-mail to {', '.join(mail.recipients)}": session.data(mail.content)}
+            )
             with suppress(OSError):  # it is delivered
                 _set_timeout(session, 2)
                 session.quit()
     except _Refused as error:
-        raise _refusal(error.args[0]) from None
+        raise _refusal_error(error.args[0]) from None
     except smtplib.SMTPResponseException as error:
         what = "the login" if isinstance(error, smtplib.SMTPAuthenticationError) else "the session"
-        raise _refusal({what: (error.smtp_code, error.smtp_error)}) from None
+        raise _refusal_error({what: (error.smtp_code, error.smtp_error)}) from None
     except ssl.SSLCertVerificationError as error:
         remedy = "SSL_CERT_FILE names a file of trusted authorities"
         raise ValueError(f"{place}: {error}; {remedy}") from None
@@ -207,7 +212,7 @@ def _log_in(session: smtplib.SMTP, server: MailServer) -> None:
     login = f"\0{server.user}\0{server.password}"
     if not login.isascii():  # `login` accepts only ASCII
         plain = base64.b64encode(login.encode()).decode()
-        _check({"the login": session.docmd("AUTH", f"PLAIN {plain}")})
+        _raise_if_refused({"the login": session.docmd("AUTH", f"PLAIN {plain}")})
     elif server.user:
         session.login(server.user, server.password)
 
@@ -217,7 +222,7 @@ def _send_envelope(session: smtplib.SMTP, host: str, mail: Mail, skip_refused: b
     is_ascii = mail.content.isascii() and "".join(addresses).isascii()
     if not (is_ascii or session.has_extn("smtputf8")):
         raise ValueError(f"{host} accepts only addresses in ASCII: {addresses}")
-    _check(
+    _raise_if_refused(
         {f"the sender {mail.sender}": session.mail(mail.sender, [] if is_ascii else ["SMTPUTF8"])}
     )
     replies = {}
@@ -227,7 +232,7 @@ def _send_envelope(session: smtplib.SMTP, host: str, mail: Mail, skip_refused: b
             raise _Refused({address: replies[address]})
     refused = {what: reply for what, reply in replies.items() if reply[0] // 100 != 2}
     if not skip_refused or len(refused) == len(replies):
-        _check(refused)
+        _raise_if_refused(refused)
     return refused
 
 
@@ -235,7 +240,7 @@ class _Refused(Exception):
     """Has the replies that are not positive, by what they refer to."""
 
 
-def _check(replies: Replies) -> None:
+def _raise_if_refused(replies: Replies) -> None:
     if refused := {what: reply for what, reply in replies.items() if reply[0] // 100 != 2}:
         raise _Refused(refused)
 
@@ -248,7 +253,7 @@ def describe(replies: Replies) -> list[str]:
     ]
 
 
-def _refusal(replies: Replies) -> Exception:
+def _refusal_error(replies: Replies) -> Exception:
     is_temporary = all(code // 100 == 4 for code, _ in replies.values())
     message = f"nothing was sent: the server refused {', '.join(describe(replies))}"
     return ConnectionError(message) if is_temporary else ValueError(message)

@@ -1,4 +1,8 @@
-"""Tables and sheets of networks, processors, sockets, tasks, plugs and queues."""
+"""Tables and sheets of networks, processors, sockets, tasks, plugs and queues.
+
+A *table* lists objects, with a `Field` for each column; `wide` ones appear only with `-o wide`. A
+*sheet* shows one object: its fields as properties, then tables of related objects, then long texts.
+"""
 
 from __future__ import annotations
 
@@ -44,10 +48,10 @@ from flowctl.render.basics.table import (
     to_document,
 )
 
-_short = short(48)
+_cut_text = short(48)
 
 
-def _seconds(value: Any, _now: datetime) -> str:
+def _duration_text(value: Any, _now: datetime) -> str:
     return duration(value) if value else NOTHING
 
 
@@ -108,7 +112,7 @@ def source_text(source: Source) -> str:
             return "command " + " ".join(source.command)
 
 
-def _source(processor: Processor) -> str:
+def _source_of_processor(processor: Processor) -> str:
     network = processor.spec.network
     return f"network {network}" if network else source_text(processor.spec.source)
 
@@ -131,10 +135,12 @@ PROCESSORS = (
         right=True,
         title="RUNNING",
     ),
-    Field("source", _source, _short),
+    Field("source", _source_of_processor, _cut_text),
     Field("type", lambda processor: processor.spec.type, wide=True),
     Field("gate", lambda processor: "closed" if processor.closed else "", wide=True),
-    Field("timeout", lambda processor: processor.spec.timeout, _seconds, wide=True, right=True),
+    Field(
+        "timeout", lambda processor: processor.spec.timeout, _duration_text, wide=True, right=True
+    ),
     Field("retries", lambda processor: processor.spec.retry.max, wide=True, right=True),
     Field("track", lambda processor: processor.spec.track, wide=True),
     Field("generation", wide=True, right=True),
@@ -146,7 +152,7 @@ PROCESSORS = (
         title="VERSION",
     ),
     Field("updated_at", show=age, wide=True, title="UPDATED"),
-    Field("error", show=_short),
+    Field("error", show=_cut_text),
 )
 processors = partial(with_rare, "processors", PROCESSORS)
 
@@ -298,7 +304,7 @@ def processor_sheet(
     )
 
 
-def _own_limits(spec: SocketSpec) -> tuple[tuple[str, str], ...]:
+def _socket_properties(spec: SocketSpec) -> tuple[tuple[str, str], ...]:
     timeout = ""
     if spec.timeout is not None:
         timeout = duration(spec.timeout) if spec.timeout else "none"
@@ -307,7 +313,7 @@ def _own_limits(spec: SocketSpec) -> tuple[tuple[str, str], ...]:
         "retries": str(spec.retry.max) if spec.retry else "",
         "rate": f"{spec.rate.calls:g} in {duration(spec.rate.per)}" if spec.rate else "",
         "priority": spec.priority,
-        **_partitions(spec),
+        **_partition_rules(spec),
         "batch": f"{spec.batch.size} within {duration(spec.batch.wait)}" if spec.batch else "",
         "stream": "yes" if spec.stream else "",
         "tags": ", ".join(f"{name} from {path}" for name, path in spec.tags.items()),
@@ -316,7 +322,7 @@ def _own_limits(spec: SocketSpec) -> tuple[tuple[str, str], ...]:
     return tuple((key, text) for key, text in limits.items() if text)
 
 
-def _partitions(spec: SocketSpec) -> dict[str, str]:
+def _partition_rules(spec: SocketSpec) -> dict[str, str]:
     rules: dict[str, list[object]] = {}
     if limit := spec.limit:
         rules["limit"] = [
@@ -377,11 +383,12 @@ def socket_sheet(
     texts = []
     if task := socket.task:
         tables.insert(0, ("Arguments", build("arguments", ARGUMENTS, task.arguments, now)))
-        texts.append(_code(task))
+        texts.append(_code_section(task))
     return Sheet(
         kind="socket",
         name=socket.name,
-        properties=properties(_fields_of(socket, inbound), socket, now) + _own_limits(socket.spec),
+        properties=properties(_fields_of(socket, inbound), socket, now)
+        + _socket_properties(socket.spec),
         document=builtin(socket)
         | ({"joins": list(joins.items)} if joins else {})
         | ({"queues": list(queues.items)} if queues else {}),
@@ -418,11 +425,11 @@ def task_sheet(task: Task, users: Sequence[Socket], now: datetime) -> Sheet:
             ("Arguments", build("arguments", ARGUMENTS, task.arguments, now)),
             ("Sockets", sockets(users, now)),
         ),
-        texts=(_code(task),) if task.code or task.source else (),
+        texts=(_code_section(task),) if task.code or task.source else (),
     )
 
 
-def _code(task: Task) -> tuple[str, str]:
+def _code_section(task: Task) -> tuple[str, str]:
     return ("Code, overridden", task.code) if task.code else ("Code", task.source)
 
 
@@ -431,7 +438,7 @@ def properties(
 ) -> tuple[tuple[str, str], ...]:
     """Return the fields of one object as pairs; those that hold nothing are left out."""
     shown = (
-        (field.key.removesuffix("_at").replace("_", " "), _property(field, thing, now))
+        (field.key.removesuffix("_at").replace("_", " "), _property_text(field, thing, now))
         for field in fields
     )
     return tuple((key, text) for key, text in shown if text not in ("", NOTHING))
@@ -450,7 +457,7 @@ def row_sheet(
     return Sheet(kind, name, properties(fields, thing, now), document, tables)
 
 
-def _property(field: Field, thing: object, now: datetime) -> str:
+def _property_text(field: Field, thing: object, now: datetime) -> str:
     if field.text:
         return field.text(thing)
     value = field.value(thing)
@@ -458,7 +465,7 @@ def _property(field: Field, thing: object, now: datetime) -> str:
         return f"{clock_time(value)} ({age(value, now)})"
     if isinstance(value, Lock):
         return value.sentence.removeprefix("locked ")
-    if field.show is _short:  # the other lines are in a separate section
+    if field.show is _cut_text:  # the other lines are in a separate section
         return plain(value).partition("\n")[0]
     return field.show(value, now)
 

@@ -95,24 +95,27 @@ In recipes, `sockets`, which contain the schedules, come last.
 
 def fields(spec: NetworkSpec, path: Path, settings: Sequence[Setting] = ()) -> tuple[Field, ...]:
     """Return the form of a part of a network after some settings; empty if it does not exist."""
-    document = _document(spec, settings)
+    document = _document_after(spec, settings)
     users = "" if path else ", ".join(sorted(set(users_of_code(document).values()) - {""}))
     section = part(document if path else with_shared_user(document), path)
     if section is None:
         return ()
     keys, values = section
     if isinstance(keys, MapOf):
-        return (*(_entry(keys, name, value) for name, value in values.items()), _new_entry(keys))
+        return (
+            *(_entry_field(keys, name, value) for name, value in values.items()),
+            _new_entry_field(keys),
+        )
     left_out = _excluded_keys(document, path) - values.keys()
     defaults = {key.name: key.default or ("required" if key.required else "") for key in keys.keys}
     if users:
         defaults["run_as"] = users
     return tuple(
         structs.replace(
-            _field(key.kind, key.name, values.get(key.name, UNSET)),
+            _field_of(key.kind, key.name, values.get(key.name, UNSET)),
             help=key.doc,
             default=defaults[key.name],
-            choices=_choices(spec, key),
+            choices=_choices_of(spec, key),
         )
         for key in sorted(keys.keys, key=lambda key: key.name not in _FIRST)
         if key.name not in left_out
@@ -129,7 +132,7 @@ def set_text(
         InvalidInput: a new entry has no value, or its name is in use.
         Refused: another user deleted the object.
     """
-    section = part(_document(spec, settings), path)
+    section = part(_document_after(spec, settings), path)
     if section is None:
         raise Refused(f"{'.'.join(path)} does not exist any more")
     keys, values = section
@@ -153,7 +156,7 @@ def with_settings(
     Raises:
         RecipeError: the network is invalid.
     """
-    values = from_form_document(_document(spec, settings))
+    values = from_form_document(_document_after(spec, settings))
     source = f"network {spec.name}"
     changed = from_values(values, source=source, folder=folder, auto_concurrency=auto_concurrency)
     paths = {setting.path for setting in settings}
@@ -180,7 +183,7 @@ def _with_concurrency(spec: ProcessorSpec, present: int) -> ProcessorSpec:
     return structs.replace(spec, concurrency=max(spec.concurrency, min(present, most)))
 
 
-def _document(spec: NetworkSpec, settings: Sequence[Setting]) -> Values:
+def _document_after(spec: NetworkSpec, settings: Sequence[Setting]) -> Values:
     document = to_form_document(spec)
     for setting in settings:
         document = replace_at(document, setting.path, setting.value)
@@ -238,12 +241,12 @@ def follow_path(path: Path, before: NetworkSpec, after: NetworkSpec) -> Path:
     return ("plugs", new, *path[2:])
 
 
-def _field(kind: Kind, name: str, value: Any) -> Field:
+def _field_of(kind: Kind, name: str, value: Any) -> Field:
     is_typed = not isinstance(kind, RecordKind | MapOf | Variants)
     has_keys = isinstance(kind, Forms) and isinstance(kind.long, RecordKind)
     return Field(
         name=name,
-        text="" if value is UNSET else _summary(kind, value),
+        text="" if value is UNSET else _value_summary(kind, value),
         expects=describe_kind(kind),
         is_typed=is_typed,
         is_text=isinstance(kind, Plain | Forms),
@@ -252,7 +255,7 @@ def _field(kind: Kind, name: str, value: Any) -> Field:
     )
 
 
-def _choices(spec: NetworkSpec, key: Key) -> tuple[str, ...]:
+def _choices_of(spec: NetworkSpec, key: Key) -> tuple[str, ...]:
     """Return the possible values of a key: words, or objects of the network."""
     if not isinstance(key.kind, Plain):
         return ()
@@ -269,25 +272,25 @@ def _choices(spec: NetworkSpec, key: Key) -> tuple[str, ...]:
     )
 
 
-def _summary(kind: Kind, value: Any) -> str:
+def _value_summary(kind: Kind, value: Any) -> str:
     """Return a value as text; of objects only the names."""
     has_objects = isinstance(kind, MapOf) and (kind.value is PLUG or _may_be_empty(kind.value))
     return ", ".join(value) if has_objects else format_value(kind, value)
 
 
-def _entry(keys: MapOf, name: str, value: Any) -> Field:
+def _entry_field(keys: MapOf, name: str, value: Any) -> Field:
     kind = keys.value.long if isinstance(keys.value, Forms) else keys.value
     help_text = kind.title.capitalize() + "." if isinstance(kind, RecordKind) else ""
-    return structs.replace(_field(keys.value, name, value), help=help_text, is_entry=True)
+    return structs.replace(_field_of(keys.value, name, value), help=help_text, is_entry=True)
 
 
-def _new_entry(keys: MapOf) -> Field:
+def _new_entry_field(keys: MapOf) -> Field:
     expects = f"NAME: VALUE. The value is {describe_kind(keys.value)}"
     if keys.value is PLUG:
         expects = PLUG.short.expects
     elif _may_be_empty(keys.value):
         expects = keys.key.expects
-    field = _field(keys.value, "+", UNSET)
+    field = _field_of(keys.value, "+", UNSET)
     return structs.replace(
         field, default="add", help="Add an entry.", expects=expects, is_typed=True, is_new=True
     )

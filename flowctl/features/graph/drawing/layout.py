@@ -1,5 +1,10 @@
 """The layout: positions of cards and lines, in cells of a terminal.
 
+`skeletons` does what is independent of sizes. It splits the graph into connected *parts*, puts the
+vertices of each into *layers* in the direction of reading, and orders each layer. The result is a
+*mesh*, in which an edge is a *chain* of *segments*, one for each gap between two layers. `lay_out`
+then gives the cards their cells, and routes the lines (*wires*) on *tracks* in the gaps.
+
 This module is the entry point. The engine (layering, order, place, edge_tracks) is our own, because
 engines for pixels do not guarantee that a cell belongs to one line only, except where two cross at
 a right angle; that labels have reserved space; and that the order of an earlier picture is kept.
@@ -110,16 +115,16 @@ def skeletons(graph: Graph, seed: Mapping[str, float] | None = None) -> list[Ord
 
 def parts(graph: Graph) -> list[tuple[list[str], list[Edge]]]:
     """Return the connected parts of a graph: the names of the vertices, and the edges."""
-    home = {vertex.name: vertex.name for vertex in graph.vertices}
+    parent = {vertex.name: vertex.name for vertex in graph.vertices}
 
     def find(name: str) -> str:
-        while home[name] != name:
-            home[name] = home[home[name]]
-            name = home[name]
+        while parent[name] != name:
+            parent[name] = parent[parent[name]]
+            name = parent[name]
         return name
 
     for edge in graph.edges:
-        home[find(edge.source)] = find(edge.target)
+        parent[find(edge.source)] = find(edge.target)
     by_root: dict[str, tuple[list[str], list[Edge]]] = {}
     for vertex in graph.vertices:
         by_root.setdefault(find(vertex.name), ([], []))[0].append(vertex.name)
@@ -161,7 +166,7 @@ def lay_out(parts: Sequence[OrderedPart], metrics: LayoutMetrics) -> Layout:
             y = height if is_cell and part is not cells[0] else height + 1
         boxes.update(part.boxes(x, y))
         wires.update(part.wires(x, y))
-        order.update(part.order(y if part.flat else x // 2))
+        order.update(part.order(y if part.is_horizontal else x // 2))
         width = max(width, x + part.width)
         height = max(height, y + part.height)
         x += part.width + (1 if is_cell else 3)
@@ -246,11 +251,11 @@ class _Part:
     def __init__(self, part: OrderedPart, metrics: LayoutMetrics) -> None:
         self.part = part
         self.metrics = metrics
-        self.flat = metrics.orient is Orient.LR
+        self.is_horizontal = metrics.orient is Orient.LR
         mesh = part.mesh
         self.cards = [metrics.cards[name] for name in part.names]
-        self.places = self._place()
-        self.depth = [self._depth(layer) for layer in mesh.layers]
+        self.places = self._place_along_layers()
+        self.depth = [self._layer_depth(layer) for layer in mesh.layers]
         self.start = [0]
         self.head: list[int] = []
         self.moves: list[list[tuple[int, int]]] = [[] for _ in mesh.upper]
@@ -258,35 +263,37 @@ class _Part:
             self._open_gap(number, [s for item in layer for s in mesh.below[item]])
         length = self.start[-1] + self.depth[-1]
         breadth = self._breadth()
-        self.width, self.height = (length, breadth) if self.flat else (breadth, length)
+        self.width, self.height = (length, breadth) if self.is_horizontal else (breadth, length)
 
-    def _place(self) -> Places:
+    def _place_along_layers(self) -> Places:
         mesh = self.part.mesh
         label = self.metrics.label
         extent = [1] * len(mesh.upper)
-        if self.flat:
+        if self.is_horizontal:
             sizes = [rows for _, rows in self.cards]
         else:
             sizes = [columns // 2 + 1 for columns, _ in self.cards]
             for chain in mesh.chains:
                 extent[chain[-1]] = (label + 4) // 2 if label else 1
-        gap = 0 if self.metrics.dense and not self.flat else 1
+        gap = 0 if self.metrics.dense and not self.is_horizontal else 1
         gap += self.metrics.apart
-        limit = 0 if self.flat else (self.metrics.width + 1) // 2
+        limit = 0 if self.is_horizontal else (self.metrics.width + 1) // 2
         return place_mesh(mesh, sizes, extent, gap, limit, centred=self.metrics.centred)
 
-    def _depth(self, layer: list[int]) -> int:
-        side = 0 if self.flat else 1
+    def _layer_depth(self, layer: list[int]) -> int:
+        """Return the size of a layer in the direction of reading: that of its largest card."""
+        side = 0 if self.is_horizontal else 1
         return max(self.cards[item][side] for item in layer if item < self.part.mesh.real)
 
     def _breadth(self) -> int:
+        """Return the size of the part across the direction of reading."""
         places = self.places
         mesh = self.part.mesh
         units = max(a + b for a, b in zip(places.start, places.size, strict=True))
         moved = [place for moves in self.moves for _, place in moves]
         units = max([units, *[place + 1 for place in moved]])
         wide = max((self._label_end(s[-1]) for s in mesh.chains), default=0)
-        return units if self.flat else max(2 * units - 1, wide)
+        return units if self.is_horizontal else max(2 * units - 1, wide)
 
     def _label_end(self, segment: int) -> int:
         return 2 * self.places.below(self.part.mesh, segment) + 2 + self.metrics.label
@@ -299,18 +306,18 @@ class _Part:
         moves, tracks = route(ends)
         for segment, segment_moves in zip(segments, moves, strict=True):
             self.moves[segment] = segment_moves
-        head = self._head(segments)
-        tail = self._tail(segments)
+        head = self._cells_before_tracks(segments)
+        tail = self._cells_after_tracks(segments)
         stretch = self.metrics.stretch
         head = head + stretch // 2
         tail = tail + stretch - stretch // 2
         self.head.append(head)
-        tracks = max(2 * tracks - 1, 0) if self.flat else tracks
+        tracks = max(2 * tracks - 1, 0) if self.is_horizontal else tracks
         self.start.append(self.start[number] + self.depth[number] + head + tracks + tail)
 
-    def _head(self, segments: list[int]) -> int:
+    def _cells_before_tracks(self, segments: list[int]) -> int:
         """Return the cells between a layer and the first track of the lines that leave it."""
-        if self.flat or not self.metrics.dense:
+        if self.is_horizontal or not self.metrics.dense:
             return 1
         # An arrow head alone looks like a plain line; other kinds need a cell that shows their
         # style.
@@ -323,9 +330,9 @@ class _Part:
         )
         return int(any(odd))
 
-    def _tail(self, segments: list[int]) -> int:
+    def _cells_after_tracks(self, segments: list[int]) -> int:
         """Return the cells between the last track and the next layer."""
-        if not self.flat:
+        if not self.is_horizontal:
             return 1
         mesh = self.part.mesh
         label = self.metrics.label
@@ -349,7 +356,7 @@ class _Part:
         main = self.start[layer]
         cross = self.places.start[item]
         size = self.places.size[item]
-        if self.flat:
+        if self.is_horizontal:
             return Box(x=x + main, y=y + cross, width=self.depth[layer], height=size)
         return Box(x=x + 2 * cross, y=y + main, width=2 * size - 1, height=self.cards[item][1])
 
@@ -366,7 +373,7 @@ class _Part:
         places = self.places
         chain = mesh.chains[index]
         layer = layer_of[mesh.upper[chain[0]]]
-        deep = self.depth[layer] if self.flat else self.cards[mesh.upper[chain[0]]][1]
+        deep = self.depth[layer] if self.is_horizontal else self.cards[mesh.upper[chain[0]]][1]
         cross = places.above(mesh, chain[0])
         way = [(self.start[layer] + deep, cross)]
         for segment in chain:
@@ -375,13 +382,15 @@ class _Part:
             layer = layer + 1
         end = self.start[layer] - 1
         way.append((end, cross))
-        points = [Point(x + a, y + b) if self.flat else Point(x + 2 * b, y + a) for a, b in way]
+        points = [
+            Point(x + a, y + b) if self.is_horizontal else Point(x + 2 * b, y + a) for a, b in way
+        ]
         last = points[-1]
         back = index in self.part.back
         label = Point(last.x - 1 - self.metrics.label - self.metrics.stretch // 2, last.y)
         return Wire(
             points=tuple(reversed(points) if back else points),
-            label=label if self.flat else Point(last.x + 2, last.y),
+            label=label if self.is_horizontal else Point(last.x + 2, last.y),
             back=back,
         )
 
@@ -389,7 +398,7 @@ class _Part:
         base = self.start[layer] + self.depth[layer] + self.head[layer]
         corners = []
         for track, place in self.moves[segment]:
-            main = base + (2 * track if self.flat else track)
+            main = base + (2 * track if self.is_horizontal else track)
             corners += [(main, cross), (main, place)]
             cross = place
         return corners
