@@ -141,9 +141,11 @@ class Discovery:
         """Return those of a Celery application; without a recipe, it names the network itself."""
         name = self.network.name if self._hosts_of else network
         spec = self._applied(name) if self._applied and source.celery else None
+        if not spec:
+            return []
         return [
             processor
-            for processor in (spec.processors if spec else ())
+            for processor in spec.processors
             if processor.source.celery == source.celery or processor.name in description.processors
         ]
 
