@@ -7,12 +7,15 @@ from random import Random
 
 from agentd.local.memory_broker import Queued
 from agentd.worker.commit.batches import Commit
+from flowctl.model.addresses import QueueName
 
 
 class DeliveryOrder:
     """Delivers by priority and then in the order of sending, and each message once."""
 
-    def next_queue(self, first: Mapping[str, Queued], _consumers: Mapping[str, str]) -> str:
+    def next_queue(
+        self, first: Mapping[QueueName, Queued], _consumers: Mapping[QueueName, str]
+    ) -> QueueName:
         """Return the queue to deliver from, given the next message and the processor of each."""
         return min(first, key=first.__getitem__)
 
@@ -38,7 +41,9 @@ class DrawnOrder(DeliveryOrder):
         self._interruptions = self._random.choice((0.1, 0.5, 0.9))
         self._speeds: dict[str, float] = {}
 
-    def next_queue(self, first: Mapping[str, Queued], consumers: Mapping[str, str]) -> str:
+    def next_queue(
+        self, first: Mapping[QueueName, Queued], consumers: Mapping[QueueName, str]
+    ) -> QueueName:
         """Draw among each processor's queues of the highest priority; some are always slow."""
         ranks: dict[str, int] = {}
         for queue, queued in first.items():

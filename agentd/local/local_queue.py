@@ -26,7 +26,7 @@ from agentd.worker.intake.cancellations import Cancellations
 from agentd.worker.intake.partition_demand import held_lengths, taken_calls
 from agentd.worker.intake.triage import Key, key_of, local_delivery
 from flowctl.clock import SystemClock
-from flowctl.model.addresses import DEAD, QueueName
+from flowctl.model.addresses import QueueName, is_dead
 from flowctl.model.calls.held_calls import HeldCall, HoldReason
 from flowctl.model.calls.joining import Arrival
 from flowctl.model.calls.messages import Outgoing
@@ -56,14 +56,14 @@ class LocalQueue:
         self._delivery = delivery or DeliveryOrder()
         self.scheduler = LocalScheduler(local)
         self._duplicates = Duplicates(self._control, _WORKER)
-        self._runners: dict[str, ProcessorRunner] = {}
-        self._consumers: dict[str, str] = {}
+        self._runners: dict[QueueName, ProcessorRunner] = {}
+        self._consumers: dict[QueueName, str] = {}
         """The ID of the processor of each queue."""
         self._admissions: dict[str, Admission] = {}
-        self._partitioned: dict[str, SocketSpec] = {}
+        self._partitioned: dict[QueueName, SocketSpec] = {}
         """The sockets that hold calls for their partitions, and are not paused."""
         self._held_due_in = inf
-        self._held_lengths: dict[str, int] = {}
+        self._held_lengths: dict[QueueName, int] = {}
         self._active: dict[Key, ActiveCall] = {}
         """The calls between their delivery and their commit."""
         self._ended: list[Commit] = []
@@ -141,7 +141,7 @@ class LocalQueue:
         # The time limit may have interrupted the last call.
         is_cut = self.next_due < inf or SystemClock.monotonic() >= self._end
         stopped = self._limit() if is_cut else ""
-        dead = self._broker.depth(name for name in self._broker.queues() if name.endswith(DEAD))
+        dead = self._broker.depth(name for name in self._broker.queues() if is_dead(name))
         return Ending(
             dead=sum(depth.ready for depth in dead.values()),
             waited=self._clock.skipped,
@@ -165,7 +165,7 @@ class LocalQueue:
     def _has_messages(self) -> bool:
         return not self.is_paused and bool(self._first_messages())
 
-    def _first_messages(self) -> dict[str, Queued]:
+    def _first_messages(self) -> dict[QueueName, Queued]:
         """Return the next message of each queue that a worker would consume now."""
         first = self._broker.first_messages(self._runners)
         if lengths := {name: most for name, most in self._held_lengths.items() if name in first}:
@@ -205,7 +205,7 @@ class LocalQueue:
         if not (first := self._first_messages()):
             return False
         queue = self._delivery.next_queue(first, self._consumers)
-        outgoing = Outgoing(queue=QueueName(queue), message=self._broker.take(queue))
+        outgoing = Outgoing(queue=queue, message=self._broker.take(queue))
         triaged = self._runners[queue].triage.sort([local_delivery(outgoing)], self._active)
         self._admit(queue, list(triaged.calls.values()))
         return True
@@ -228,7 +228,7 @@ class LocalQueue:
             self._admit(held.queue, calls)
         return True
 
-    def _admit(self, queue: str, calls: list[ActiveCall]) -> None:
+    def _admit(self, queue: QueueName, calls: list[ActiveCall]) -> None:
         admission = self._admissions[queue]
         self._active |= {key_of(call.message): call for call in calls}
         while calls or admission.waiting or admission.rate_limited or admission.reading.entries:

@@ -7,7 +7,6 @@ from math import inf
 
 from agentd.local.local_control import LocalControl
 from flowctl.errors import PublishFailed
-from flowctl.model.addresses import QueueName
 from flowctl.services.leader.flow_cache import CachedFlows, FlowCache
 from flowctl.services.queues import unrun_calls
 from flowctl.services.queues.timers import CancelledTimers, Dispatcher
@@ -48,7 +47,7 @@ class LocalScheduler:
         control = self._control
         model = self.declare_queues()
         for dead, letters in self._broker.expire().items():
-            unrun_calls.end_expired(control, QueueName(dead), [letters])
+            unrun_calls.end_expired(control, dead, [letters])
         self._cancelled.run(model.revision)
         decisions = 0.0 if self._decided.run() else self._decided.seconds_left()
         joins = self._end_overdue_values(model)

@@ -38,21 +38,21 @@ class MemoryBroker:
 
     def __init__(self, clock: SimulatedClock) -> None:
         self._clock = clock
-        self._specs: dict[str, QueueSpec] = {}
-        self._filled: dict[str, deque[Queued]] = {}
-        self._refused: dict[str, deque[Message]] = {}
+        self._specs: dict[QueueName, QueueSpec] = {}
+        self._filled: dict[QueueName, deque[Queued]] = {}
+        self._refused: dict[QueueName, deque[Message]] = {}
         """The outputs of workers that wait for room in a full queue."""
         self._numbers = count()
-        self.default_ranks: dict[str, int] = {}
+        self.default_ranks: dict[QueueName, int] = {}
         """The rank of the messages without a priority, by queue."""
 
     # Workers and the scheduler
 
-    def first_messages(self, queues: Mapping[str, object]) -> dict[str, Queued]:
+    def first_messages(self, queues: Mapping[QueueName, object]) -> dict[QueueName, Queued]:
         """Return the next message of each of these queues that has one."""
         return {name: queue[0] for name, queue in self._filled.items() if name in queues}
 
-    def take(self, queue: str) -> Message:
+    def take(self, queue: QueueName) -> Message:
         """Remove and return the next message of a queue."""
         message = self._filled[queue].popleft().message
         if not self._filled[queue]:
@@ -66,18 +66,18 @@ class MemoryBroker:
             self._refused.setdefault(outgoing.queue, deque()).append(outgoing.message)
             self._fill(outgoing.queue)
 
-    def _fill(self, queue: str) -> None:
+    def _fill(self, queue: QueueName) -> None:
         waiting = self._refused.get(queue)
         while waiting and self._has_room(queue):
             self._append(queue, waiting.popleft())
 
-    def _has_room(self, queue: str) -> bool:
+    def _has_room(self, queue: QueueName) -> bool:
         most = self._specs[queue].max_length if queue in self._specs else 0
         return not most or len(self._filled.get(queue, ())) < most
 
-    def expire(self) -> dict[str, list[Message]]:
+    def expire(self) -> dict[QueueName, list[Message]]:
         """Turn messages whose `ttl` is over into dead letters; return these by their new queue."""
-        letters: dict[str, list[Message]] = {}
+        letters: dict[QueueName, list[Message]] = {}
         for spec in self._expiring():
             late = [
                 queued
@@ -133,39 +133,37 @@ class MemoryBroker:
         """Return no reason."""
         return ""
 
-    def depth(self, queues: Iterable[str]) -> dict[str, Depth]:
+    def depth(self, queues: Iterable[QueueName]) -> dict[QueueName, Depth]:
         """Return the depths of the queues that exist."""
         known = (name for name in queues if name in self._specs)
         return {name: Depth(ready=len(self._filled.get(name, ()))) for name in known}
 
-    def queues(self) -> list[str]:
+    def queues(self) -> list[QueueName]:
         """Return the names of all queues."""
         return sorted(self._specs)
 
-    def peek(self, queue: str, *, limit: int = 50, offset: int = 0) -> list[Message]:
+    def peek(self, queue: QueueName, *, limit: int = 50, offset: int = 0) -> list[Message]:
         """Return messages in the order of delivery."""
         return [queued.message for queued in islice(self._items(queue), offset, offset + limit)]
 
-    def browse(self, queue: str) -> Iterator[list[Message]]:
+    def browse(self, queue: QueueName) -> Iterator[list[Message]]:
         """Yield all messages of a queue."""
         if messages := [queued.message for queued in self._items(queue)]:
             yield messages
 
-    def locate(self, message_id: str, queues: Iterable[str]) -> QueuePosition | None:
+    def locate(self, message_id: str, queues: Iterable[QueueName]) -> QueuePosition | None:
         """Return where a message is."""
         for queue in queues:
             for ahead, queued in enumerate(self._filled.get(queue, ())):
                 if queued.message.id == message_id:
-                    return QueuePosition(
-                        queue=QueueName(queue), message=queued.message, ahead=ahead
-                    )
+                    return QueuePosition(queue=queue, message=queued.message, ahead=ahead)
         return None
 
-    def purge(self, queue: str) -> int:
+    def purge(self, queue: QueueName) -> int:
         """Remove all messages of a queue."""
         return len(self._extract(queue, {queued.number for queued in self._items(queue)}))
 
-    def remove(self, queue: str, message_id: str) -> bool:
+    def remove(self, queue: QueueName, message_id: str) -> bool:
         """Remove one message."""
         numbers = [
             queued.number for queued in self._items(queue) if queued.message.id == message_id
@@ -173,7 +171,12 @@ class MemoryBroker:
         return bool(self._extract(queue, set(numbers[:1])))
 
     def move(
-        self, source: str, target: str, *, ids: Sequence[str] | None = None, limit: int = 0
+        self,
+        source: QueueName,
+        target: QueueName,
+        *,
+        ids: Sequence[str] | None = None,
+        limit: int = 0,
     ) -> int:
         """Move messages; they arrive as repeats."""
         named = None if ids is None else set(ids)
@@ -183,9 +186,7 @@ class MemoryBroker:
         moved: set[int] = set()
         try:
             for queued in chosen[: limit or None]:
-                self.publish(
-                    [Outgoing(queue=QueueName(target), message=queued.message).as_repeat()]
-                )
+                self.publish([Outgoing(queue=target, message=queued.message).as_repeat()])
                 moved.add(queued.number)
         finally:
             self._extract(source, moved)
@@ -194,12 +195,12 @@ class MemoryBroker:
     def close(self) -> None:
         """Do nothing."""
 
-    def _items(self, queue: str) -> Sequence[Queued]:
+    def _items(self, queue: QueueName) -> Sequence[Queued]:
         if queue not in self._specs:
             raise NotFound("queue", queue)
         return self._filled.get(queue, ())
 
-    def _append(self, queue: str, message: Message) -> None:
+    def _append(self, queue: QueueName, message: Message) -> None:
         if queue not in self._specs:
             self._specs[queue] = QueueSpec(name=queue)
         rank = rank_of(message.priority)
@@ -213,7 +214,7 @@ class MemoryBroker:
         else:
             entries.append(queued)
 
-    def _extract(self, queue: str, numbers: set[int]) -> list[Queued]:
+    def _extract(self, queue: QueueName, numbers: set[int]) -> list[Queued]:
         """Remove and return messages by their numbers."""
         entries = self._filled.pop(queue, deque())
         if kept := deque(queued for queued in entries if queued.number not in numbers):

@@ -5,6 +5,7 @@ from __future__ import annotations
 from msgspec import Struct
 
 from agentd.machine.inputs import BuiltEnvironment, CanaryBuild, Key, Version
+from flowctl.model.addresses import QueueName
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.cluster.reports import WorkerBeat
 from flowctl.model.states import AgentStatus, DeploymentStatus
@@ -73,7 +74,7 @@ class WatchQueues(Struct, frozen=True):
     """Watch these queues of an idle deployment, and no others; answered by `MessageArrived`."""
 
     key: Key
-    queues: frozenset[str]
+    queues: frozenset[QueueName]
 
 
 class RecordIdle(Struct, frozen=True):

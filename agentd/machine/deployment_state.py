@@ -24,6 +24,7 @@ from agentd.machine.daemon_actions import (
 )
 from agentd.machine.exit_reasons import describe_exit, truncate
 from agentd.machine.inputs import BuiltEnvironment, CanaryBuild, Key, Version, WorkerReport
+from flowctl.model.addresses import QueueName
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.states import HALTED, DeploymentStatus, Desired
 from flowctl.system.backoff import Backoff
@@ -113,7 +114,7 @@ class DeploymentState:
     idle: str = ""
     """What its last worker served, if that ended for lack of calls: see `idle_deployments`."""
     recorded_idle: str = ""
-    watched: frozenset[str] = frozenset()
+    watched: frozenset[QueueName] = frozenset()
     waking_until: float = 0.0
     finished: bool = False
     reported: tuple[DeploymentStatus, str, int] | None = None

@@ -15,7 +15,7 @@ from agentd.execution.fork_requests import allows_spare
 from agentd.machine.daemon_actions import Command, RecordIdle, WatchQueues
 from agentd.machine.deployment_state import DeploymentState, reset_failures
 from agentd.machine.deployment_status import IDLE
-from flowctl.model.addresses import priority_queue
+from flowctl.model.addresses import QueueName, priority_queue
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.cluster.reports import WorkerBeat
 from flowctl.model.states import Desired, WorkerStatus
@@ -54,7 +54,9 @@ def follow_idle(state: DeploymentState) -> Iterator[Command]:
     if state.idle != state.recorded_idle and state.recorded_worker:
         state.recorded_idle = state.idle
         yield RecordIdle(state.key, state.recorded_worker, state.idle)
-    queues = _queues(state.assignment) if state.idle and state.assignment else frozenset[str]()
+    queues = (
+        _queues(state.assignment) if state.idle and state.assignment else frozenset[QueueName]()
+    )
     if queues != state.watched:
         state.watched = queues
         yield WatchQueues(state.key, queues)
@@ -113,7 +115,7 @@ def _may_be_idle(state: DeploymentState) -> bool:
     )
 
 
-def _queues(assignment: Assignment) -> frozenset[str]:
+def _queues(assignment: Assignment) -> frozenset[QueueName]:
     """Return the queues whose messages need a worker now."""
     if assignment.processor.closed or assignment.deployment.requested_status is not Desired.RUNNING:
         return frozenset()

@@ -23,6 +23,7 @@ from agentd.machine.inputs import (
 )
 from agentd.provisioning.codefiles import build_inputs
 from flowctl.errors import FlowError
+from flowctl.model.addresses import QueueName
 from flowctl.model.cluster.placement import Assignment
 from flowctl.process import wakeup
 from flowctl.process.hardening import keep_capabilities
@@ -58,7 +59,7 @@ class Watcher(threading.Thread):
     def __init__(
         self,
         inbox: SimpleQueue[QueueItem],
-        watch_queues: Callable[[Key, frozenset[str]], None] = lambda _key, _queues: None,
+        watch_queues: Callable[[Key, frozenset[QueueName]], None] = lambda _key, _queues: None,
     ) -> None:
         super().__init__(name="watcher", daemon=True)
         self._inbox = inbox

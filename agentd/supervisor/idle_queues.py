@@ -18,6 +18,7 @@ from agentd.machine.inputs import Key, MessageArrived
 from agentd.supervisor.event_sources import QueueItem
 from flowctl.broker.base import Broken, Broker, Delivery, Subscription
 from flowctl.errors import FlowError
+from flowctl.model.addresses import QueueName
 from flowctl.system.polling import poll
 
 if TYPE_CHECKING:
@@ -43,10 +44,10 @@ class IdleQueues:
         self._name = name
         self._work: SimpleQueue[Callable[[], None]] = SimpleQueue()
         self._thread: threading.Thread | None = None
-        self._watched: dict[Key, frozenset[str]] = {}
+        self._watched: dict[Key, frozenset[QueueName]] = {}
         self._lock = threading.Lock()
 
-    def watch(self, key: Key, queues: frozenset[str]) -> None:
+    def watch(self, key: Key, queues: frozenset[QueueName]) -> None:
         """Watch exactly these queues for a deployment, without waiting for the broker."""
         self._work.put(partial(self._replace, key, queues))
         if self._thread is None:
@@ -63,7 +64,7 @@ class IdleQueues:
                     work = self._refresh
                 work()
 
-    def _replace(self, key: Key, queues: frozenset[str]) -> None:
+    def _replace(self, key: Key, queues: frozenset[QueueName]) -> None:
         self._forget([key])
         if queues:
             with self._lock:

@@ -7,6 +7,7 @@ import os
 
 from agentd.execution.identity import Identity
 from flowctl.errors import BrokerUnavailable
+from flowctl.model.addresses import QueueName
 from flowctl.model.calls.received_messages import ReceivedReport
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.cluster.reports import process_name
@@ -65,7 +66,7 @@ class BackupReporter:
             self.is_pending = False
 
 
-def _consumed_queues(assignment: Assignment | None) -> tuple[str, ...]:
+def _consumed_queues(assignment: Assignment | None) -> tuple[QueueName, ...]:
     if assignment is None:
         return ()
     sockets = assignment.sockets

@@ -16,6 +16,7 @@ from agentd.worker.call.active_call import ActiveCall
 from agentd.worker.call.status_file import notify_agent
 from agentd.worker.executors.pool import Pool
 from agentd.worker.executors.process import Phase
+from flowctl.model.addresses import QueueName
 from flowctl.model.cluster.fleet import BLOCKED_LOOP, LONG_CALL, CallReport, LongCall, QueueWait
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.states import Desired, WorkerStatus
@@ -161,13 +162,13 @@ class StatusReporter:
             log.warning("%s", self.outage or "state and broker are available again")
         return self.outage != before
 
-    def wait_for(self, queue: str) -> None:
+    def wait_for(self, queue: QueueName) -> None:
         """Set the full queue that outputs wait for; empty if there is none."""
         if queue != self._full:
             self._full = queue
             log.info("%s", self._wait_reason() or "all queues accept messages again")
 
-    def hold_streams(self, queue: str) -> None:
+    def hold_streams(self, queue: QueueName) -> None:
         """Set the long queue that streams wait for; empty if there is none."""
         self._long = queue
 

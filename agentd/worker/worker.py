@@ -49,6 +49,7 @@ from agentd.worker.status_report import StatusReporter, is_paused, snapshot
 from agentd.worker.value_transfers import ValueTransfers
 from flowctl import __version__
 from flowctl.broker.base import Broken, Delivery
+from flowctl.model.addresses import NO_QUEUE, QueueName
 from flowctl.model.calls.held_calls import TakenCall
 from flowctl.model.calls.messages import Failure, Outgoing
 from flowctl.model.cluster.fleet import LONG_CALL, QueueWait
@@ -253,7 +254,7 @@ class Worker:
         self._consume()
         self._return(withdraw_paused(self._admission, self._executors))
 
-    def _set_intake(self, queues: frozenset[str]) -> None:
+    def _set_intake(self, queues: frozenset[QueueName]) -> None:
         self._partitions.queues = queues
         self._set_prefetch()
         self._consume()
@@ -263,13 +264,13 @@ class Worker:
 
     def _on_full_queues(self, waits: Sequence[QueueWait]) -> None:
         """Give the senders separate lanes, so their unacknowledged calls stop no other socket."""
-        self._reporter.wait_for(waits[0].queue if waits else "")
+        self._reporter.wait_for(waits[0].queue if waits else NO_QUEUE)
         if self._triage.set_waiting({socket for wait in waits for socket in wait.sockets}):
             self._consume()
             self._tick()
 
     def _on_long_queues(self, waits: Sequence[QueueWait]) -> None:
-        self._reporter.hold_streams(waits[0].queue if waits else "")
+        self._reporter.hold_streams(waits[0].queue if waits else NO_QUEUE)
 
     def _set_up_executors(self, assignment: Assignment) -> None:
         """Start an assignment's executors; replace running ones only if their setup changed."""
@@ -413,7 +414,7 @@ class Worker:
         if (has_started and self._idle.begin()) or is_short:
             self._set_prefetch()
 
-    def _on_counted(self, filled: Sequence[str]) -> None:
+    def _on_counted(self, filled: Sequence[QueueName]) -> None:
         # Lower priorities do not wait for calls that cannot end.
         moving = set(filled) - self._triage.stopped_queues()
         self._admission.backlogs.report(moving, self._clock.monotonic())
@@ -604,7 +605,7 @@ class Worker:
         if demand := self._partitions.change(Demand(self._assignment, accepts, window, windows)):
             self._committer.demand(demand)
 
-    def _deliveries_of_blocked(self) -> list[tuple[str, Tag]]:
+    def _deliveries_of_blocked(self) -> list[tuple[QueueName, Tag]]:
         blocked = self._triage.blocked
         calls = self._in_flight.values() if blocked else ()
         return [

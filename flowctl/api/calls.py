@@ -22,7 +22,7 @@ from flowctl.api.streams import END, EVENT_STREAM, Streams, start_of
 from flowctl.client.session import ClientSession
 from flowctl.clock import within
 from flowctl.errors import Denied, InvalidInput, NotFound, TimedOut, Unavailable
-from flowctl.model.addresses import Address, split_address
+from flowctl.model.addresses import Address, address_of, split_address
 from flowctl.model.calls.call_queries import Cancelled, CancelledCall
 from flowctl.model.calls.calls import Answer, Call
 from flowctl.model.calls.field_paths import canonical
@@ -141,7 +141,7 @@ class CallHandlers:
 
         Tokens contain the present name of a socket, while senders may use a former one.
         """
-        address = f"{request.path_params['network']}/{request.path_params['socket']}"
+        address = address_of(request.path_params["network"], request.path_params["socket"])
         try:
             self._session.socket(address, follows=False)
         except NotFound:

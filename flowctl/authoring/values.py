@@ -12,6 +12,7 @@ from typing import Any, NamedTuple
 
 from flowctl.authoring.decorators import NETWORK, PLUGS, PROCESSOR, SOCKET, Edge, Mark
 from flowctl.errors import InvalidInput
+from flowctl.model.addresses import socket_name
 
 Values = dict[str, Any]
 CANVASES = frozenset({"pipeline", "parallel", "funnel", "segment"})
@@ -247,7 +248,7 @@ def _edges(members: list[Member]) -> Iterator[tuple[str, Edge]]:
     for member in members:
         for entry in member.entries:
             for edge in entry.edges:
-                yield f"{member.name}.{entry.name}", edge
+                yield socket_name(member.name, entry.name), edge
 
 
 def _plug(source: object, edge: Edge, members: list[Member]) -> Values:
@@ -269,7 +270,7 @@ def _address(complaint: str, target: object, members: list[Member]) -> str:
         return target
     function = getattr(target, "__func__", target)
     sockets = [
-        f"{member.name}.{entry.name}"
+        socket_name(member.name, entry.name)
         for member in members
         for entry in member.entries
         if entry.function is function

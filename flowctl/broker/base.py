@@ -14,7 +14,7 @@ from typing import Protocol
 from msgspec import Struct
 
 from flowctl.errors import BrokerDenied
-from flowctl.model.addresses import QueueName
+from flowctl.model.addresses import NO_QUEUE, QueueName
 from flowctl.model.calls.messages import Message, Outgoing
 from flowctl.model.calls.received_messages import ReceivedMessages
 from flowctl.model.networks.limits import QueueLimits
@@ -29,22 +29,22 @@ That is enough for a restart or a failover.
 class QueueSpec(Struct, frozen=True, kw_only=True):
     """The desired arguments of a queue."""
 
-    name: str
+    name: QueueName
     ttl: float = 0.0
     """Seconds; 0 means no expiry. An expired message moves to `dead_letter`."""
     max_length: int = 0
     """0 means no limit; a publish above it is refused."""
-    dead_letter: str = ""
+    dead_letter: QueueName = NO_QUEUE
     """The queue for expired messages; the caller declares it as well."""
 
     @staticmethod
-    def of(name: str, limits: QueueLimits, dead: str) -> QueueSpec:
+    def of(name: QueueName, limits: QueueLimits, dead: QueueName) -> QueueSpec:
         """Return the arguments for the limits of a socket or plug; dead letters go to `dead`."""
         return QueueSpec(
             name=name,
             ttl=limits.ttl,
             max_length=limits.max_length,
-            dead_letter=dead if limits.ttl else "",
+            dead_letter=dead if limits.ttl else NO_QUEUE,
         )
 
 
@@ -117,11 +117,11 @@ class Broken(Struct, frozen=True, kw_only=True):
 class Subscription(Protocol):
     """A consumer of some queues. All methods may be called from any thread."""
 
-    def add(self, queues: Iterable[str]) -> None:
+    def add(self, queues: Iterable[QueueName]) -> None:
         """Consume from these queues as well."""
         ...
 
-    def drop(self, queues: Iterable[str]) -> None:
+    def drop(self, queues: Iterable[QueueName]) -> None:
         """Stop consuming from these queues; deliveries already made stay valid."""
         ...
 
@@ -164,7 +164,7 @@ class Broker(Protocol):
         """
         ...
 
-    def set_max_length(self, queue: str, max_length: int) -> None:
+    def set_max_length(self, queue: QueueName, max_length: int) -> None:
         """Change the limit of a queue in place, if the broker can; `declare` shows the result."""
         ...
 
@@ -199,7 +199,7 @@ class Broker(Protocol):
 
     def consume(
         self,
-        queues: Iterable[str],
+        queues: Iterable[QueueName],
         *,
         prefetch: int,
         on_delivery: Callable[[Sequence[Delivery | Broken]], None],
@@ -240,15 +240,15 @@ class Broker(Protocol):
         """Send replies to their addresses without waiting; undeliverable ones are dropped."""
         ...
 
-    def depth(self, queues: Iterable[str]) -> dict[str, Depth]:
+    def depth(self, queues: Iterable[QueueName]) -> dict[QueueName, Depth]:
         """Return the depths of these queues; missing queues are omitted."""
         ...
 
-    def queues(self) -> list[str]:
+    def queues(self) -> list[QueueName]:
         """Return the sorted names of all queues known to this object."""
         ...
 
-    def peek(self, queue: str, *, limit: int = 50, offset: int = 0) -> list[Message]:
+    def peek(self, queue: QueueName, *, limit: int = 50, offset: int = 0) -> list[Message]:
         """Return ready messages, oldest first, leaving each where it is and as it is.
 
         Raises:
@@ -256,7 +256,7 @@ class Broker(Protocol):
         """
         ...
 
-    def browse(self, queue: str) -> Iterator[list[Message]]:
+    def browse(self, queue: QueueName) -> Iterator[list[Message]]:
         """Yield all ready messages, oldest first, some at once, leaving each where it is.
 
         With RabbitMQ all are read at once, so memory grows with the queue.
@@ -266,7 +266,7 @@ class Broker(Protocol):
         """
         ...
 
-    def export(self, queues: Iterable[str], take: Callable[[list[Outgoing]], None]) -> None:
+    def export(self, queues: Iterable[QueueName], take: Callable[[list[Outgoing]], None]) -> None:
         """Pass copies of all messages of these queues to `take`, oldest first, some at once.
 
         Messages that earlier releases delayed in the broker are included, with the rest of their
@@ -285,7 +285,7 @@ class Broker(Protocol):
         """
         ...
 
-    def locate(self, message_id: str, queues: Iterable[str]) -> QueuePosition | None:
+    def locate(self, message_id: str, queues: Iterable[QueueName]) -> QueuePosition | None:
         """Return where a message is; None where it is in none of these queues, and not delayed.
 
         RabbitMQ has no search: only the first `search.MAX_SEARCHED` messages of each queue are
@@ -293,7 +293,7 @@ class Broker(Protocol):
         """
         ...
 
-    def purge(self, queue: str) -> int:
+    def purge(self, queue: QueueName) -> int:
         """Remove all ready messages and return their number.
 
         Raises:
@@ -301,7 +301,7 @@ class Broker(Protocol):
         """
         ...
 
-    def remove(self, queue: str, message_id: str) -> bool:
+    def remove(self, queue: QueueName, message_id: str) -> bool:
         """Remove one ready message by id, keeping the order of the others; False if it is missing.
 
         Raises:
@@ -310,7 +310,12 @@ class Broker(Protocol):
         ...
 
     def move(
-        self, source: str, target: str, *, ids: Sequence[str] | None = None, limit: int = 0
+        self,
+        source: QueueName,
+        target: QueueName,
+        *,
+        ids: Sequence[str] | None = None,
+        limit: int = 0,
     ) -> int:
         """Move ready messages (all, the first `limit`, or those named) and return how many.
 
@@ -323,15 +328,15 @@ class Broker(Protocol):
         """
         ...
 
-    def delete(self, queue: str, *, if_empty: bool = True) -> bool:
+    def delete(self, queue: QueueName, *, if_empty: bool = True) -> bool:
         """Delete a queue; with `if_empty` refuse (return False) while it holds messages."""
         ...
 
-    def delete_all(self, queues: Iterable[str]) -> int:
+    def delete_all(self, queues: Iterable[QueueName]) -> int:
         """Delete these queues with their messages; return how many there were."""
         ...
 
-    def clear(self, queues: Iterable[str]) -> None:
+    def clear(self, queues: Iterable[QueueName]) -> None:
         """Delete these queues with all of their messages, including delayed ones."""
         ...
 

@@ -9,6 +9,7 @@ from flowctl.broker.base import Broker
 from flowctl.config.passwords import Candidates
 from flowctl.config.settings import redact
 from flowctl.errors import Misconfigured
+from flowctl.model.addresses import QueueName
 
 CONNECT_TIMEOUT = 15.0
 """Default seconds that a request waits for a connection."""
@@ -20,7 +21,7 @@ def open_broker(
     name: str = "",
     connect_timeout: float = CONNECT_TIMEOUT,
     passwords: Candidates = tuple,
-    is_ordered: Callable[[str], bool] = lambda _queue: False,
+    is_ordered: Callable[[QueueName], bool] = lambda _queue: False,
 ) -> Broker:
     """Return the broker at `url`; it connects at its first use.
 
@@ -73,7 +74,7 @@ def _open_rabbit(
     name: str,
     connect_timeout: float,
     passwords: Candidates,
-    is_ordered: Callable[[str], bool],
+    is_ordered: Callable[[QueueName], bool],
 ) -> Broker:
     from flowctl.broker.rabbit.broker import RabbitBroker
 

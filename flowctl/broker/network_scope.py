@@ -25,54 +25,59 @@ class ScopedBroker:
         """Return the methods that name no queue."""
         return getattr(self._broker, name)
 
-    def depth(self, queues: Iterable[str]) -> dict[str, Depth]:
+    def depth(self, queues: Iterable[QueueName]) -> dict[QueueName, Depth]:
         """Return the depths of these queues; missing queues are omitted."""
         return self._broker.depth(self._visible(queues))
 
-    def queues(self) -> list[str]:
+    def queues(self) -> list[QueueName]:
         """Return the sorted names of all queues known to the broker."""
         return self._visible(self._broker.queues())
 
-    def locate(self, message_id: str, queues: Iterable[str]) -> QueuePosition | None:
+    def locate(self, message_id: str, queues: Iterable[QueueName]) -> QueuePosition | None:
         """Return where a message is."""
         return self._broker.locate(message_id, self._visible(queues))
 
-    def peek(self, queue: str, *, limit: int = 50, offset: int = 0) -> list[Message]:
+    def peek(self, queue: QueueName, *, limit: int = 50, offset: int = 0) -> list[Message]:
         """Return ready messages, oldest first."""
         return self._broker.peek(self._require_visible(queue), limit=limit, offset=offset)
 
-    def browse(self, queue: str) -> Iterator[list[Message]]:
+    def browse(self, queue: QueueName) -> Iterator[list[Message]]:
         """Yield all ready messages, oldest first."""
         return self._broker.browse(self._require_visible(queue))
 
-    def purge(self, queue: str) -> int:
+    def purge(self, queue: QueueName) -> int:
         """Remove all ready messages and return their number."""
         return self._broker.purge(self._require_visible(queue))
 
-    def remove(self, queue: str, message_id: str) -> bool:
+    def remove(self, queue: QueueName, message_id: str) -> bool:
         """Remove one ready message by id."""
         return self._broker.remove(self._require_visible(queue), message_id)
 
     def move(
-        self, source: str, target: str, *, ids: Sequence[str] | None = None, limit: int = 0
+        self,
+        source: QueueName,
+        target: QueueName,
+        *,
+        ids: Sequence[str] | None = None,
+        limit: int = 0,
     ) -> int:
         """Move ready messages and return how many."""
         return self._broker.move(
             self._require_visible(source), self._require_visible(target), ids=ids, limit=limit
         )
 
-    def delete(self, queue: str, *, if_empty: bool = True) -> bool:
+    def delete(self, queue: QueueName, *, if_empty: bool = True) -> bool:
         """Delete a queue."""
         return self._broker.delete(self._require_visible(queue), if_empty=if_empty)
 
-    def delete_all(self, queues: Iterable[str]) -> int:
+    def delete_all(self, queues: Iterable[QueueName]) -> int:
         """Delete these queues with their messages; return how many there were."""
         return self._broker.delete_all([self._require_visible(queue) for queue in queues])
 
-    def _visible(self, queues: Iterable[str]) -> list[str]:
-        return [name for name in queues if network_of(QueueName(name)) in self._networks]
+    def _visible(self, queues: Iterable[QueueName]) -> list[QueueName]:
+        return [name for name in queues if network_of(name) in self._networks]
 
-    def _require_visible(self, queue: str) -> str:
+    def _require_visible(self, queue: QueueName) -> QueueName:
         if not self._visible([queue]):
             raise NotFound("queue", queue, remedy="flowctl ls queues")
         return queue

@@ -12,9 +12,10 @@ from flowctl.celery.cluster import CLUSTER
 from flowctl.celery.outages import Outage, Unconfirmed, raise_outage
 from flowctl.clock import OutageWait, during_outage, within
 from flowctl.errors import BrokerUnavailable, Denied, Unavailable
+from flowctl.model.addresses import QueueName
 from flowctl.services.control import current_revision
 
-_QUEUE = "flowctl.probe"
+_QUEUE = QueueName("flowctl.probe")
 _AFTER_OUTAGE = 1.0
 """Seconds in which a server must answer before a send is repeated."""
 _CHECKS = ("connect", "ensure_connection")

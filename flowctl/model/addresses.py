@@ -31,12 +31,16 @@ if TYPE_CHECKING:
 else:
     SocketReference = str  # decoders and the declarations of recipe keys need a single type
 
+NO_SOCKET = SocketName("")
+NO_QUEUE = QueueName("")
+"""The values of fields and parameters that may name none."""
 LEADER_QUEUE = QueueName("flowctl.leader")
 """An empty queue whose only consumer is the leading scheduler."""
 DEAD = ".dead"
 """Suffix of a dead-letter queue."""
-TRASH = ".trash."
+_TRASH = ".trash."
 """The separator between the name of a queue and the number of its trash."""
+_ASIDE = ".moving"
 
 
 # Names of sockets
@@ -73,6 +77,24 @@ def split_socket(socket: SocketReference) -> tuple[str, str]:
     """Return the processor and the short name of a socket."""
     processor, _, short_name = socket.partition(".")
     return processor, short_name
+
+
+def has_socket(name: str) -> bool:
+    """Return whether a name is that of a socket, and not of a processor or the call of a pattern.
+
+    >>> has_socket("shop/price.total"), has_socket("price")
+    (True, False)
+    """
+    return "." in name
+
+
+def has_short_name(name: str, short_name: str) -> bool:
+    """Return whether a socket, in any of its spellings, has this name in its processor.
+
+    >>> has_short_name("shop.price.total", "total"), has_short_name("total", "total")
+    (True, False)
+    """
+    return name.endswith(f".{short_name}")
 
 
 def with_processor(socket: SocketReference, processor: str) -> SocketName:
@@ -234,9 +256,60 @@ def processor_queue_prefix(network: str, processor: str) -> QueueName:
     return QueueName(f"{network}.{processor}.")
 
 
+def is_prefix(name: str) -> bool:
+    """Return whether a name stands for all queues of a network or processor."""
+    return name.endswith(".")
+
+
+def name_in_prefix(prefix: QueueName | Address) -> str:
+    """Return the name that a prefix was made of.
+
+    >>> name_in_prefix(queue_prefix("shop")), name_in_prefix("shop/price.")
+    ('shop', 'shop/price')
+    """
+    return prefix.removesuffix(".")
+
+
+def prefix_end(prefix: str) -> str:
+    """Return the first text after all that start with a prefix, for ranges in an index.
+
+    >>> "shop." < "shop.price.total" < prefix_end("shop.") < "shop2.price.total"
+    True
+    """
+    return f"{prefix[:-1]}/"  # `.` is followed by `/`
+
+
 def dead_queue(queue: QueueName) -> QueueName:
     """Return the dead-letter queue of the socket with this queue."""
     return QueueName(queue + DEAD)
+
+
+def is_dead(queue: QueueName) -> bool:
+    """Return whether a queue holds dead letters."""
+    return queue.endswith(DEAD)
+
+
+def live_queue(queue: QueueName) -> QueueName:
+    """Return the queue of the socket for its dead-letter queue, and any other queue itself.
+
+    >>> live_queue("shop.parse.rows.dead"), live_queue("shop.parse.rows")
+    ('shop.parse.rows', 'shop.parse.rows')
+    """
+    return QueueName(queue.removesuffix(DEAD))
+
+
+def aside_queue(queue: QueueName) -> QueueName:
+    """Return the queue that keeps another one's messages while the scheduler replaces it."""
+    return QueueName(queue + _ASIDE)
+
+
+def replaced_queue(queue: QueueName) -> QueueName:
+    """Return the queue whose messages an `aside_queue` keeps, and any other queue itself.
+
+    >>> replaced_queue(aside_queue("shop.parse.rows"))
+    'shop.parse.rows'
+    """
+    return QueueName(queue.removesuffix(_ASIDE))
 
 
 def priority_queue(queue: QueueName, priority: str) -> QueueName:
@@ -244,7 +317,16 @@ def priority_queue(queue: QueueName, priority: str) -> QueueName:
     return QueueName(f"{queue}:{priority}")
 
 
-def whole_queue(part: str) -> QueueName:
+def priority_of(part: QueueName) -> str:
+    """Return the priority of a part of a queue; empty for the default one.
+
+    >>> priority_of(priority_queue("shop.parse.rows", "high")), priority_of("shop.parse.rows")
+    ('high', '')
+    """
+    return part.partition(":")[2]
+
+
+def whole_queue(part: QueueName) -> QueueName:
     """Return the queue of the socket or plug for one of its parts, or for itself.
 
     >>> whole_queue(priority_queue("shop.parse.rows", "high")), whole_queue("shop.parse.rows")
@@ -265,16 +347,26 @@ def parked_queue(network: str) -> QueueName:
 def trash_queue(queue: QueueName, number: str) -> QueueName:
     """Return a trash queue for the messages of a queue, which may itself be in the trash.
 
-    >>> trash_queue("shop.parse.rows.trash.1f0c", "77aa")
-    'shop.parse.rows.trash.77aa'
+    The number has eight hexadecimal digits.
+
+    >>> trash_queue("shop.parse.rows.trash.1f0c55e2", "77aa0b31")
+    'shop.parse.rows.trash.77aa0b31'
     """
-    return QueueName(f"{queue.partition(TRASH)[0]}{TRASH}{number}")
+    return QueueName(f"{trashed_queue(queue)}{_TRASH}{number}")
+
+
+def trashed_queue(queue: QueueName) -> QueueName:
+    """Return the queue whose messages a trash queue holds, and any other queue itself."""
+    return QueueName(queue.rpartition(_TRASH)[0]) if is_trash(queue) else queue
 
 
 def is_trash(queue: QueueName) -> bool:
-    """Return whether a queue is a trash queue.
+    """Return whether a queue is a trash queue; a processor or socket may be named `trash` too.
 
-    >>> is_trash("shop.parse.rows.trash.1f0c"), is_trash("shop.parse.trash")
+    >>> is_trash("shop.parse.rows.trash.1f0c55e2"), is_trash("shop.trash.incoming")
     (True, False)
     """
-    return TRASH in queue
+    if _TRASH not in queue:
+        return False
+    number = queue.rpartition(_TRASH)[2]
+    return len(number) == 8 and not number.strip("0123456789abcdef")

@@ -11,7 +11,7 @@ from typing import Any
 import msgspec
 from msgspec import Struct
 
-from flowctl.model.addresses import SocketName, processor_of
+from flowctl.model.addresses import QueueName, SocketName, processor_of
 from flowctl.model.calls.calls import Call, Event, Result
 from flowctl.model.calls.dropped_sends import DroppedSends
 from flowctl.model.calls.tags import Tag
@@ -33,7 +33,7 @@ Values = Sequence[float | None]
 class QueueRow(Struct, frozen=True):
     """A queue with its depth; the numbers are None if unknown."""
 
-    name: str
+    name: QueueName
     network: str
     role: str
     """socket, plug, dead, left or trash."""

@@ -244,7 +244,7 @@ def failed_deployment(deployment: Deployment) -> Finding:
 # Queues and calls
 
 
-def about_queue(queue: str, processor: str, text: str, remedy: str = "") -> Finding:
+def about_queue(queue: QueueName, processor: str, text: str, remedy: str = "") -> Finding:
     """Return a notice about a queue that belongs to a processor."""
     return Finding(
         "queues",
@@ -253,25 +253,25 @@ def about_queue(queue: str, processor: str, text: str, remedy: str = "") -> Find
         remedy,
         kind="queue",
         name=queue,
-        network=network_of(QueueName(queue)),
+        network=network_of(queue),
         processor=processor,
     )
 
 
-def waiting_messages(queue: str, processor: str, count: int, reason: str) -> Finding:
+def waiting_messages(queue: QueueName, processor: str, count: int, reason: str) -> Finding:
     """Return the finding about waiting messages; `reason` is why they are not consumed, if so."""
     text = WAITING.format(plural(count, "message"), queue)
     return about_queue(queue, processor, f"{text}: {reason}" if reason else text)
 
 
-def orphaned_messages(queue: str, count: int) -> Finding:
+def orphaned_messages(queue: QueueName, count: int) -> Finding:
     """Return the finding about messages whose socket or plug was removed."""
     text = f"{plural(count, 'message')} in {queue}, which has no consumer any more"
     notice = about_queue(queue, "", text, "flowctl queue move, or flowctl queue purge")
     return replace(notice, severity=Severity.ERROR)
 
 
-def dead_letters(queue: str, processor: str, count: int) -> Finding:
+def dead_letters(queue: QueueName, processor: str, count: int) -> Finding:
     """Return the finding about a queue of dead letters that is not empty."""
     text = f"{plural(count, 'dead letter')} in {queue}"
     notice = about_queue(queue, processor, text, "flowctl errors lists the failed calls")

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 
-from flowctl.model.addresses import address_of
+from flowctl.model.addresses import address_of, has_short_name, has_socket
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.canvas import COMPLETE, place_id
 from flowctl.model.ids import CallId
@@ -72,9 +72,9 @@ class Lineage:
     def pattern_of(self, call: Call) -> Call | None:
         """Return the canvas, or the part of one, that a call is a step of."""
         parent = None if call.plug else self.calls.get(call.parent)
-        if parent is None or "." not in parent.socket:
+        if parent is None or not has_socket(parent.socket):
             return parent
-        is_step = not call.socket.endswith(f".{COMPLETE}")
+        is_step = not has_short_name(call.socket, COMPLETE)
         if is_step and _address(parent) in self._canvases:
             return parent
         return parent if call.id in self._composed_steps(parent) else None

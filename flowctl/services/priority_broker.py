@@ -23,10 +23,11 @@ from flowctl.broker.base import Broker, Depth, QueuePosition, QueueSpec
 from flowctl.clock import Clock
 from flowctl.errors import BrokerDenied, FlowError, NotFound
 from flowctl.model.addresses import (
-    DEAD,
     LEADER_QUEUE,
     QueueName,
     dead_queue,
+    is_dead,
+    priority_of,
     priority_queue,
     whole_queue,
 )
@@ -53,8 +54,8 @@ class PriorityBroker:
         """The broker at which each part is a queue."""
         self._store = store
         self._clock = clock
-        self._priorities: Mapping[str, tuple[str, ...]] = {}
-        self._routes: dict[tuple[str, str], tuple[str, float]] = {}
+        self._priorities: Mapping[QueueName, tuple[str, ...]] = {}
+        self._routes: dict[tuple[QueueName, str], tuple[QueueName, float]] = {}
 
     def __getattr__(self, name: str) -> Any:
         """Return the methods that priorities do not concern."""
@@ -93,12 +94,12 @@ class PriorityBroker:
             for sent in messages
         ]
 
-    def _route(self, queue: str, priority: str) -> str:
+    def _route(self, queue: QueueName, priority: str) -> QueueName:
         """Return the part of a queue for a priority.
 
         Without the database, returns the last known part, or else the queue.
         """
-        if priority not in PRIORITIES or queue.endswith(DEAD):
+        if priority not in PRIORITIES:
             return queue
         part, until = self._routes.get((queue, priority), (queue, 0.0))
         if self._clock.monotonic() >= until:
@@ -109,17 +110,17 @@ class PriorityBroker:
             self._routes[queue, priority] = part, self._clock.monotonic() + KEPT
         return part
 
-    def _provide(self, queue: str, priority: str) -> str:
+    def _provide(self, queue: QueueName, priority: str) -> QueueName:
         """Return the part of a queue for a priority, which is recorded and created if necessary."""
         records = self._store.queue_traits
-        if (owner := records.owner(QueueName(queue))) is None:
+        if is_dead(queue) or (owner := records.owner(queue)) is None:
             return queue
         socket, plug = owner
         if rank_of(priority) == rank_of(socket.default_priority(plug)):
             return queue
         if priority not in records.priorities().get(queue, ()):
             records.add(queue, priority)
-        part = priority_queue(QueueName(queue), priority)
+        part = priority_queue(queue, priority)
         # If this fails, so does the publish, which callers repeat as for other missing queues.
         with suppress(FlowError):
             self._create(QueueSpec.of(part, (plug or socket).spec.queue, dead_queue(socket.queue)))
@@ -135,7 +136,7 @@ class PriorityBroker:
 
     # Whole queues
 
-    def _read(self, queues: Iterable[str]) -> dict[str, list[str]]:
+    def _read(self, queues: Iterable[QueueName]) -> dict[QueueName, list[QueueName]]:
         """Return the parts of each queue in the order of delivery.
 
         Without the database, returns those that were known last.
@@ -147,10 +148,10 @@ class PriorityBroker:
                 self._priorities = self._store.queue_traits.priorities()
         return {name: _parts(name, self._priorities.get(name, ())) for name in names}
 
-    def _all_parts(self, queues: Iterable[str]) -> list[str]:
+    def _all_parts(self, queues: Iterable[QueueName]) -> list[QueueName]:
         return list(chain.from_iterable(self._read(queues).values()))
 
-    def _present_parts(self, queue: str) -> list[str]:
+    def _present_parts(self, queue: QueueName) -> list[QueueName]:
         """Return the parts that exist, or else the queue.
 
         For a missing queue, the broker then raises `NotFound`.
@@ -172,12 +173,12 @@ class PriorityBroker:
             ]
         )
 
-    def set_max_length(self, queue: str, max_length: int) -> None:
+    def set_max_length(self, queue: QueueName, max_length: int) -> None:
         """Change the limit of each part."""
         for part in self._all_parts([queue]):
             self.physical.set_max_length(part, max_length)
 
-    def depth(self, queues: Iterable[str]) -> dict[str, Depth]:
+    def depth(self, queues: Iterable[QueueName]) -> dict[QueueName, Depth]:
         """Return the sums of the parts."""
         parts = self._read(queues)
         depths = self.physical.depth(list(chain.from_iterable(parts.values())))
@@ -191,11 +192,11 @@ class PriorityBroker:
                 )
         return depths
 
-    def queues(self) -> list[str]:
+    def queues(self) -> list[QueueName]:
         """Return the names of whole queues."""
         return sorted(set(map(whole_queue, self.physical.queues())))
 
-    def peek(self, queue: str, *, limit: int = 50, offset: int = 0) -> list[Message]:
+    def peek(self, queue: QueueName, *, limit: int = 50, offset: int = 0) -> list[Message]:
         """Return ready messages, by priority and then oldest first."""
         messages: list[Message] = []
         *first, last = self._present_parts(queue)
@@ -209,13 +210,13 @@ class PriorityBroker:
             messages += self.physical.peek(last, limit=limit - len(messages), offset=offset)
         return list(map(_with_whole_origin, messages))
 
-    def browse(self, queue: str) -> Iterator[list[Message]]:
+    def browse(self, queue: QueueName) -> Iterator[list[Message]]:
         """Yield all ready messages in the order of `peek`."""
         for part in self._present_parts(queue):
             for page in self.physical.browse(part):
                 yield list(map(_with_whole_origin, page))
 
-    def export(self, queues: Iterable[str], take: Callable[[list[Outgoing]], None]) -> None:
+    def export(self, queues: Iterable[QueueName], take: Callable[[list[Outgoing]], None]) -> None:
         """Pass copies of all messages to `take`, under the names of their whole queues."""
         self.physical.export(self._all_parts(queues), lambda page: take(list(map(_whole, page))))
 
@@ -227,7 +228,7 @@ class PriorityBroker:
             received, messages=tuple(map(_whole, received.messages)), returned=returned
         )
 
-    def locate(self, message_id: str, queues: Iterable[str]) -> QueuePosition | None:
+    def locate(self, message_id: str, queues: Iterable[QueueName]) -> QueuePosition | None:
         """Return where a message is; those of higher priorities are ahead of it."""
         parts = self._read(queues)
         position = self.physical.locate(message_id, list(chain.from_iterable(parts.values())))
@@ -241,16 +242,21 @@ class PriorityBroker:
             ahead += sum(depth.ready for depth in self.physical.depth(higher).values())
         return structs.replace(position, queue=whole_queue(position.queue), ahead=ahead)
 
-    def purge(self, queue: str) -> int:
+    def purge(self, queue: QueueName) -> int:
         """Remove the ready messages of all parts."""
         return sum(map(self.physical.purge, self._present_parts(queue)))
 
-    def remove(self, queue: str, message_id: str) -> bool:
+    def remove(self, queue: QueueName, message_id: str) -> bool:
         """Remove one ready message from its part."""
         return any(self.physical.remove(part, message_id) for part in self._present_parts(queue))
 
     def move(
-        self, source: str, target: str, *, ids: Sequence[str] | None = None, limit: int = 0
+        self,
+        source: QueueName,
+        target: QueueName,
+        *,
+        ids: Sequence[str] | None = None,
+        limit: int = 0,
     ) -> int:
         """Move ready messages, which keep their priorities."""
         if target != whole_queue(target):
@@ -261,11 +267,13 @@ class PriorityBroker:
             return self._sort_into(source, target, ids, limit)
         for part in parts:
             if not limit or count < limit:
-                goal = self._route(target, part.partition(":")[2])
+                goal = self._route(target, priority_of(part))
                 count += self.physical.move(part, goal, ids=ids, limit=limit and limit - count)
         return count
 
-    def _sort_into(self, source: str, target: str, ids: Sequence[str] | None, limit: int) -> int:
+    def _sort_into(
+        self, source: QueueName, target: QueueName, ids: Sequence[str] | None, limit: int
+    ) -> int:
         """Move messages of all priorities, such as dead letters, each to its part of the target."""
         if ids is not None:
             named = set(ids)
@@ -280,20 +288,20 @@ class PriorityBroker:
                 break
         return count
 
-    def _move_each(self, source: str, target: str, messages: Iterable[Message]) -> int:
-        groups = defaultdict[str, list[str]](list)
+    def _move_each(self, source: QueueName, target: QueueName, messages: Iterable[Message]) -> int:
+        groups = defaultdict[QueueName, list[str]](list)
         for message in messages:
             groups[self._route(target, message.priority)].append(message.id)
         return sum(self.physical.move(source, part, ids=ids) for part, ids in groups.items())
 
-    def delete(self, queue: str, *, if_empty: bool = True) -> bool:
+    def delete(self, queue: QueueName, *, if_empty: bool = True) -> bool:
         """Delete all parts; `declare` creates them again."""
         parts = self._present_parts(queue)
         if if_empty and parts[1:] and self.depth([queue]).get(queue, Depth()).total:
             return False
         return all(self.physical.delete(part, if_empty=if_empty) for part in parts)
 
-    def delete_all(self, queues: Iterable[str]) -> int:
+    def delete_all(self, queues: Iterable[QueueName]) -> int:
         """Delete these queues with their messages, and forget their traits."""
         parts = self._read(queues)
         if divided := [name for name in parts if name in self._priorities]:
@@ -302,14 +310,14 @@ class PriorityBroker:
             self._store.queue_traits.forget(list(parts))
         return self.physical.delete_all(parts)
 
-    def clear(self, queues: Iterable[str]) -> None:
+    def clear(self, queues: Iterable[QueueName]) -> None:
         """Delete these queues with all parts, also those of a database that was replaced."""
         possible = [part for name in queues for part in _parts(name, PRIORITIES)]
-        self.physical.clear([name for name in possible if ":" not in name])
-        self.physical.delete_all(self.physical.depth(name for name in possible if ":" in name))
+        self.physical.clear([name for name in possible if not priority_of(name)])
+        self.physical.delete_all(self.physical.depth(filter(priority_of, possible)))
 
 
-def is_ordered(store: Store, part: str) -> bool:
+def is_ordered(store: Store, part: QueueName) -> bool:
     """Return whether the order of the messages in a part of a queue decides that of calls.
 
     Returns False if that is unknown.
@@ -329,11 +337,11 @@ def physical(broker: Broker) -> Broker:
     return getattr(broker, "physical", broker)
 
 
-def _parts(queue: str, priorities: Sequence[str]) -> list[str]:
+def _parts(queue: QueueName, priorities: Sequence[str]) -> list[QueueName]:
     """Return the parts of a queue with these priorities, in the order of delivery."""
     if not priorities:
         return [queue]
-    parts = [priority_queue(QueueName(queue), priority) for priority in priorities]
+    parts = [priority_queue(queue, priority) for priority in priorities]
     return [*parts[:-1], queue, parts[-1]] if priorities[-1] == LOW else [*parts, queue]
 
 

@@ -44,31 +44,27 @@ class RequestedQueues:
         if names := [spec.name for spec in queues]:
             self._request(QueueAction.DECLARE, *names)
 
-    def delete(self, queue: str, *, if_empty: bool = True) -> bool:
+    def delete(self, queue: QueueName, *, if_empty: bool = True) -> bool:
         """Delete a queue; return False if it is missing or, with `if_empty`, holds messages."""
         if not if_empty:
             return self.delete_all([queue]) > 0
         return self._request(QueueAction.DELETE, queue).count > 0
 
-    def delete_all(self, queues: Iterable[str]) -> int:
+    def delete_all(self, queues: Iterable[QueueName]) -> int:
         """Delete these queues and return how many there were.
 
         Only those in the trash are deleted with messages. Others that received some meanwhile are
         kept.
         """
         names = list(queues)
-        act = (
-            QueueAction.EMPTY
-            if all(is_trash(QueueName(name)) for name in names)
-            else QueueAction.DELETE
-        )
+        act = QueueAction.EMPTY if all(is_trash(name) for name in names) else QueueAction.DELETE
         return self._request(act, *names).count if names else 0
 
-    def peek(self, queue: str, *, limit: int = 50, offset: int = 0) -> list[Message]:
+    def peek(self, queue: QueueName, *, limit: int = 50, offset: int = 0) -> list[Message]:
         """Return ready messages, oldest first; fewer than `limit` if they are large."""
         return list(self._request(QueueAction.PEEK, queue, limit=limit, offset=offset).messages)
 
-    def browse(self, queue: str) -> Iterator[list[Message]]:
+    def browse(self, queue: QueueName) -> Iterator[list[Message]]:
         """Yield all ready messages, oldest first."""
         offset = 0
         limit = PAGE
@@ -77,7 +73,7 @@ class RequestedQueues:
             offset += len(page)
             limit = page_after(page)
 
-    def locate(self, message_id: str, queues: Iterable[str]) -> QueuePosition | None:
+    def locate(self, message_id: str, queues: Iterable[QueueName]) -> QueuePosition | None:
         """Return where a message is, if it is in one of these queues or delayed for it."""
         names = list(queues)
         if not names:
@@ -85,20 +81,23 @@ class RequestedQueues:
         answer = self._request(QueueAction.LOCATE, *names, ids=(message_id,))
         if not answer.messages:
             return None
-        return QueuePosition(
-            queue=QueueName(answer.queue), message=answer.messages[0], ahead=answer.ahead
-        )
+        return QueuePosition(queue=answer.queue, message=answer.messages[0], ahead=answer.ahead)
 
-    def purge(self, queue: str) -> int:
+    def purge(self, queue: QueueName) -> int:
         """Remove all ready messages and return their number."""
         return self._request(QueueAction.PURGE, queue).count
 
-    def remove(self, queue: str, message_id: str) -> bool:
+    def remove(self, queue: QueueName, message_id: str) -> bool:
         """Remove one ready message by id."""
         return self._request(QueueAction.REMOVE, queue, ids=(message_id,)).count > 0
 
     def move(
-        self, source: str, target: str, *, ids: Sequence[str] | None = None, limit: int = 0
+        self,
+        source: QueueName,
+        target: QueueName,
+        *,
+        ids: Sequence[str] | None = None,
+        limit: int = 0,
     ) -> int:
         """Move ready messages (all, the first `limit`, or those named) and return how many."""
         named = None if ids is None else tuple(ids)
@@ -107,12 +106,12 @@ class RequestedQueues:
     def _request(
         self,
         act: QueueAction,
-        *queues: str,
+        *queues: QueueName,
         ids: tuple[str, ...] | None = None,
         limit: int = 0,
         offset: int = 0,
     ) -> QueueAnswer:
-        network = network_of(QueueName(queues[0]))
+        network = network_of(queues[0])
         body = QueueRequest(
             act=act, network=network, queues=queues, ids=ids, limit=limit, offset=offset
         )

@@ -13,6 +13,7 @@ from flowctl.broker.base import Depth
 from flowctl.errors import Conflict, NotFound
 from flowctl.extensions.kinds import POLICY
 from flowctl.extensions.scaling import Load
+from flowctl.model.addresses import QueueName
 from flowctl.model.cluster.fleet import Worker
 from flowctl.model.networks.flow import Processor
 from flowctl.model.networks.limits import Scale
@@ -54,7 +55,7 @@ class Autoscaler:
         self._policies.begin({_key(processor): scale.policy for processor, scale in scaled})
         if not scaled:
             return 0
-        queues: dict[Key, list[str]] = {_key(processor): [] for processor, _ in scaled}
+        queues: dict[Key, list[QueueName]] = {_key(processor): [] for processor, _ in scaled}
         for name, key in model.consumers.items():
             # More concurrency does not help calls that a user keeps waiting.
             if key in queues and name not in model.held:

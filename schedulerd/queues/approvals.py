@@ -5,6 +5,7 @@ from __future__ import annotations
 from math import inf
 
 from flowctl.failpoints import reach
+from flowctl.model.addresses import QueueName
 from flowctl.model.networks.nodes import ProcessorType
 from flowctl.services.control import Control
 from flowctl.services.leader.flow_cache import FlowCache
@@ -21,7 +22,7 @@ class DecidedCalls:
         self._control = control
         self._flow_cache = flow_cache
         self._revision: int | None = None
-        self._sockets: list[str] = []
+        self._sockets: list[QueueName] = []
         self._forget_at = control.clock.monotonic() + FORGET_INTERVAL
         self._may_have_decisions = True
 
@@ -55,7 +56,7 @@ class DecidedCalls:
             self._forget_at = now + FORGET_INTERVAL
             self._may_have_decisions = has_approvals
 
-    def _approval_sockets(self) -> list[str]:
+    def _approval_sockets(self) -> list[QueueName]:
         flows = self._flow_cache.fresh()
         if flows.revision != self._revision:
             names = {

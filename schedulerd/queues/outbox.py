@@ -13,7 +13,7 @@ import msgspec
 
 from flowctl.broker.base import QueueSpec
 from flowctl.errors import PublishFailed
-from flowctl.model.addresses import DEAD, network_of, parked_queue
+from flowctl.model.addresses import NO_QUEUE, live_queue, network_of, parked_queue
 from flowctl.model.calls.call_events import ORPHANED
 from flowctl.model.calls.calls import Event
 from flowctl.model.calls.messages import Outgoing
@@ -115,7 +115,7 @@ class _Sweeper:
         return [
             message
             for message in messages
-            if message.publisher in living and message.queue.removesuffix(DEAD) in queues
+            if message.publisher in living and live_queue(message.queue) in queues
         ]
 
     def _send(self, messages: Sequence[Outgoing]) -> list[Outgoing]:
@@ -198,7 +198,7 @@ def _park(
     names = renamed_queues.present_names(control, sorted({message.queue for message in lost}))
     moved = [
         msgspec.structs.replace(message, queue=names[message.queue])
-        if names.get(message.queue, "").removesuffix(DEAD) in known
+        if live_queue(names.get(message.queue, NO_QUEUE)) in known
         else _to_parked_queue(message)
         for message in lost
     ]

@@ -17,11 +17,10 @@ from collections.abc import Iterable
 
 from flowctl.broker.base import Broker, Depth, QueueSpec
 from flowctl.errors import FlowError, QueueMismatch
+from flowctl.model.addresses import QueueName, aside_queue
 
 log = logging.getLogger(__name__)
 
-ASIDE = ".moving"
-"""Suffix of the temporary queue."""
 _ROUNDS = 10
 
 
@@ -48,12 +47,12 @@ def replace_queue(
     """
     if not atomic and _depth(broker, spec.name).consumers:
         raise in_use(spec.name)
-    broker.declare([QueueSpec(name=spec.name + ASIDE)])
-    broker.move(spec.name, spec.name + ASIDE)  # without the locks, as it may take long
+    broker.declare([QueueSpec(name=aside_queue(spec.name))])
+    broker.move(spec.name, aside_queue(spec.name))  # without the locks, as it may take long
     locks = locks or PublishLocks()
     with locks.outbox, locks.timers:
         for _ in range(_ROUNDS):
-            moved = broker.move(spec.name, spec.name + ASIDE)
+            moved = broker.move(spec.name, aside_queue(spec.name))
             # Without an atomic delete, a queue counts as quiet after a round without arrivals.
             if not atomic and (moved or _depth(broker, spec.name).consumers):
                 continue
@@ -62,15 +61,15 @@ def replace_queue(
     raise in_use(spec.name)
 
 
-def unfinished_replacements(broker: Broker, names: Iterable[str]) -> set[str]:
+def unfinished_replacements(broker: Broker, names: Iterable[QueueName]) -> set[QueueName]:
     """Return the queues whose temporary queue may hold messages."""
-    aside = {name + ASIDE: name for name in names}
+    aside = {aside_queue(name): name for name in names}
     return {aside[temporary] for temporary in broker.depth(aside)}
 
 
-def restore_messages(broker: Broker, name: str) -> bool:
+def restore_messages(broker: Broker, name: QueueName) -> bool:
     """Move messages back from the temporary queue; return whether none are left there."""
-    aside = name + ASIDE
+    aside = aside_queue(name)
     if aside not in broker.depth([aside]):
         return True
     try:
@@ -90,11 +89,11 @@ def _is_declared(broker: Broker, spec: QueueSpec) -> bool:
     return True
 
 
-def _depth(broker: Broker, name: str) -> Depth:
+def _depth(broker: Broker, name: QueueName) -> Depth:
     return broker.depth([name]).get(name, Depth())
 
 
-def in_use(name: str) -> QueueMismatch:
+def in_use(name: QueueName) -> QueueMismatch:
     """Return the error for a queue that cannot be replaced now."""
     return QueueMismatch(
         f"queue {name} is in use and keeps its old arguments",

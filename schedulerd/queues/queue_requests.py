@@ -160,14 +160,14 @@ class QueueRequests:
             case QueueAction.MOVE:
                 count = backlog.move(
                     control,
-                    QueueName(queue),
-                    QueueName(others[0]),
+                    queue,
+                    others[0],
                     ids=request.ids,
                     limit=request.limit,
                 )
                 # A long queue is purged in several requests, and the trash is read after the last
                 # one.
-                if is_trash(QueueName(others[0])) and (
+                if is_trash(others[0]) and (
                     count < SLICE or not queues.count_waiting(control, [queue])
                 ):
                     backlog.end_trashed(control, others[0])
@@ -180,12 +180,10 @@ class QueueRequests:
                 self._declare(request.queues)
                 return 0
 
-    def _declare(self, names: Sequence[str]) -> None:
+    def _declare(self, names: Sequence[QueueName]) -> None:
         """Declare queues of sockets and plugs as in their recipe, and those that belong to none."""
         others = [
-            name
-            for name in names
-            if is_trash(QueueName(name)) or name == parked_queue(network_of(QueueName(name)))
+            name for name in names if is_trash(name) or name == parked_queue(network_of(name))
         ]
         if others:
             queues.declare(self._control, [QueueSpec(name=name) for name in others])
@@ -200,7 +198,7 @@ def _partial_answer(request: QueueRequest, why: str) -> QueueAnswer:
     warning = f"messages of {source} may have been deleted"
     if request.act is QueueAction.MOVE:
         warning = f"messages of {source} may have been moved to {others[0]}"
-        if is_trash(QueueName(others[0])):
+        if is_trash(others[0]):
             remedy = "repeat the command, or restore the messages: flowctl undo"
     return QueueAnswer(error=f"{why}: {warning}", remedy=remedy)
 

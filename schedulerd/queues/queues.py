@@ -53,15 +53,15 @@ class QueueSync:
         self.locks = PublishLocks()
         self._quiet = quiet or QuietQueues()
         self._turns = Turns()
-        self._declared: dict[str, QueueSpec] = {}
-        self._priorities: Mapping[str, tuple[str, ...]] = {}
+        self._declared: dict[QueueName, QueueSpec] = {}
+        self._priorities: Mapping[QueueName, tuple[str, ...]] = {}
         self._revision = -1
         self._full_at = float("-inf")
         self._stuck: dict[QueueSpec, float] = {}
         """The queues that exist with other arguments, and the time of the next attempt."""
         self._may_have_outdated = True
         """Whether events may show a queue as outdated; an earlier leader may have written them."""
-        self._aside: set[str] | None = None
+        self._aside: set[QueueName] | None = None
         self._was_renamed = self._has_late = False
         self._is_new = True
         """Whether this is the first run; no scheduler may have led since a renaming."""
@@ -140,7 +140,9 @@ class QueueSync:
         else:
             self._stuck.pop(spec, None)
 
-    def _retry(self, model: CachedFlows, desired: Mapping[str, QueueSpec], now: float) -> None:
+    def _retry(
+        self, model: CachedFlows, desired: Mapping[QueueName, QueueSpec], now: float
+    ) -> None:
         """Replace queues that exist with other arguments, each one periodically."""
         self._stuck = {
             spec: due for spec, due in self._stuck.items() if desired.get(spec.name) == spec
@@ -177,7 +179,7 @@ class QueueSync:
             self._record(queue, OUTDATED, in_use(queue).message)
         self._may_have_outdated = bool(outdated)
 
-    def _finish_moves(self, desired: Mapping[str, QueueSpec]) -> None:
+    def _finish_moves(self, desired: Mapping[QueueName, QueueSpec]) -> None:
         """Move messages back from temporary queues, including those of earlier leaders."""
         if self._aside is None:
             self._aside = unfinished_replacements(self._control.broker, desired)
@@ -185,7 +187,7 @@ class QueueSync:
             if restore_messages(self._control.broker, name):
                 self._aside.discard(name)
 
-    def _record(self, queue: str, action: str, note: str) -> None:
+    def _record(self, queue: QueueName, action: str, note: str) -> None:
         log.info("queue %s %s: %s", queue, action, note)
         event = Event(
             id=0,
@@ -194,7 +196,7 @@ class QueueSync:
             object=queue,
             action=action,
             note=note,
-            network=network_of(QueueName(queue)),
+            network=network_of(queue),
         )
         self._control.store.events.add([event])
 
@@ -202,7 +204,7 @@ class QueueSync:
     def _atomic(self) -> bool:
         return self._control.settings.broker.startswith("embedded:")
 
-    def _is_held(self, model: CachedFlows, queue: str) -> bool:
+    def _is_held(self, model: CachedFlows, queue: QueueName) -> bool:
         """Return whether a worker may still hold messages of a queue, or keeps offering it some."""
         if self._atomic or queue not in model.consumers:
             return False

@@ -20,7 +20,7 @@ from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from math import inf
 
-from flowctl.model.addresses import DEAD, QueueName
+from flowctl.model.addresses import QueueName, is_dead
 from flowctl.model.calls.messages import Message
 from flowctl.model.networks.flow import Socket
 from flowctl.planning import socket_state
@@ -108,8 +108,7 @@ class _CancelledCalls:
         if now < self._search_at:
             return
         unserved = _unserved_queues(control, model, model.consumers)
-        for name in queues.count_waiting(control, unserved):
-            queue = QueueName(name)
+        for queue in queues.count_waiting(control, unserved):
             unrun_calls.end_cancelled(control, queue, queues.browse(control, queue))
         self._search_at = inf
 
@@ -144,7 +143,7 @@ class _ExpiringMessages:
 
     def __init__(self, control: Control) -> None:
         self._control = control
-        self._last_reads: dict[str, tuple[int, datetime]] = {}
+        self._last_reads: dict[QueueName, tuple[int, datetime]] = {}
         """The length of each queue when it was read, and when its next message expires."""
 
     def end_due(self, model: CachedFlows) -> None:
@@ -163,11 +162,11 @@ class _ExpiringMessages:
                 read_at = self._end_first_expired(name, now)
             self._last_reads[name] = length, read_at
 
-    def _end_first_expired(self, name: str, now: datetime) -> datetime:
+    def _end_first_expired(self, name: QueueName, now: datetime) -> datetime:
         """End the expired messages at the beginning of a queue; return when to read it again."""
         first = self._control.broker.peek(name, limit=EXPIRED_AT_ONCE)
         if expired := [message for message in first if message.expires and message.expires <= now]:
-            unrun_calls.expire(self._control, QueueName(name), expired)
+            unrun_calls.expire(self._control, name, expired)
         expiries = [message.expires for message in first if message.expires]
         return min([*expiries, now + timedelta(seconds=REREAD_AFTER)])
 
@@ -177,7 +176,7 @@ class _OrphanedQueues:
 
     def __init__(self, control: Control) -> None:
         self._control = control
-        self.names: set[str] = set()
+        self.names: set[QueueName] = set()
         """The queues without a consumer that may contain messages."""
         self._search_at = -inf
 
@@ -214,11 +213,11 @@ class _QueueReader:
 
     def __init__(self, control: Control) -> None:
         self._control = control
-        self._watched: dict[str, _Watched] = {}
+        self._watched: dict[QueueName, _Watched] = {}
         self._paused_until = -inf
         """No queue is read before this time: one became shorter, so a command may be at work."""
 
-    def note_lengths(self, lengths: dict[str, int]) -> None:
+    def note_lengths(self, lengths: dict[QueueName, int]) -> None:
         """Decide from the lengths of the queues that are not empty when each is read."""
         now = self._control.clock.monotonic()
         if any(lengths.get(name, 0) < watched.length for name, watched in self._watched.items()):
@@ -228,7 +227,7 @@ class _QueueReader:
         last_change = latest[0].id if latest else 0
         for name, watched in self._watched.items():
             length = lengths[name]
-            if length > watched.length and name.endswith(DEAD):
+            if length > watched.length and is_dead(name):
                 watched.read_at = now
             elif length != watched.length or last_change != watched.last_change:
                 watched.read_at = min(watched.read_at, now + COMMAND_PAUSE)
@@ -247,12 +246,12 @@ class _QueueReader:
             self._read(name, self._watched[name])
         return len(due)
 
-    def _read(self, name: str, watched: _Watched) -> None:
+    def _read(self, name: QueueName, watched: _Watched) -> None:
         """End the calls of the messages in a queue, and set the time of its next read."""
         began = self._control.clock.monotonic()
         read_ids: list[str] = []
-        end_calls = unrun_calls.end_expired if name.endswith(DEAD) else unrun_calls.end_orphaned
-        end_calls(self._control, QueueName(name), self._pages(name, watched.read_ids, read_ids))
+        end_calls = unrun_calls.end_expired if is_dead(name) else unrun_calls.end_orphaned
+        end_calls(self._control, name, self._pages(name, watched.read_ids, read_ids))
         now = self._control.clock.monotonic()
         watched.read_ids = set(read_ids)
         watched.rests_until = now + _REST_FACTOR * (now - began)
@@ -261,20 +260,24 @@ class _QueueReader:
         else:
             watched.read_at = now + REREAD_AFTER
 
-    def _pages(self, name: str, earlier: set[str], read_ids: list[str]) -> Iterator[list[Message]]:
+    def _pages(
+        self, name: QueueName, earlier: set[str], read_ids: list[str]
+    ) -> Iterator[list[Message]]:
         """Yield the messages of a queue whose calls may have to end; add all IDs to `read_ids`.
 
         A message that an `earlier` read has found is skipped unless its call was queued again: its
         record may have expired or been deleted since.
         """
-        for page in queues.browse(self._control, QueueName(name)):
+        for page in queues.browse(self._control, name):
             read_ids.extend(message.id for message in page)
             known = [message.id for message in page if message.id in earlier]
             skipped = set(known) - self._control.store.traffic.retries.find_requeued(known)
             yield [message for message in page if message.id not in skipped]
 
 
-def _unserved_queues(control: Control, model: CachedFlows, names: Collection[str]) -> list[str]:
+def _unserved_queues(
+    control: Control, model: CachedFlows, names: Collection[QueueName]
+) -> list[QueueName]:
     """Return those of these queues from which no worker receives messages now."""
     if not names:
         return []

@@ -72,13 +72,13 @@ class Cron:
         self._flow_cache = flow_cache
         self._term = term
         self._revision = -1
-        self._known: dict[str, _ScheduleState] = {}
-        self._active: dict[str, _ScheduleState] = {}
-        self._sockets: dict[str, Socket] = {}
-        self._served: set[str] = set()
+        self._known: dict[QueueName, _ScheduleState] = {}
+        self._active: dict[QueueName, _ScheduleState] = {}
+        self._sockets: dict[QueueName, Socket] = {}
+        self._served: set[QueueName] = set()
         """The sockets whose processors are requested to run."""
-        self._waiting: dict[str, list[Fire]] = {}
-        self._runs: dict[str, ScheduledRun | None] = {}
+        self._waiting: dict[QueueName, list[Fire]] = {}
+        self._runs: dict[QueueName, ScheduledRun | None] = {}
         """The last run of each schedule that allows no overlap."""
 
     def fire(self, now: datetime) -> int:
@@ -139,13 +139,13 @@ class Cron:
             if run and not run.has_ended and run.check_at <= moment:
                 run.check(now)
 
-    def _may_start(self, name: str) -> bool:
+    def _may_start(self, name: QueueName) -> bool:
         """Return whether a waiting due time of a socket can be sent, as far as it is known."""
         run = self._runs.get(name)
         is_free = run is None or run.has_ended
         return is_free and name in self._served and bool(self._waiting[name])
 
-    def _busy_run(self, name: str, now: datetime) -> ScheduledRun | None:
+    def _busy_run(self, name: QueueName, now: datetime) -> ScheduledRun | None:
         """Return the previous run of a schedule if it has not ended."""
         if name not in self._runs:
             last = self._control.store.scheduling.last_sent(name)
@@ -155,7 +155,7 @@ class Cron:
         return run if run and not run.has_ended else None
 
     def _plan(
-        self, name: str, decided: Sequence[tuple[Fire, bool]], now: datetime
+        self, name: QueueName, decided: Sequence[tuple[Fire, bool]], now: datetime
     ) -> tuple[list[_Fired], list[Fire]]:
         """Return what to record for the new and the waiting due times of a socket.
 
@@ -193,12 +193,12 @@ class Cron:
         processors = {
             (processor.network, processor.name): processor for processor in model.processors
         }
-        known: dict[str, _ScheduleState] = {}
-        sockets: dict[str, Socket] = {
+        known: dict[QueueName, _ScheduleState] = {}
+        sockets: dict[QueueName, Socket] = {
             socket_queue(socket.network, socket.processor, socket.spec.name): socket
             for socket in model.sockets
         }
-        served: set[str] = set()
+        served: set[QueueName] = set()
         for name, socket in sockets.items():
             schedule = socket.spec.schedule
             if schedule is None or not (watched := self._schedule_state(name, socket, schedule)):
@@ -235,7 +235,7 @@ class Cron:
             self._waiting[name] = [fire for fire in fires if _outlasts_pause(fire, socket)]
 
     def _schedule_state(
-        self, name: str, socket: Socket, schedule: Schedule
+        self, name: QueueName, socket: Socket, schedule: Schedule
     ) -> _ScheduleState | None:
         known = self._known.get(name)
         if known is not None and known.schedule == schedule:
@@ -265,7 +265,7 @@ def _outlasts_pause(fire: Fire, socket: Socket) -> bool:
     return socket.spec.schedule is not None and fire.backfill and is_later
 
 
-def _decide(name: str, watched: _ScheduleState, now: datetime) -> list[tuple[Fire, bool]]:
+def _decide(name: QueueName, watched: _ScheduleState, now: datetime) -> list[tuple[Fire, bool]]:
     """Return the due times to handle now, and whether `catchup` lets each of them run."""
     schedule = watched.schedule
     due_times = times_to_fire(schedule, watched.after, now)
@@ -277,13 +277,13 @@ def _decide(name: str, watched: _ScheduleState, now: datetime) -> list[tuple[Fir
         and now - due_times[0] > RECORD_MISSED_AFTER
     )
     fires = [
-        (Fire(socket=QueueName(name), due_at=due, call_id=CallId(""), backfill=is_late), True)
+        (Fire(socket=name, due_at=due, call_id=CallId(""), backfill=is_late), True)
         for due in due_times
     ]
     if left_out is None:
         return fires
     if not fires:
-        fires = [(Fire(socket=QueueName(name), due_at=left_out.last, call_id=CallId("")), False)]
+        fires = [(Fire(socket=name, due_at=left_out.last, call_id=CallId("")), False)]
     # A schedule that is faster than this scheduler skips times at every check.
     if now - left_out.first > RECORD_MISSED_AFTER:
         fire, is_due = fires[0]

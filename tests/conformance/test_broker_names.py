@@ -8,13 +8,12 @@ from hypothesis import strategies as st
 
 from flowctl.broker.base import Broker, QueueSpec
 from flowctl.errors import PublishFailed
-from flowctl.model.addresses import dead_queue, socket_queue
+from flowctl.model.addresses import aside_queue, dead_queue, socket_queue
 from flowctl.model.calls.messages import Message, Outgoing
 from flowctl.model.ids import new_id
 from flowctl.model.networks.flow import PlugSpec
 from flowctl.model.networks.naming import plug_queue
 from flowctl.recipe.load.wiring import LONGEST_QUEUE
-from schedulerd.queues.queue_replacement import ASIDE
 from tests.inbox import Inbox, message
 
 SIZES = st.integers(10, 63) | st.just(63)
@@ -45,7 +44,7 @@ def test_the_longest_names_work(
     broker: Broker, sizes: list[int], plug_size: int, id_size: int, header_size: int
 ) -> None:
     queue = queue_of(sizes, plug_size)
-    names = [queue, dead_queue(queue), queue + ASIDE]
+    names = [queue, dead_queue(queue), aside_queue(queue)]
     worker = ".".join(["h" * 63, *("w" * size for size in sizes[:2]), "worker.100"])
     broker.declare([QueueSpec(name=name) for name in names])
     inbox = Inbox(ack=True)

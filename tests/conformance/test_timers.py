@@ -19,7 +19,7 @@ from flowctl.features.monitoring.services import status
 from flowctl.model.calls.messages import SendOptions
 from flowctl.model.cluster.reports import Confirmation
 from flowctl.model.ids import CallId, RunId
-from flowctl.model.networks.flow import Socket
+from flowctl.model.networks.flow import NetworkSpec, Socket
 from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.presenters import kinds
 from flowctl.services.calls import calls, queued
@@ -336,3 +336,15 @@ def test_a_delay_that_an_earlier_release_left_in_the_outbox_becomes_a_timer(
     assert counts(control, SAVE) == (0, 1)
     assert control.store.traffic.outbox.list_unsent(FAR, 9) == []
     assert 540 < control.store.timers.seconds_left() <= 600
+
+
+@pytest.mark.quick("sqlite")
+def test_a_processor_named_trash_gets_its_delayed_messages(control: Control) -> None:
+    spec = NetworkSpec(name="shop", processors=(stores.processor("trash", "incoming"),))
+    stores.apply(control.store, spec)
+    socket = sockets.find(control, "shop/trash.incoming")
+    (call,) = send(control, socket, 1, delay=0.001)
+    timers = control.store.timers
+    assert timers.seconds_left() is not None
+    until(lambda: timers.seconds_left() <= 0)
+    assert [fired.message.id for fired in timers.fire(10)] == [call]

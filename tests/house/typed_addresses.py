@@ -2,6 +2,7 @@
 
 from typing import assert_type
 
+from flowctl.broker.base import Broker, Depth
 from flowctl.model.addresses import (
     Address,
     QueueName,
@@ -17,6 +18,8 @@ from flowctl.model.calls.calls import Call
 from flowctl.model.calls.held_calls import HeldCall
 from flowctl.model.calls.messages import Message, Outgoing
 from flowctl.model.networks.flow import Plug, PlugSpec, Socket
+from flowctl.model.summaries import QueueRow
+from flowctl.state.store import Store
 
 
 def fields_have_their_kinds(socket: Socket, plug: Plug, call: Call, held: HeldCall) -> None:
@@ -43,3 +46,16 @@ def building_from_another_kind_is_refused(socket: Socket, plug: Plug, message: M
     dead_queue(socket.name)  # type: ignore[arg-type]
     Outgoing(queue=socket.address, message=message)  # type: ignore[arg-type]
     PlugSpec(source=socket.name, target=socket.queue)  # type: ignore[arg-type]
+
+
+def the_broker_takes_only_queues(broker: Broker, socket: Socket, row: QueueRow) -> None:
+    assert_type(broker.depth([row.name]), dict[QueueName, Depth])
+    broker.peek(socket.name)  # type: ignore[arg-type]
+    broker.move(socket.queue, socket.address)  # type: ignore[arg-type]
+    broker.purge("shop.price.total")  # type: ignore[arg-type]
+
+
+def repositories_take_their_kinds(store: Store, socket: Socket) -> None:
+    store.timers.remove(socket.address)  # type: ignore[arg-type]
+    store.traffic.joins.piles(socket=socket.name)  # type: ignore[arg-type]
+    store.scheduling.last_fire(socket.name)  # type: ignore[arg-type]

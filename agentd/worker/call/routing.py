@@ -133,7 +133,7 @@ class CallRoute:
     """The plugs that must all have delivered before a call runs, in order."""
     extras: Mapping[str, Any] = field(default_factory=dict)
     """Additional fields of each CALL frame, by the type of the processor."""
-    queues: Mapping[str, str] = field(default_factory=dict)
+    queues: Mapping[str, QueueName] = field(default_factory=dict)
     """The queues to which the function may send, by socket."""
     names: SocketNames = NO_NAMES
     priority: str = ""
@@ -452,8 +452,7 @@ def _route_retry(
         again = msgspec.structs.replace(again, expires=None)
     queue = route.queue
     if outcome.retry:
-        name, again = next_input(again, outcome.retry, route.network, route.queues)
-        queue = QueueName(name)
+        queue, again = next_input(again, outcome.retry, route.network, route.queues)
     note = f"attempt {message.attempt}: {_summary(outcome.failure)}; retry in {delay:.1f} s"
     return Finished(
         call=call,

@@ -62,7 +62,7 @@ def sent_calls(
     parent: Message | None,
     sends: Sends,
     network: str,
-    queues: Mapping[str, str],
+    queues: Mapping[str, QueueName],
     at: datetime,
     *,
     names: SocketNames = NO_NAMES,
@@ -114,7 +114,7 @@ def sent_calls(
             outputs=0,
         )
         calls.setdefault(
-            call_id, (record, Outgoing(queue=QueueName(queue), message=message, delay=send.delay))
+            call_id, (record, Outgoing(queue=queue, message=message, delay=send.delay))
         )
     return list(calls.values())
 
@@ -131,8 +131,8 @@ def further_calls(
 
 
 def next_input(
-    attempt: Message, send: Send, network: str, queues: Mapping[str, str]
-) -> tuple[str, Message]:
+    attempt: Message, send: Send, network: str, queues: Mapping[str, QueueName]
+) -> tuple[QueueName, Message]:
     """Return the queue and message of an attempt that the function has sent; raises NoTarget."""
     body = send.arguments.encode()
     priority = send.priority or attempt.priority
@@ -141,12 +141,14 @@ def next_input(
     )
 
 
-def socket_of_step(name: str, network: str, queues: Mapping[str, str], names: SocketNames) -> str:
+def socket_of_step(
+    name: str, network: str, queues: Mapping[str, QueueName], names: SocketNames
+) -> str:
     """Return the present name of a socket that a composition calls; raises NoTarget."""
     return names.present.get(name) or target_of(Send(name, "", 0.0, ""), network, queues)
 
 
-def target_of(send: Send, network: str, queues: Mapping[str, str]) -> str:
+def target_of(send: Send, network: str, queues: Mapping[str, QueueName]) -> str:
     """Return the socket that receives a send; raises NoTarget."""
     socket = receiver_of(send.socket, queues) if send.task_id else send.socket
     if socket in queues:

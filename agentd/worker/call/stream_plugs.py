@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from datetime import datetime
 
 from agentd.worker.call.routing import CallOutput, CallRoute, accepts
+from flowctl.model.addresses import QueueName
 from flowctl.model.calls.messages import UNKNOWN_TOTAL, Gather, Message, Outgoing
 from flowctl.model.calls.plug_messages import child_message, over_plug
 from flowctl.model.calls.scatters import Scatter
@@ -42,7 +43,7 @@ class StreamPlugs:
         is_gathered = bool(assignment.collectors.gathers_of(route.socket.id))
         self._has_positions = len(self.plugs) == 1 and not is_gathered
 
-    def paced_queues(self) -> list[str]:
+    def paced_queues(self) -> list[QueueName]:
         """Return the queues whose length the stream waits for."""
         return [plug.queue for plug in self.plugs if plug.name not in self._unpaced]
 

@@ -18,6 +18,7 @@ from agentd.worker.call.partitions import add_place
 from agentd.worker.call.routing import EXPIRED, CallEnd, forward, is_part, skip
 from agentd.worker.call.streams import Stream
 from flowctl.errors import TooLarge
+from flowctl.model.addresses import QueueName
 from flowctl.model.calls.call_columns import call_of
 from flowctl.model.calls.commits import Finished
 from flowctl.model.calls.dropped_sends import DROPPED_SENDS
@@ -166,11 +167,11 @@ class CommitterCallbacks:
     """Run the step that follows this call as an eager step; False if it must be published."""
     run_taken: Callable[[list[TakenCall]], None]
     """Run these held calls, whose turn has come."""
-    set_intake: Callable[[frozenset[str]], None]
+    set_intake: Callable[[frozenset[QueueName]], None]
     """Consume these queues of sockets with partitions, and no others."""
     release: Callable[[list[ActiveCall]], None]
     """These calls are acknowledged and can be dropped."""
-    counted: Callable[[list[str]], None]
+    counted: Callable[[list[QueueName]], None]
     """Of the queues that were to be counted, these have ready messages."""
     post: Callable[[Callable[[], None]], None]
     """Call this when the deliveries that were received until now have passed the admission."""

@@ -44,6 +44,7 @@ from agentd.worker.intake.partition_demand import Demand
 from flowctl.clock import within
 from flowctl.errors import FlowError, Unavailable
 from flowctl.failpoints import reach
+from flowctl.model.addresses import QueueName
 from flowctl.model.calls.calls import Answer, Call, Event
 from flowctl.model.calls.commits import Claim, Committed
 from flowctl.model.calls.held_calls import HeldCall, HoldReason, Place
@@ -208,7 +209,7 @@ class Committer:
         """Record the starts of these suspect calls, and run them."""
         self._queue.add(self._start, items)
 
-    def count_ready(self, queues: Sequence[str]) -> None:
+    def count_ready(self, queues: Sequence[QueueName]) -> None:
         """Report which of these queues have ready messages, after the pending look-ups."""
         self._queue.add(self._count_ready, queues)
 
@@ -453,15 +454,15 @@ class Committer:
         if decided:
             self.commit(decided)
 
-    def _count_ready(self, queues: list[str]) -> None:
+    def _count_ready(self, queues: list[QueueName]) -> None:
         self._callbacks.counted(self._filled(queues))
 
-    def _count_unread(self, queues: list[str]) -> None:
+    def _count_unread(self, queues: list[QueueName]) -> None:
         self._callbacks.post(
             partial(self._queue.add, self._held.set_unread, [self._filled(queues)])
         )
 
-    def _filled(self, queues: list[str]) -> list[str]:
+    def _filled(self, queues: list[QueueName]) -> list[QueueName]:
         filled = queues
         # Commits must not wait for the broker.
         with suppress(Unavailable), within(_COUNT_SECONDS):

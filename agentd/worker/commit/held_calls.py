@@ -51,8 +51,8 @@ class HeldCallFeed:
         control: Control,
         worker: str,
         run: Callable[[list[TakenCall]], None],
-        set_intake: Callable[[frozenset[str]], None],
-        count_unread: Callable[[list[str]], None],
+        set_intake: Callable[[frozenset[QueueName]], None],
+        count_unread: Callable[[list[QueueName]], None],
     ) -> None:
         self._control = control
         self._worker = worker
@@ -64,9 +64,9 @@ class HeldCallFeed:
         self.due = inf
         """The monotonic time at which `feed` has something to do without an event."""
         self._assignment: Assignment | None = None
-        self._sockets: dict[str, SocketSpec] = {}
+        self._sockets: dict[QueueName, SocketSpec] = {}
         """Those with partitions, and those that still have calls from a removed limit."""
-        self._former: set[str] = set()
+        self._former: set[QueueName] = set()
         """The sockets that are paused, and those that it had before.
 
         Calls may have been stored and taken under a former name.
@@ -80,8 +80,8 @@ class HeldCallFeed:
         self._lapsed: dict[tuple[str, int | None], float] = {}
         """Since when each lease of another worker is seen with this expiry."""
         self._intake = _Intake(control, worker)
-        self._consumed: frozenset[str] = frozenset()
-        self._lengths: dict[str, int] = {}
+        self._consumed: frozenset[QueueName] = frozenset()
+        self._lengths: dict[QueueName, int] = {}
         self._unread = _Unread(count_unread)
 
     def set_demand(self, demands: Sequence[Demand]) -> None:
@@ -91,7 +91,7 @@ class HeldCallFeed:
         for demand in demands:
             self._unread.follow(demand)
 
-    def set_unread(self, counts: Sequence[list[str]]) -> None:
+    def set_unread(self, counts: Sequence[list[QueueName]]) -> None:
         """Report the queues in which `count_unread` has found messages.
 
         Those received until then are stored.
@@ -108,7 +108,7 @@ class HeldCallFeed:
 
     def hold(self, holds: Sequence[tuple[ActiveCall, HeldCall]]) -> list[ActiveCall]:
         """Store calls of sockets with partitions; return those that have run already."""
-        sockets: dict[str, SocketSpec] = {
+        sockets: dict[QueueName, SocketSpec] = {
             held.socket: call.route.socket.spec for call, held in holds
         }
         repeats = [call.message.id for call, _ in holds if call.may_be_duplicate]
@@ -174,7 +174,7 @@ class HeldCallFeed:
         Return when to check again.
         """
         queues = self._intake.queues if self._intake.is_open else frozenset()
-        full: set[str] = set()
+        full: set[QueueName] = set()
         if queues and self._lengths:
             full = self._control.store.traffic.partitions.full_queues(self._lengths)
             queues = frozenset(queue for queue in queues if whole_queue(queue) not in full)
@@ -193,7 +193,7 @@ class HeldCallFeed:
         partitions = self._control.store.traffic.partitions
         specs = {socket.queue: socket.spec for socket in assignment.served_sockets}
         used = partitions.backlog(specs)
-        sockets: dict[str, SocketSpec] = {
+        sockets: dict[QueueName, SocketSpec] = {
             name: spec for name, spec in specs.items() if spec.has_partitions or name in used
         }
         if used and sockets != self._sockets:
@@ -263,9 +263,9 @@ class HeldCallFeed:
 
     def _rooms(self, demand: Demand) -> list[Room]:
         """Return the room for further calls, of each socket with its own lane and of the others."""
-        lanes: dict[str, list[str]] = {}
+        lanes: dict[str, list[QueueName]] = {}
         for socket in self._sockets:
-            name = socket_of(QueueName(socket))
+            name = socket_of(socket)
             if name not in self._saturated:
                 lanes.setdefault(name if name in demand.windows else "", []).append(socket)
         held: Counter[str] = Counter(place.socket for place in self._taken.values())
@@ -282,12 +282,12 @@ class _Unread:
     Lower calls wait until they are stored.
     """
 
-    def __init__(self, count: Callable[[list[str]], None]) -> None:
+    def __init__(self, count: Callable[[list[QueueName]], None]) -> None:
         self._count = count
         self._count_at = inf
-        self._ranks: dict[str, int] = {}
-        self.queues: list[str] = []
-        self._filled: list[str] = []
+        self._ranks: dict[QueueName, int] = {}
+        self.queues: list[QueueName] = []
+        self._filled: list[QueueName] = []
         """Those of the last report."""
 
     @property
@@ -311,7 +311,7 @@ class _Unread:
             self._count(self.queues)
         return self._count_at if self.queues else inf
 
-    def report(self, filled: list[str], now: float, *, is_elsewhere: bool) -> None:
+    def report(self, filled: list[QueueName], now: float, *, is_elsewhere: bool) -> None:
         """Keep the filled queues.
 
         If another worker is the intake, it gets time to store their last messages.
@@ -332,7 +332,7 @@ class _Intake:
         self.due = inf
         self._id = CallId("")
         """That of the lease; empty while this worker does not have it."""
-        self.queues: frozenset[str] = frozenset()
+        self.queues: frozenset[QueueName] = frozenset()
         self._since = 0.0
         """When it got the lease, or stopped consuming."""
         self._opens = inf

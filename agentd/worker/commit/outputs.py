@@ -19,6 +19,7 @@ from msgspec import Struct
 
 from agentd.worker.call.active_call import ActiveCall
 from flowctl.errors import PublishFailed
+from flowctl.model.addresses import QueueName
 from flowctl.model.calls.messages import Outgoing, rank_of
 from flowctl.model.cluster.fleet import QueueWait
 from flowctl.services.control import Control
@@ -62,7 +63,7 @@ class OutputBatch(Struct, eq=False):
 
 
 _Waiting = tuple[OutputBatch, Outgoing]
-_Part = tuple[str, int]
+_Part = tuple[QueueName, int]
 """A queue and the rank of a priority: `max_length` applies to each separately."""
 
 
@@ -112,7 +113,7 @@ class Outputs:
         self._open_streams: set[OutputBatch] = set()
         self._lines: dict[_Part, _QueueBacklog] = {}
         self._has_error = False
-        self._reported: list[tuple[str, tuple[str, ...]]] = []
+        self._reported: list[tuple[QueueName, tuple[str, ...]]] = []
 
     def publish(self, batches: list[OutputBatch]) -> None:
         """Publish the outputs of batches, from any thread; each is done when its own are confirmed.

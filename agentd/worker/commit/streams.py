@@ -18,6 +18,7 @@ from agentd.worker.call.streams import Progress, Stream, StreamValue
 from agentd.worker.commit.batches import Commit, commit_of
 from agentd.worker.commit.value_checksums import stored_checksum
 from flowctl.errors import FlowError
+from flowctl.model.addresses import QueueName
 from flowctl.model.calls.calls import Answer, Call, Event
 from flowctl.model.calls.commits import Yielded
 from flowctl.model.calls.inputs import keep
@@ -44,7 +45,7 @@ class Credit(NamedTuple):
 
     stream: Stream
     portions: int
-    queues: Sequence[str]
+    queues: Sequence[QueueName]
     socket: str
 
 
@@ -263,7 +264,7 @@ class QueueWatch:
         self._added: SimpleQueue[Credit] = SimpleQueue()
         self._thread = threading.Thread(target=self._run, name="streams", daemon=True)
         self._starting = threading.Lock()
-        self._long_since: dict[str, datetime] = {}
+        self._long_since: dict[QueueName, datetime] = {}
         self.waits: list[QueueWait] = []
         """The long queues that streams wait for."""
         self.is_off = False
@@ -292,7 +293,7 @@ class QueueWatch:
             looks = looks + 1 if held else 0
             self._report_waits(long, held)
 
-    def _report_waits(self, long: set[str], held: Sequence[Credit]) -> None:
+    def _report_waits(self, long: set[QueueName], held: Sequence[Credit]) -> None:
         now = self._control.clock.now()
         self._long_since = {queue: self._long_since.get(queue, now) for queue in sorted(long)}
         waits = []
@@ -304,7 +305,7 @@ class QueueWatch:
             self.waits = waits
             self._report(waits)
 
-    def _long_queues(self, queues: set[str]) -> set[str]:
+    def _long_queues(self, queues: set[QueueName]) -> set[QueueName]:
         with suppress(FlowError):  # an outage stops the confirms, and so the stream
             depths = self._control.broker.depth(queues) if queues and not self.is_off else {}
             held = (

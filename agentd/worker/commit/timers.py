@@ -8,6 +8,7 @@ import threading
 from collections.abc import Callable, Collection, Iterable
 
 from flowctl.errors import FlowError
+from flowctl.model.addresses import QueueName
 from flowctl.services.control import Control
 from flowctl.services.queues.timers import Dispatcher
 
@@ -27,7 +28,7 @@ SHORTEST_PAUSE = 0.02
 class TimerThread:
     """Fires the timers of the queues that this worker consumes; any thread may call its methods."""
 
-    def __init__(self, control: Control, queues: Callable[[], Collection[str]]) -> None:
+    def __init__(self, control: Control, queues: Callable[[], Collection[QueueName]]) -> None:
         self._clock = control.clock
         self._queues = queues
         self._dispatcher = Dispatcher(control)

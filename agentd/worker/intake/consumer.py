@@ -64,7 +64,7 @@ class Consumer:
         self._name = name
         self._receive = receive
         self._on_state = on_state
-        self._queues: dict[str, frozenset[str]] = {CALLS: frozenset()}
+        self._queues: dict[str, frozenset[QueueName]] = {CALLS: frozenset()}
         """By lane; a lane keeps its position, which is its number."""
         self._subscriptions: dict[int, Subscription] = {}
         self._windows: Mapping[str, int] = {}
@@ -77,11 +77,11 @@ class Consumer:
         self.acks_due = inf
         """When `send_due_acks` must be called."""
 
-    def queues(self) -> frozenset[str]:
+    def queues(self) -> frozenset[QueueName]:
         """Return the queues that are consumed."""
         return frozenset().union(*self._queues.values())
 
-    def consume(self, lanes: Mapping[str, str]) -> None:
+    def consume(self, lanes: Mapping[QueueName, str]) -> None:
         """Consume from exactly these queues, each in its lane."""
         before = self._queues
         self._queues = {
@@ -111,7 +111,9 @@ class Consumer:
             [structs.replace(delivery, tag=_in_lane(delivery.tag, number)) for delivery in batch]
         )
 
-    def window(self, windows: Mapping[str, int], moved: Iterable[tuple[str, Tag]] = ()) -> None:
+    def window(
+        self, windows: Mapping[str, int], moved: Iterable[tuple[QueueName, Tag]] = ()
+    ) -> None:
         """Set the prefetch of lanes.
 
         `moved` are deliveries with their queues. They do not count for a lane that their queue has
@@ -122,7 +124,7 @@ class Consumer:
         self._windows = windows
         self._left_behind.clear()
         for (queue, number), count in Counter((q, _lane_number(tag)) for q, tag in moved).items():
-            if QueueName(queue) not in map(whole_queue, self._queues[lanes[number]]):
+            if queue not in map(whole_queue, self._queues[lanes[number]]):
                 self._left_behind[lanes[number]] += count
         for number, subscription in self._subscriptions.items():
             if (size := self._prefetch_of(lanes[number])) != before[number]:

@@ -9,7 +9,7 @@ from msgspec import Struct, structs
 from agentd.worker.call.active_call import DOUBTED_AFTER, ActiveCall
 from agentd.worker.intake.prefetch import MeanDuration
 from agentd.worker.intake.triage import Triage, local_delivery
-from flowctl.model.addresses import SocketName, priority_queue, whole_queue
+from flowctl.model.addresses import QueueName, SocketName, priority_queue, whole_queue
 from flowctl.model.calls.held_calls import Place, TakenCall
 from flowctl.model.calls.messages import Outgoing, rank_of
 from flowctl.model.cluster.placement import Assignment
@@ -38,14 +38,16 @@ class PartitionIntake:
     """The side of the main thread; the committer decides whether this worker is the intake."""
 
     def __init__(self) -> None:
-        self.queues: frozenset[str] = frozenset()
+        self.queues: frozenset[QueueName] = frozenset()
         """The queues that this worker consumes as the intake."""
         self.has_loaded = False
         """Whether the parameters of the tasks are known, which a path may name."""
         self.is_connected = True
         self._demand = Demand()
 
-    def lanes(self, assignment: Assignment | None, lanes: Mapping[str, str]) -> dict[str, str]:
+    def lanes(
+        self, assignment: Assignment | None, lanes: Mapping[QueueName, str]
+    ) -> dict[QueueName, str]:
         """Return the lanes, with one for each queue of the intake and none for another intake's."""
         ordered = intake_queues(assignment)
         others = {queue: lane for queue, lane in lanes.items() if queue not in ordered}
@@ -71,7 +73,7 @@ class PartitionIntake:
         return None if demand == before else demand
 
 
-def intake_queues(assignment: Assignment | None) -> dict[str, int]:
+def intake_queues(assignment: Assignment | None) -> dict[QueueName, int]:
     """Return the queues of the sockets with partitions, with the ranks of their priorities.
 
     Values for gathers have no order, and are omitted.
@@ -91,7 +93,7 @@ def intake_queues(assignment: Assignment | None) -> dict[str, int]:
     return {queue: rank_of(priority) for queue, priority in (whole | parts).items()}
 
 
-def held_lengths(assignment: Assignment) -> dict[str, int]:
+def held_lengths(assignment: Assignment) -> dict[QueueName, int]:
     """Return the `max_length` of the queues of the intake.
 
     With so many held calls, it leaves the rest in the queue.

@@ -15,6 +15,7 @@ from agentd.worker.call.active_call import ActiveCall
 from agentd.worker.call.routing import CallRoute
 from agentd.worker.intake.consumer import GATHERS
 from agentd.worker.intake.triage import lane_of
+from flowctl.model.addresses import QueueName
 
 RECOUNT_AFTER = 0.02
 """Least seconds between two counts, if the first found messages."""
@@ -31,7 +32,7 @@ class Backlogs:
     def __init__(self) -> None:
         self.is_used = False
         """Whether the queues of the worker have different priorities."""
-        self._queues: dict[str, tuple[str, int]] = {}
+        self._queues: dict[QueueName, tuple[str, int]] = {}
         """Lane and rank of the queues for which lower ones wait."""
         self._ranks: dict[str, int] = {}
         """By lane: the highest priority that may have a backlog."""
@@ -41,7 +42,7 @@ class Backlogs:
         self._is_needed = self._is_counting = False
         self._count_at = 0.0
 
-    def assign(self, routes: Mapping[str, CallRoute]) -> None:
+    def assign(self, routes: Mapping[QueueName, CallRoute]) -> None:
         """Set the queues that are consumed."""
         places = {queue: (lane_of(route), route.rank) for queue, route in routes.items()}
         lowest = dict(sorted(places.values()))
@@ -86,7 +87,7 @@ class Backlogs:
         """When `to_count` returns queues, in monotonic seconds."""
         return self._count_at if self._is_needed and not self._is_counting else inf
 
-    def to_count(self, now: float) -> list[str]:
+    def to_count(self, now: float) -> list[QueueName]:
         """Return the queues whose ready messages are to be counted now, and passed to `report`."""
         if now < self.count_due:
             return []
@@ -94,7 +95,7 @@ class Backlogs:
         self._is_counting = bool(self._queues)
         return list(self._queues)
 
-    def report(self, filled: Iterable[str], now: float) -> None:
+    def report(self, filled: Iterable[QueueName], now: float) -> None:
         """Set the queues that had ready messages."""
         places = [self._queues[queue] for queue in filled if queue in self._queues]
         self._ranks = dict.fromkeys(self._ranks, _LOWEST) | dict(sorted(places, reverse=True))

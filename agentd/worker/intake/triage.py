@@ -76,7 +76,7 @@ class Triage:
         self._identity = identity
         self._clock = clock
         self._has_accounts = has_accounts
-        self.routes: dict[str, CallRoute] = {}
+        self.routes: dict[QueueName, CallRoute] = {}
         """By the queue, or the part of one, that is consumed."""
         self.separate: frozenset[str] = frozenset()
         """The sockets with a separate lane."""
@@ -101,7 +101,7 @@ class Triage:
         self.separate = _sockets_with_lanes(assignment)
         self._has_several_sockets = len(assignment.sockets) > 1
         sockets = {s.name: s for s in assignment.sockets if s.spec.has_partitions or not s.paused}
-        routes: dict[str, CallRoute] = {
+        routes: dict[QueueName, CallRoute] = {
             s.queue: self._route(assignment, s, s.queue, None) for s in sockets.values()
         }
         for plug in assignment.inbound:
@@ -111,16 +111,16 @@ class Triage:
             if queue not in routes:
                 continue
             for priority in priorities:
-                routes[priority_queue(QueueName(queue), priority)] = replace(
-                    routes[QueueName(queue)], rank=rank_of(priority)
+                routes[priority_queue(queue, priority)] = replace(
+                    routes[queue], rank=rank_of(priority)
                 )
         self.routes = routes
 
-    def queues(self) -> set[str]:
+    def queues(self) -> set[QueueName]:
         """Return the queues to consume."""
         return set(self.routes)
 
-    def lanes(self) -> dict[str, str]:
+    def lanes(self) -> dict[QueueName, str]:
         """Return the subscription of the `Consumer` for each queue."""
         now = self._clock.monotonic()
         lanes = {}
@@ -143,7 +143,7 @@ class Triage:
             self.blocked |= dict.fromkeys(new, self.lanes_due)
         return bool(new)
 
-    def stopped_queues(self) -> set[str]:
+    def stopped_queues(self) -> set[QueueName]:
         """Return the queues of the sockets that wait for a full queue now."""
         return {queue for queue, route in self.routes.items() if route.socket.name in self._waiting}
 

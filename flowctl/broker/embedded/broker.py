@@ -46,6 +46,7 @@ from flowctl.broker.embedded.writer import TIMEOUT, Writer
 from flowctl.broker.properties import encode_all
 from flowctl.clock import Clock, SystemClock, is_patient, time_left
 from flowctl.errors import BrokerDenied, BrokerUnavailable, PublishFailed
+from flowctl.model.addresses import QueueName
 from flowctl.model.calls.messages import Message, Outgoing
 from flowctl.model.calls.received_messages import ReceivedMessages
 
@@ -91,7 +92,7 @@ class EmbeddedBroker:
         self._writer.call(lambda tx: acts.declare(tx, specs))
         self._delivery.consumers.specs |= {spec.name: spec for spec in specs}
 
-    def set_max_length(self, queue: str, max_length: int) -> None:
+    def set_max_length(self, queue: QueueName, max_length: int) -> None:
         """Change the limit of a queue, which keeps all its messages."""
         self._writer.call(lambda tx: acts.set_max_length(tx, queue, max_length))
 
@@ -119,7 +120,7 @@ class EmbeddedBroker:
 
     def consume(
         self,
-        queues: Iterable[str],
+        queues: Iterable[QueueName],
         *,
         prefetch: int,
         on_delivery: Callable[[Sequence[Delivery | Broken]], None],
@@ -153,22 +154,22 @@ class EmbeddedBroker:
         if others := self._delivery.offers.reply(answers):
             self._reply_sender.send_replies(others)
 
-    def depth(self, queues: Iterable[str]) -> dict[str, Depth]:
+    def depth(self, queues: Iterable[QueueName]) -> dict[QueueName, Depth]:
         """Return the depths of these queues."""
         self._try_to_catch_up()
         names = list(queues)
         return self._reader.run(lambda connection: read_depth(connection, names))
 
-    def queues(self) -> list[str]:
+    def queues(self) -> list[QueueName]:
         """Return the names of all queues, sorted."""
         return self._reader.run(read_queues)
 
-    def peek(self, queue: str, *, limit: int = 50, offset: int = 0) -> list[Message]:
+    def peek(self, queue: QueueName, *, limit: int = 50, offset: int = 0) -> list[Message]:
         """Return ready messages, oldest first."""
         self._try_to_catch_up()
         return self._reader.run(lambda connection: read_ready(connection, queue, limit, offset))
 
-    def browse(self, queue: str) -> Iterator[list[Message]]:
+    def browse(self, queue: QueueName) -> Iterator[list[Message]]:
         """Yield all ready messages, oldest first, some at once."""
         self._try_to_catch_up()
         place = None
@@ -176,7 +177,7 @@ class EmbeddedBroker:
             place = page[-1][0]
             yield [message for _, message in page]
 
-    def export(self, queues: Iterable[str], take: Callable[[list[Outgoing]], None]) -> None:
+    def export(self, queues: Iterable[QueueName], take: Callable[[list[Outgoing]], None]) -> None:
         """Pass copies of all messages of these queues to `take`."""
         names = list(queues)
         now = self._clock.now().timestamp()
@@ -186,13 +187,13 @@ class EmbeddedBroker:
         """Return nothing: `export` includes the messages that consumers have received."""
         return ReceivedMessages()
 
-    def locate(self, message_id: str, queues: Iterable[str]) -> QueuePosition | None:
+    def locate(self, message_id: str, queues: Iterable[QueueName]) -> QueuePosition | None:
         """Return where a message is; None if it is in none of these queues."""
         self._try_to_catch_up()
         names = list(queues)
         return self._reader.run(lambda connection: locate(connection, message_id, names))
 
-    def purge(self, queue: str) -> int:
+    def purge(self, queue: QueueName) -> int:
         """Remove all ready messages and return how many there were."""
         self._catch_up()
         total = 0
@@ -200,19 +201,24 @@ class EmbeddedBroker:
             total += removed
         return total
 
-    def remove(self, queue: str, message_id: str) -> bool:
+    def remove(self, queue: QueueName, message_id: str) -> bool:
         """Remove one ready message by id."""
         self._catch_up()
         return self._writer.call(lambda tx: acts.remove(tx, queue, message_id))
 
     def move(
-        self, source: str, target: str, *, ids: Sequence[str] | None = None, limit: int = 0
+        self,
+        source: QueueName,
+        target: QueueName,
+        *,
+        ids: Sequence[str] | None = None,
+        limit: int = 0,
     ) -> int:
         """Move ready messages, as many as the target accepts, and return how many."""
         self._catch_up()
         return self._writer.call(lambda tx: acts.move(tx, source, target, ids, limit))
 
-    def delete(self, queue: str, *, if_empty: bool = True) -> bool:
+    def delete(self, queue: QueueName, *, if_empty: bool = True) -> bool:
         """Delete a queue; with `if_empty` refuse (return False) while it holds messages."""
         self._catch_up()
         is_deleted = self._writer.call(lambda tx: acts.delete(tx, queue, if_empty))
@@ -220,11 +226,11 @@ class EmbeddedBroker:
             self._delivery.consumers.specs.pop(queue, None)
         return is_deleted
 
-    def delete_all(self, queues: Iterable[str]) -> int:
+    def delete_all(self, queues: Iterable[QueueName]) -> int:
         """Delete these queues with their messages; return how many there were."""
         return sum(self.delete(queue, if_empty=False) for queue in queues)
 
-    def clear(self, queues: Iterable[str]) -> None:
+    def clear(self, queues: Iterable[QueueName]) -> None:
         """Delete these queues with all of their messages."""
         self.delete_all(queues)
 

@@ -18,6 +18,7 @@ from flowctl.broker.embedded.offer_receiver import Offer, OfferReceiver
 from flowctl.broker.embedded.rows import Claimed, Transaction
 from flowctl.broker.embedded.writer import Writer
 from flowctl.errors import BrokerUnavailable, FlowError
+from flowctl.model.addresses import QueueName
 
 OnDelivery = Callable[[Sequence[Delivery | Broken]], None]
 OnState = Callable[[bool, str], None]
@@ -33,9 +34,9 @@ class EmbeddedSubscription:
         self.on_delivery = on_delivery
         self.on_state: OnState | None = None
         self.prefetch = 0
-        self.queues: dict[str, QueueSpec | None] = {}
+        self.queues: dict[QueueName, QueueSpec | None] = {}
         """The spec of each queue by name; None if the queue was never found."""
-        self.queue_ids: dict[int, str] = {}
+        self.queue_ids: dict[int, QueueName] = {}
         self.unacked: set[int] = set()
         self.more = True
         """Whether its queues may hold messages that were not checked yet."""
@@ -55,11 +56,11 @@ class EmbeddedSubscription:
         """Whether it has received all messages of its queues of which it was notified."""
         return not (self.more or self.is_claiming)
 
-    def add(self, queues: Iterable[str]) -> None:
+    def add(self, queues: Iterable[QueueName]) -> None:
         """Consume from these queues as well; missing ones are looked up periodically."""
         self._home.writer.submit(partial(self._home.add, self, list(queues)))
 
-    def drop(self, queues: Iterable[str]) -> None:
+    def drop(self, queues: Iterable[QueueName]) -> None:
         """Stop consuming from these queues."""
         self._home.writer.submit(partial(self._home.drop, self, set(queues)))
 
@@ -110,7 +111,7 @@ class Consumers:
         """The session that is being created."""
         self.is_lost = False
         """Whether the record of the session was found to be deleted."""
-        self.specs: dict[str, QueueSpec] = {}
+        self.specs: dict[QueueName, QueueSpec] = {}
         """The queues that were declared here."""
         self.due: float | None = None
         """When the next delayed or expiring message is due, as far as this object knows."""
@@ -122,7 +123,7 @@ class Consumers:
 
     def open_one(
         self,
-        queues: Sequence[str],
+        queues: Sequence[QueueName],
         prefetch: int,
         on_delivery: OnDelivery,
         on_state: OnState | None,
@@ -145,7 +146,7 @@ class Consumers:
             raise
         return subscription
 
-    def missing_queues(self) -> dict[str, EmbeddedSubscription]:
+    def missing_queues(self) -> dict[QueueName, EmbeddedSubscription]:
         """Return missing queues that should be consumed, each with one of its subscriptions."""
         return {
             name: subscription
@@ -282,7 +283,7 @@ class Consumers:
             sessions.add_consumer(tx, session, subscription.number, subscription.queue_ids)
         tx.after.append(partial(self._on_entered, session))
 
-    def names(self, queue_ids: Iterable[int]) -> set[str]:
+    def names(self, queue_ids: Iterable[int]) -> set[QueueName]:
         """Return the names by which these queues were known here."""
         known = {
             queue_id: name
@@ -347,7 +348,7 @@ class Consumers:
     def add(
         self,
         subscription: EmbeddedSubscription,
-        names: Sequence[str],
+        names: Sequence[QueueName],
         tx: Transaction,
         must: bool = False,
     ) -> None:
@@ -364,7 +365,9 @@ class Consumers:
                 tx, self.session, subscription.number, [row.id for row in queue_rows]
             )
 
-    def drop(self, subscription: EmbeddedSubscription, names: set[str], tx: Transaction) -> None:
+    def drop(
+        self, subscription: EmbeddedSubscription, names: set[QueueName], tx: Transaction
+    ) -> None:
         """Remove queues from a subscription."""
         with self._lock:
             dropped_ids = [

@@ -47,7 +47,7 @@ class FileState(Struct, frozen=True, kw_only=True):
 
     sessions: list[sessions.KnownSession]
     lost_queues: list[int]
-    found: list[str]
+    found: list[QueueName]
     """Queues that were missing and exist now."""
     work: bool
     moment: float | None
@@ -190,7 +190,7 @@ class DeliveryThread:
             return
         delivery = Delivery(
             tag=(generation, offer.number),
-            queue=QueueName(offer.queue),
+            queue=offer.queue,
             message=offer.message,
             redelivered=False,
             deliveries=0,
@@ -356,10 +356,10 @@ def _read(generation: int, claimed: Claimed) -> Delivery | Broken:
     try:
         message = unpack(claimed.properties, claimed.body)
     except Malformed as error:
-        return Broken(tag=tag, queue=QueueName(claimed.queue), body=claimed.body, reason=str(error))
+        return Broken(tag=tag, queue=claimed.queue, body=claimed.body, reason=str(error))
     return Delivery(
         tag=tag,
-        queue=QueueName(claimed.queue),
+        queue=claimed.queue,
         message=message,
         redelivered=claimed.deliveries > 0,
         deliveries=claimed.deliveries,

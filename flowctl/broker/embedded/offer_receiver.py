@@ -31,6 +31,7 @@ from flowctl.broker.embedded.wire import pack, unpack
 from flowctl.broker.embedded.writer import Writer
 from flowctl.clock import Clock
 from flowctl.errors import BrokerUnavailable, FlowError, Malformed
+from flowctl.model.addresses import QueueName
 from flowctl.model.calls.messages import Message, Outgoing
 
 STORE_AFTER = 0.01
@@ -39,7 +40,7 @@ MAX_CONNECTIONS = 64
 """A further connection replaces the oldest idle one."""
 _FIRST_NUMBER = 1 << 62
 """Offers are numbered from a random value above this, which the file's counter never reaches."""
-_OFFER = decoding.msgpack_decoder(tuple[str, bytes, bytes])
+_OFFER = decoding.msgpack_decoder(tuple[QueueName, bytes, bytes])
 
 _log = logging.getLogger(__name__)
 
@@ -49,7 +50,7 @@ class Offer(Struct, eq=False):
 
     number: int
     """The number of its delivery, and the ID of its row if it is written."""
-    queue: str
+    queue: QueueName
     message: Message
     properties: bytes
     connection: socket.socket | None

@@ -22,6 +22,7 @@ from flowctl.broker.embedded.reader import Reader
 from flowctl.broker.embedded.wire import pack, unpack
 from flowctl.clock import Clock, until_deadline
 from flowctl.errors import FlowError
+from flowctl.model.addresses import QueueName
 from flowctl.model.calls.messages import Message, Outgoing
 
 CONFIRMED, DECLINED = b"confirmed", b"declined"
@@ -80,7 +81,7 @@ class OfferSender:
         self._path = path
         self._reader = reader
         self._clock = clock
-        self._consumers: dict[str, tuple[int, float]] = {}
+        self._consumers: dict[QueueName, tuple[int, float]] = {}
         """By queue: the session that gets offers, or 0, and the time until which that holds."""
         self._idle: list[_OfferConnection] = []
         self._lock = threading.Lock()
@@ -112,7 +113,7 @@ class OfferSender:
             while self._idle:
                 self._idle.pop().socket.close()
 
-    def _consumer(self, queue: str) -> int:
+    def _consumer(self, queue: QueueName) -> int:
         """Return the session that gets the offers for a queue; 0 if there is none."""
         session, until = self._consumers.get(queue, (0, 0.0))
         if (now := self._clock.monotonic()) >= until:
@@ -122,7 +123,7 @@ class OfferSender:
             self._consumers[queue] = session, now + CACHED_FOR
         return session
 
-    def _pause(self, queue: str, seconds: float) -> None:
+    def _pause(self, queue: QueueName, seconds: float) -> None:
         self._consumers[queue] = 0, self._clock.monotonic() + seconds
 
     def _exchange(self, session: int, packet: bytes) -> bytes:

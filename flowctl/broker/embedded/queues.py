@@ -15,6 +15,7 @@ from flowctl.broker.embedded.rows import (
     transfer,
 )
 from flowctl.errors import PublishFailed, QueueMismatch
+from flowctl.model.addresses import QueueName
 
 CHUNK = 10_000
 """Maximum messages removed in one transaction, so that other writers do not wait long."""
@@ -52,23 +53,25 @@ def declare_missing(tx: Transaction, specs: Iterable[QueueSpec]) -> None:
             make_queue(tx, spec)
 
 
-def set_max_length(tx: Transaction, name: str, max_length: int) -> None:
+def set_max_length(tx: Transaction, name: QueueName, max_length: int) -> None:
     """Change the limit of a queue, if that exists."""
     tx.execute("UPDATE queue SET max_length = ? WHERE name = ?", (max_length, name))
     tx.forget()
 
 
-def purge(tx: Transaction, name: str) -> int:
+def purge(tx: Transaction, name: QueueName) -> int:
     """Remove up to `CHUNK` ready messages of a queue and return their number."""
     return discard(tx, _choose(tx, tx.find(name).id, None, CHUNK))
 
 
-def remove(tx: Transaction, name: str, message_id: str) -> bool:
+def remove(tx: Transaction, name: QueueName, message_id: str) -> bool:
     """Remove the oldest ready message with that id."""
     return discard(tx, _choose(tx, tx.find(name).id, [message_id], 1)) > 0
 
 
-def move(tx: Transaction, source: str, target: str, ids: Sequence[str] | None, limit: int) -> int:
+def move(
+    tx: Transaction, source: QueueName, target: QueueName, ids: Sequence[str] | None, limit: int
+) -> int:
     """Move ready messages to the end of another queue and return their number.
 
     Raises:
@@ -88,7 +91,7 @@ def move(tx: Transaction, source: str, target: str, ids: Sequence[str] | None, l
     return room
 
 
-def delete(tx: Transaction, name: str, if_empty: bool) -> bool:
+def delete(tx: Transaction, name: QueueName, if_empty: bool) -> bool:
     """Delete a queue; False if it is missing, or not empty and `if_empty` is set."""
     row = tx.queue(name)
     if row is None:

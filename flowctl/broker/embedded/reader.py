@@ -12,6 +12,7 @@ from flowctl.broker.base import Depth, QueuePosition
 from flowctl.broker.embedded.file import DELAYED, READY, FileUser, inode, translate_errors
 from flowctl.broker.embedded.wire import show
 from flowctl.errors import NotFound
+from flowctl.model.addresses import QueueName
 from flowctl.model.calls.messages import Message, Outgoing
 
 T = TypeVar("T")
@@ -37,7 +38,9 @@ class Reader(FileUser):
             self.disconnect()
 
 
-def read_depth(connection: sqlite3.Connection, queues: Iterable[str]) -> dict[str, Depth]:
+def read_depth(
+    connection: sqlite3.Connection, queues: Iterable[QueueName]
+) -> dict[QueueName, Depth]:
     """Return the depths of these queues."""
     names = msgspec.json.encode(list(queues)).decode()
     rows = connection.execute(
@@ -52,13 +55,13 @@ def read_depth(connection: sqlite3.Connection, queues: Iterable[str]) -> dict[st
     }
 
 
-def read_queues(connection: sqlite3.Connection) -> list[str]:
+def read_queues(connection: sqlite3.Connection) -> list[QueueName]:
     """Return the names of all queues, sorted."""
     return [row[0] for row in connection.execute("SELECT name FROM queue ORDER BY name")]
 
 
 def read_ready(
-    connection: sqlite3.Connection, queue: str, limit: int, offset: int
+    connection: sqlite3.Connection, queue: QueueName, limit: int, offset: int
 ) -> list[Message]:
     """Return ready messages of a queue, oldest first.
 
@@ -69,7 +72,11 @@ def read_ready(
 
 
 def read_after(
-    connection: sqlite3.Connection, queue: str, place: Place | None, limit: int, offset: int = 0
+    connection: sqlite3.Connection,
+    queue: QueueName,
+    place: Place | None,
+    limit: int,
+    offset: int = 0,
 ) -> list[tuple[Place, Message]]:
     """Return the ready messages after a position, oldest first, each with its position.
 
@@ -90,7 +97,7 @@ def read_after(
 
 def export(
     connection: sqlite3.Connection,
-    queues: Iterable[str],
+    queues: Iterable[QueueName],
     now: float,
     take: Callable[[list[Outgoing]], None],
 ) -> None:
@@ -118,7 +125,7 @@ def export(
 
 
 def locate(
-    connection: sqlite3.Connection, message_id: str, queues: Iterable[str]
+    connection: sqlite3.Connection, message_id: str, queues: Iterable[QueueName]
 ) -> QueuePosition | None:
     """Return where a message is; None if it is in none of these queues."""
     row = connection.execute(

@@ -17,6 +17,7 @@ from flowctl.broker.base import QueueSpec
 from flowctl.broker.embedded.file import DELAYED, READY
 from flowctl.broker.embedded.wire import mark
 from flowctl.errors import NotFound
+from flowctl.model.addresses import QueueName
 
 SWEEP = 1000
 """Maximum due or expired messages processed in one transaction."""
@@ -35,7 +36,7 @@ class QueueRow(Struct, kw_only=True):
 class NewMessage(Struct, frozen=True, kw_only=True):
     """An encoded message to insert."""
 
-    queue: str
+    queue: QueueName
     message_id: str
     properties: bytes
     body: bytes
@@ -45,7 +46,7 @@ class Claimed(Struct, frozen=True, kw_only=True):
     """A message that was claimed by a session."""
 
     id: int
-    queue: str
+    queue: QueueName
     deliveries: int
     properties: bytes
     body: bytes
@@ -69,18 +70,18 @@ class Transaction:
         """The session of this process, which needs no notification."""
         self.after: list[Callable[[], object]] = []
         """Actions after the commit."""
-        self._queues: dict[str, QueueRow | None] = {}
+        self._queues: dict[QueueName, QueueRow | None] = {}
         self._counts: dict[int, dict[str, int]] = {}
         """Changes of the counters that are not written yet, by queue."""
         self._next_id = 0
 
-    def queue(self, name: str) -> QueueRow | None:
+    def queue(self, name: QueueName) -> QueueRow | None:
         """Return the queue of that name, or None."""
         if name not in self._queues:
             self._queues[name] = _read_queue(self, name)
         return self._queues[name]
 
-    def find(self, name: str) -> QueueRow:
+    def find(self, name: QueueName) -> QueueRow:
         """Return the queue of that name.
 
         Raises:
@@ -235,7 +236,7 @@ def next_due_time(connection: sqlite3.Connection | Transaction) -> float | None:
     return min((moment for (moment,) in rows if moment is not None), default=None)
 
 
-def _read_queue(tx: Transaction, name: str) -> QueueRow | None:
+def _read_queue(tx: Transaction, name: QueueName) -> QueueRow | None:
     row = tx.execute(
         "SELECT id, ttl, max_length, dead_letter, ready FROM queue WHERE name = ?", (name,)
     ).fetchone()
@@ -268,7 +269,7 @@ def _expiry(tx: Transaction, spec: QueueSpec) -> float | None:
 
 
 def _claim_from(
-    tx: Transaction, session: int, queue: tuple[int, str], remaining: int
+    tx: Transaction, session: int, queue: tuple[int, QueueName], remaining: int
 ) -> list[Claimed]:
     rows = tx.execute(
         "SELECT m.id, m.deliveries, c.properties, c.body FROM message m"

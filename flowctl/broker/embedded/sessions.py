@@ -21,6 +21,7 @@ import msgspec
 from msgspec import Struct
 
 from flowctl.broker.embedded.rows import Transaction, release_all
+from flowctl.model.addresses import QueueName
 from flowctl.model.ids import new_id
 
 LEASE = 10.0
@@ -223,7 +224,7 @@ def has_work(connection: sqlite3.Connection, session: int) -> bool:
     return row is not None
 
 
-def only_consumer(connection: sqlite3.Connection, queue: str) -> int:
+def only_consumer(connection: sqlite3.Connection, queue: QueueName) -> int:
     """Return the session that consumes a queue; 0 if there is none, or more than one."""
     rows = connection.execute(
         "SELECT c.session FROM consumer c JOIN queue q ON q.id = c.queue WHERE q.name = ? LIMIT 2",

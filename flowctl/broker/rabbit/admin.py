@@ -25,6 +25,7 @@ from flowctl.broker.rabbit.connection import is_missing
 from flowctl.broker.rabbit.ownership import is_foreign
 from flowctl.broker.rabbit.read import readable_message
 from flowctl.errors import NotFound, PublishFailed
+from flowctl.model.addresses import QueueName
 from flowctl.model.calls.messages import Message
 
 CHUNK = 200
@@ -63,9 +64,9 @@ Forward = Callable[[Sequence[FetchedMessage]], Future[None]]
 """Publishes fetched messages to another queue; the future ends when all are confirmed."""
 
 
-def depths(queues: Iterable[str]) -> Script[dict[str, Depth]]:
+def depths(queues: Iterable[QueueName]) -> Script[dict[QueueName, Depth]]:
     """Return the ready messages and consumers of these queues."""
-    by_queue: dict[str, Depth] = {}
+    by_queue: dict[QueueName, Depth] = {}
     for queue in queues:
         try:
             (frame,) = yield passive(queue)
@@ -78,7 +79,7 @@ def depths(queues: Iterable[str]) -> Script[dict[str, Depth]]:
     return by_queue
 
 
-def peek(queue: str, limit: int, offset: int) -> Script[list[Message]]:
+def peek(queue: QueueName, limit: int, offset: int) -> Script[list[Message]]:
     """Read ready messages and return them to the queue."""
     ready = yield from _ready(queue)
     if ready <= offset or limit <= 0:
@@ -88,7 +89,7 @@ def peek(queue: str, limit: int, offset: int) -> Script[list[Message]]:
     return [readable_message(raw.properties, raw.body) for raw in held[offset : offset + limit]]
 
 
-def purge(queue: str) -> Script[int]:
+def purge(queue: QueueName) -> Script[int]:
     """Remove all ready messages."""
     (frame,) = yield from _on(
         queue, lambda channel, callback: channel.queue_purge(queue, callback=callback)
@@ -96,7 +97,7 @@ def purge(queue: str) -> Script[int]:
     return int(frame.method.message_count)
 
 
-def delete(queue: str, *, if_empty: bool) -> Script[bool]:
+def delete(queue: QueueName, *, if_empty: bool) -> Script[bool]:
     """Delete a queue, and return whether it was deleted.
 
     It is not if it is missing or another application's, or if it has ready messages and `if_empty`
@@ -115,7 +116,7 @@ def delete(queue: str, *, if_empty: bool) -> Script[bool]:
     return True
 
 
-def remove(queue: str, message_id: str) -> Script[bool]:
+def remove(queue: QueueName, message_id: str) -> Script[bool]:
     """Remove the first ready message with that id; those before it are held and returned."""
     ready = yield from _ready(queue)
     held: list[FetchedMessage] = []
@@ -134,7 +135,9 @@ def remove(queue: str, message_id: str) -> Script[bool]:
     return match is not None
 
 
-def move(source: str, forward: Forward, ids: Collection[str] | None, limit: int) -> Script[int]:
+def move(
+    source: QueueName, forward: Forward, ids: Collection[str] | None, limit: int
+) -> Script[int]:
     """Publish ready messages to another queue and delete each when it is confirmed there."""
     ready = yield from _ready(source)
     remaining = limit or ready
@@ -190,18 +193,18 @@ def _forward(
     return {raw.number for raw in confirmed}, error
 
 
-def _touch(queue: str) -> Script[list[FetchedMessage]]:
+def _touch(queue: QueueName) -> Script[list[FetchedMessage]]:
     """Wait until the queue has processed our acks: closing a channel may lose pending ones."""
     return (yield from fetch_some(queue, 0))
 
 
-def _ready(queue: str) -> Script[int]:
+def _ready(queue: QueueName) -> Script[int]:
     """Return the number of ready messages of a queue."""
     (frame,) = yield from _on(queue, passive(queue))
     return int(frame.method.message_count)
 
 
-def _on(queue: str, step: Step) -> Script[Any]:
+def _on(queue: QueueName, step: Step) -> Script[Any]:
     """Run a step that raises `NotFound` if the queue is missing."""
     try:
         return (yield step)
@@ -211,7 +214,7 @@ def _on(queue: str, step: Step) -> Script[Any]:
         raise refusal(queue, error.reply_code, error.reply_text) from error
 
 
-def fetch_some(queue: str, count: int) -> Script[list[FetchedMessage]]:
+def fetch_some(queue: QueueName, count: int) -> Script[list[FetchedMessage]]:
     """Fetch from the front of a queue; fewer than `count` if a consumer was faster."""
     held: list[FetchedMessage] = []
     while True:
@@ -225,7 +228,7 @@ def fetch_some(queue: str, count: int) -> Script[list[FetchedMessage]]:
 
 
 def give_back(
-    queue: str, held: Sequence[FetchedMessage], last: FetchedMessage | None = None
+    queue: QueueName, held: Sequence[FetchedMessage], last: FetchedMessage | None = None
 ) -> Script[None]:
     """Return all messages held by this channel to their positions, and wait until they are ready.
 

@@ -33,7 +33,7 @@ from flowctl.system.backoff import Backoff
 
 DUE = "flowctl.due"
 """The exchange that routes a delayed message to its queue."""
-LOST = "flowctl.lost"
+LOST = QueueName("flowctl.lost")
 """The exchange and queue of delayed messages whose queue was deleted while they waited."""
 DELAY = "flowctl.delay."
 """Prefix of the exchanges and queues in which delayed messages wait."""
@@ -92,16 +92,16 @@ def earlier_arguments(spec: QueueSpec) -> dict[str, Any]:
     return arguments
 
 
-def network_exchange(queue: str) -> str:
+def network_exchange(queue: QueueName) -> str:
     """Return the exchange to which only the queues in the network of `queue` are bound.
 
     >>> network_exchange("shop.price.total")
     'flowctl.network.shop'
     """
-    return NETWORK + network_of(QueueName(queue))
+    return NETWORK + network_of(queue)
 
 
-def socket_exchange(queue: str) -> str:
+def socket_exchange(queue: QueueName) -> str:
     """Return the exchange through which callers reach a queue.
 
     No routing key is checked instead: the headers CC and BCC would add others.
@@ -109,13 +109,13 @@ def socket_exchange(queue: str) -> str:
     return SOCKET + queue
 
 
-def delay_names(level: int) -> tuple[str, str]:
+def delay_names(level: int) -> tuple[QueueName, QueueName]:
     """Return the queue and exchange in which messages wait `level` ms, and its older name.
 
     Older queues have no limit of deliveries of their own: RabbitMQ 4.0 to 4.2 sends a message on
     too early when it was looked at 20 times. Older flowctl still uses them.
     """
-    return f"{DELAY}{level}ms", f"{DELAY}{level}"
+    return QueueName(f"{DELAY}{level}ms"), QueueName(f"{DELAY}{level}")
 
 
 def delay_level(seconds: float) -> int:
@@ -181,7 +181,7 @@ class ConnectionLoss(msgspec.Struct, frozen=True):
         return (BrokerMissing if self.missing else BrokerDenied)(text, remedy=remedy)
 
 
-def mismatch(queue: str, text: str) -> QueueMismatch:
+def mismatch(queue: QueueName, text: str) -> QueueMismatch:
     """Return the error for a queue that exists with other arguments, from the broker's message."""
     match = _MISMATCH.search(text)
     detail = text
@@ -205,7 +205,7 @@ def size_limit(text: str) -> int | None:
     return int(match[1]) if match else None
 
 
-def refusal(queue: str, code: int, text: str) -> FlowError:
+def refusal(queue: QueueName, code: int, text: str) -> FlowError:
     """Return the error for an operation on a queue that failed for an unknown reason."""
     if code == REFUSED:
         return permission_error(text)

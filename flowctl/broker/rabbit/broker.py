@@ -38,7 +38,7 @@ from flowctl.config.addresses import nodes_of
 from flowctl.config.passwords import Candidates
 from flowctl.config.settings import redact
 from flowctl.errors import BrokerDenied, BrokerUnavailable, PublishFailed, QueueMismatch
-from flowctl.model.addresses import named_queue
+from flowctl.model.addresses import QueueName, named_queue
 from flowctl.model.calls.messages import Message, Outgoing
 from flowctl.model.calls.received_messages import ReceivedMessages
 from flowctl.model.calls.values import Value
@@ -75,7 +75,7 @@ class RabbitBroker:
         name: str = "",
         connect_timeout: float = LONG_ANSWER,
         passwords: Candidates = tuple,
-        is_ordered: Callable[[str], bool] = lambda _queue: False,
+        is_ordered: Callable[[QueueName], bool] = lambda _queue: False,
     ) -> None:
         self._ordered = OrderedQueues(self._read_depths, is_ordered)
         self._connect_timeout = connect_timeout
@@ -97,7 +97,7 @@ class RabbitBroker:
         self._publisher = Publisher(self._loop, self._publish_link, self._topology)
         self._reply_sender = ReplySender(self._loop, self._publish_link)
         self._subscriptions: list[RabbitSubscription] = []
-        self._known_queues: set[str] = set()
+        self._known_queues: set[QueueName] = set()
         self._closed = Event()
 
     def declare(self, queues: Iterable[QueueSpec]) -> None:
@@ -117,7 +117,7 @@ class RabbitBroker:
             raise
         self._topology.specs |= known
 
-    def set_max_length(self, queue: str, max_length: int) -> None:
+    def set_max_length(self, queue: QueueName, max_length: int) -> None:
         """Do nothing: the arguments of a queue are fixed when it is created."""
 
     def publish(self, messages: Sequence[Outgoing], *, timeout: float = PUBLISH) -> None:
@@ -141,7 +141,7 @@ class RabbitBroker:
 
     def consume(
         self,
-        queues: Iterable[str],
+        queues: Iterable[QueueName],
         *,
         prefetch: int,
         on_delivery: Callable[[Sequence[Delivery | Broken]], None],
@@ -205,7 +205,7 @@ class RabbitBroker:
         if answers and not self._closed.is_set():
             self._reply_sender.send_replies(answers)
 
-    def depth(self, queues: Iterable[str]) -> dict[str, Depth]:
+    def depth(self, queues: Iterable[QueueName]) -> dict[QueueName, Depth]:
         """Return how much these queues hold; a queue that does not exist is left out.
 
         AMQP reports ready messages and consumers only: `unacked` counts the deliveries of this
@@ -218,17 +218,17 @@ class RabbitBroker:
             queue: replace(depth, unacked=unacked.get(queue, 0)) for queue, depth in depths.items()
         }
 
-    def _read_depths(self, queues: Iterable[str]) -> dict[str, Depth]:
+    def _read_depths(self, queues: Iterable[QueueName]) -> dict[QueueName, Depth]:
         names = list(queues)
         answer = ANSWER if is_patient() else LOOKUP
         return self._run(admin.depths(names), answer + len(names) * EACH)
 
-    def queues(self) -> list[str]:
+    def queues(self) -> list[QueueName]:
         """Return the queues declared, consumed or queried by this object; AMQP has no listing."""
         common = set() if self._topology.by_network else {LOST}
         return sorted(self._known_queues | set(self._topology.specs) | common)
 
-    def peek(self, queue: str, *, limit: int = 50, offset: int = 0) -> list[Message]:
+    def peek(self, queue: QueueName, *, limit: int = 50, offset: int = 0) -> list[Message]:
         """Return ready messages, oldest first, leaving each in its place.
 
         They are fetched and given back: for that moment no consumer sees them, and afterwards they
@@ -238,12 +238,12 @@ class RabbitBroker:
             return []
         return self._run(admin.peek(queue, limit, offset), LONG_ANSWER)
 
-    def browse(self, queue: str) -> Iterator[list[Message]]:
+    def browse(self, queue: QueueName) -> Iterator[list[Message]]:
         """Yield all ready messages, read at once: RabbitMQ has no position to continue from."""
         is_read = self._ordered.must_read(queue)
         yield self._run(admin.peek(queue, sys.maxsize, 0), LONG_ANSWER) if is_read else []
 
-    def export(self, queues: Iterable[str], take: Callable[[list[Outgoing]], None]) -> None:
+    def export(self, queues: Iterable[QueueName], take: Callable[[list[Outgoing]], None]) -> None:
         """Pass copies of all messages of these queues to `take`, including delayed ones."""
         names = list(queues)
         # Delayed ones first: one that becomes ready meanwhile would otherwise be missed in both
@@ -262,20 +262,25 @@ class RabbitBroker:
         intakes = [subscription.deliveries for subscription in self._subscriptions]
         return self._loop.call_and_wait(lambda: take_received(intakes), ANSWER)
 
-    def locate(self, message_id: str, queues: Iterable[str]) -> QueuePosition | None:
+    def locate(self, message_id: str, queues: Iterable[QueueName]) -> QueuePosition | None:
         """Return where a message is, as far as that can be determined: see `search`."""
         return self._run(search.locate(message_id, self._ordered.readable(queues)), LONG_ANSWER)
 
-    def purge(self, queue: str) -> int:
+    def purge(self, queue: QueueName) -> int:
         """Remove all ready messages and return how many there were."""
         return self._run(admin.purge(queue))
 
-    def remove(self, queue: str, message_id: str) -> bool:
+    def remove(self, queue: QueueName, message_id: str) -> bool:
         """Remove one ready message by id; order of the others is kept. False if it is not there."""
         return self._run(admin.remove(queue, message_id), LONG_ANSWER)
 
     def move(
-        self, source: str, target: str, *, ids: Sequence[str] | None = None, limit: int = 0
+        self,
+        source: QueueName,
+        target: QueueName,
+        *,
+        ids: Sequence[str] | None = None,
+        limit: int = 0,
     ) -> int:
         """Move ready messages (all, the first `limit`, or those named) and return how many."""
 
@@ -291,7 +296,7 @@ class RabbitBroker:
         selected = None if ids is None else set(ids)
         return self._run(admin.move(source, forward, selected, limit), LONG_ANSWER)
 
-    def delete(self, queue: str, *, if_empty: bool = True) -> bool:
+    def delete(self, queue: QueueName, *, if_empty: bool = True) -> bool:
         """Delete a queue; with `if_empty` refuse (return False) while it holds messages.
 
         Unacknowledged messages of other processes are invisible, and would be lost if they died.
@@ -304,11 +309,11 @@ class RabbitBroker:
             self._known_queues.discard(queue)
         return is_deleted
 
-    def delete_all(self, queues: Iterable[str]) -> int:
+    def delete_all(self, queues: Iterable[QueueName]) -> int:
         """Delete these queues with their messages; return how many there were."""
         return sum(self.delete(queue, if_empty=False) for queue in queues)
 
-    def clear(self, queues: Iterable[str]) -> None:
+    def clear(self, queues: Iterable[QueueName]) -> None:
         """Delete these queues with all of their messages, including delayed ones."""
         names = frozenset(queues)
         self.delete_all(names)
@@ -370,9 +375,9 @@ class RabbitBroker:
             link.wait(min(timeout, self._connect_timeout))
             return run(self._loop, link, script, timeout)
 
-    def _count_unacked(self) -> dict[str, int]:
-        def count() -> dict[str, int]:
-            total: dict[str, int] = {}
+    def _count_unacked(self) -> dict[QueueName, int]:
+        def count() -> dict[QueueName, int]:
+            total: dict[QueueName, int] = {}
             for subscription in self._subscriptions:
                 for queue, number in subscription.count_unacked().items():
                     total[queue] = total.get(queue, 0) + number

@@ -31,6 +31,7 @@ from flowctl.broker.rabbit.refused import RefusedQueues
 from flowctl.broker.rabbit.topology import Topology, ensure
 from flowctl.broker.rabbit.window import UnackedDeliveries
 from flowctl.errors import FlowError, NotFound
+from flowctl.model.addresses import QueueName
 from flowctl.model.ids import new_id
 
 CALM = 1.0
@@ -84,7 +85,7 @@ class RabbitSubscription:
         """Set once every queue of the beginning is consumed or was found missing."""
         self.fault: FlowError | None = None
 
-    def begin(self, queues: Iterable[str]) -> None:
+    def begin(self, queues: Iterable[QueueName]) -> None:
         """Start consuming; call it in the loop's thread."""
         for queue in queues:
             self._flows.by_queue[queue] = QueueConsumers(queue)
@@ -96,12 +97,12 @@ class RabbitSubscription:
         else:
             self._link.open()
 
-    def add(self, queues: Iterable[str]) -> None:
+    def add(self, queues: Iterable[QueueName]) -> None:
         """Consume from these queues as well; missing ones are looked up periodically."""
         names = list(queues)
         self._loop.call(lambda: self._add(names))
 
-    def drop(self, queues: Iterable[str]) -> None:
+    def drop(self, queues: Iterable[QueueName]) -> None:
         """Stop consuming from these queues; deliveries already made stay valid."""
         names = set(queues)
         self._loop.call(lambda: self._drop(names))
@@ -129,7 +130,7 @@ class RabbitSubscription:
         if not self._loop.inside:
             done.wait(5.0)
 
-    def count_unacked(self) -> dict[str, int]:
+    def count_unacked(self) -> dict[QueueName, int]:
         """Return the number of unsettled deliveries by queue; call it in the loop's thread."""
         return dict(self._intake.per_queue)
 
@@ -164,7 +165,7 @@ class RabbitSubscription:
         if channel is not self._channel:
             return
         if refusal := refusal_of(error):
-            self._refused.add(refused_name(refusal))
+            self._refused.add(QueueName(refused_name(refusal)))
         self._forget(refusal or f"no channel to the broker: {channel_loss(error)}")
         self._loop.later(_REOPEN, lambda: self._reopen(channel.connection))
 
@@ -251,7 +252,7 @@ class RabbitSubscription:
         if not any(flow.is_looked_up and flow.queue not in self._refused for flow in flows):
             self.subscribed.set()
 
-    def _permit(self, queue: str) -> None:
+    def _permit(self, queue: QueueName) -> None:
         """Consume from a queue that was refused before."""
         if (flow := self._flows.by_queue.get(queue)) is not None:
             flow.is_looked_up = False
@@ -282,13 +283,13 @@ class RabbitSubscription:
             flow.active = self._intake.per_queue[flow.queue] > 0
         self._share_out()
 
-    def _add(self, queues: Iterable[str]) -> None:
+    def _add(self, queues: Iterable[QueueName]) -> None:
         for queue in queues:
             if queue not in self._flows.by_queue and not self.closed:
                 flow = self._flows.by_queue[queue] = QueueConsumers(queue)
                 self._seek(flow)
 
-    def _drop(self, queues: set[str]) -> None:
+    def _drop(self, queues: set[QueueName]) -> None:
         for queue in queues:
             flow = self._flows.by_queue.pop(queue, None)
             if flow is not None and self._channel is not None:

@@ -31,7 +31,7 @@ MAX_ROUNDS = 3
 Take = Callable[[list[Outgoing]], None]
 
 
-def ready(queue: str, take: Take) -> Script[None]:
+def ready(queue: QueueName, take: Take) -> Script[None]:
     """Copy the messages that are ready now; a missing queue has none.
 
     Only their numbers stay in memory until all are returned at once: to return some earlier would
@@ -51,7 +51,7 @@ def ready(queue: str, take: Take) -> Script[None]:
         while left > 0 and (fresh := (yield from fetch_some(queue, min(size, left)))):
             take(
                 [
-                    Outgoing(queue=QueueName(queue), message=_message_with_id(queue, raw, unnamed))
+                    Outgoing(queue=queue, message=_message_with_id(queue, raw, unnamed))
                     for raw in fresh
                 ]
             )
@@ -61,7 +61,7 @@ def ready(queue: str, take: Take) -> Script[None]:
     yield from give_back(queue, held)
 
 
-def _message_with_id(queue: str, raw: FetchedMessage, unnamed: Counter[bytes]) -> Message:
+def _message_with_id(queue: QueueName, raw: FetchedMessage, unnamed: Counter[bytes]) -> Message:
     """Return a message; a missing ID is derived from its content, to recognize it later."""
     if raw.properties.get("message_id"):
         return readable_message(raw.properties, raw.body)
@@ -71,7 +71,9 @@ def _message_with_id(queue: str, raw: FetchedMessage, unnamed: Counter[bytes]) -
     return readable_message(raw.properties | {"message_id": name}, raw.body)
 
 
-def export_delayed(queues: Collection[str], take: Take, *, remove: bool = False) -> Script[None]:
+def export_delayed(
+    queues: Collection[QueueName], take: Take, *, remove: bool = False
+) -> Script[None]:
     """Copy the delayed messages for these queues, with the rest of their delay.
 
     With `remove`, they are deleted as well.

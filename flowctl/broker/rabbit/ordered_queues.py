@@ -11,6 +11,7 @@ import logging
 from collections.abc import Callable, Iterable
 
 from flowctl.broker.base import Depth
+from flowctl.model.addresses import QueueName
 from flowctl.system.backoff import Backoff
 from flowctl.system.polling import poll
 
@@ -24,24 +25,26 @@ class OrderedQueues:
     """Decides whether a queue is read; one that is missing or has no consumer always is."""
 
     def __init__(
-        self, depths: Callable[[Iterable[str]], dict[str, Depth]], is_ordered: Callable[[str], bool]
+        self,
+        depths: Callable[[Iterable[QueueName]], dict[QueueName, Depth]],
+        is_ordered: Callable[[QueueName], bool],
     ) -> None:
         self._depths = depths
         self._is_ordered = is_ordered
 
-    def readable(self, queues: Iterable[str]) -> list[str]:
+    def readable(self, queues: Iterable[QueueName]) -> list[QueueName]:
         """Return the queues that have ready messages, and can be read without changing an order."""
         depths = self._depths(queues)
         return [
             name for name, depth in depths.items() if depth.ready and not self._is_busy(name, depth)
         ]
 
-    def may_read(self, queue: str) -> bool:
+    def may_read(self, queue: QueueName) -> bool:
         """Return whether to read a queue, for a reader that may miss consumed messages."""
         depth = self._depths([queue]).get(queue)
         return depth is None or not self._is_busy(queue, depth)
 
-    def must_read(self, queue: str) -> bool:
+    def must_read(self, queue: QueueName) -> bool:
         """Wait while a consumer empties an ordered queue; return False if it did: none are left."""
         for _ in poll(Backoff(0.02, 0.5), timeout=EMPTIED_WITHIN):
             depth = self._depths([queue]).get(queue)
@@ -55,5 +58,5 @@ class OrderedQueues:
         )
         return True
 
-    def _is_busy(self, queue: str, depth: Depth) -> bool:
+    def _is_busy(self, queue: QueueName, depth: Depth) -> bool:
         return bool(depth.consumers) and self._is_ordered(queue)

@@ -15,6 +15,7 @@ from flowctl.broker.rabbit.arguments import DELAY, queue_arguments
 from flowctl.broker.rabbit.channel_script import Script, declare_queue
 from flowctl.broker.rabbit.connection import is_other
 from flowctl.errors import ForeignQueue
+from flowctl.model.addresses import QueueName
 
 _VARIABLE = {
     "x-message-ttl": int,
@@ -31,7 +32,7 @@ _DIFFERENCE = re.compile(
 )
 
 
-def is_foreign(queue: str) -> Script[bool]:
+def is_foreign(queue: QueueName) -> Script[bool]:
     """Return whether an existing queue has arguments that flowctl gives to none."""
     if queue.startswith(DELAY):
         return False
@@ -56,7 +57,7 @@ def is_foreign(queue: str) -> Script[bool]:
     return False
 
 
-def foreign_queue(queue: str) -> ForeignQueue:
+def foreign_queue(queue: QueueName) -> ForeignQueue:
     """Return the error for a queue that flowctl needs, but did not create."""
     return ForeignQueue(
         f'queue "{queue}" belongs to another application',

@@ -13,6 +13,7 @@ from collections.abc import Iterable, Mapping
 from typing import Any, Protocol
 
 from flowctl.broker.rabbit.channel_script import ignore_delivery
+from flowctl.model.addresses import NO_QUEUE, QueueName
 
 LONGEST_NAME = 240
 """Maximum bytes of a subscription's name in its consumer tags: AMQP allows 255 with the number."""
@@ -25,7 +26,7 @@ MAX_PREFETCH = 2000
 class UnackedCounts(Protocol):
     """Counts of unsettled deliveries."""
 
-    per_queue: Counter[str]
+    per_queue: Counter[QueueName]
     per_consumer: Counter[str]
 
 
@@ -34,7 +35,7 @@ class QueueConsumers:
 
     __slots__ = ("active", "ending", "is_looked_up", "is_reported", "parts", "queue")
 
-    def __init__(self, queue: str) -> None:
+    def __init__(self, queue: QueueName) -> None:
         self.queue = queue
         self.parts: dict[str, int] = {}
         """Prefetch by consumer tag."""
@@ -57,14 +58,14 @@ class SubscriptionConsumers:
     """The consumers of one subscription, by queue; used only in the loop's thread."""
 
     def __init__(self, name: str) -> None:
-        self.by_queue: dict[str, QueueConsumers] = {}
+        self.by_queue: dict[QueueName, QueueConsumers] = {}
         self._name = name.encode()[:LONGEST_NAME].decode(errors="ignore")
-        self._queues: dict[str, str] = {}
+        self._queues: dict[str, QueueName] = {}
         self._count = 0
 
-    def queue_of(self, tag: str) -> str:
+    def queue_of(self, tag: str) -> QueueName:
         """Return the queue of a consumer, even while it is being cancelled."""
-        return self._queues.get(tag, "")
+        return self._queues.get(tag, NO_QUEUE)
 
     def grant(
         self,
@@ -102,7 +103,7 @@ class SubscriptionConsumers:
 
     def end_consumer(self, tag: str) -> QueueConsumers | None:
         """Record that the broker cancelled a consumer; return its queue."""
-        flow = self.by_queue.get(self._queues.pop(tag, ""))
+        flow = self.by_queue.get(self._queues.pop(tag, NO_QUEUE))
         if flow is not None:
             flow.parts.pop(tag, None)
             flow.ending.pop(tag, None)
@@ -110,7 +111,7 @@ class SubscriptionConsumers:
 
     def over(self, tag: str) -> None:
         """Record that a cancel was confirmed: the consumer delivers nothing more."""
-        flow = self.by_queue.get(self._queues.pop(tag, ""))
+        flow = self.by_queue.get(self._queues.pop(tag, NO_QUEUE))
         if flow is not None:
             flow.ending.pop(tag, None)
 
@@ -118,7 +119,7 @@ class SubscriptionConsumers:
         """Return the tags of all consumers that were not cancelled."""
         return [tag for flow in self.by_queue.values() for tag in flow.parts]
 
-    def ending_queues(self) -> set[str]:
+    def ending_queues(self) -> set[QueueName]:
         """Return the queues with a consumer whose cancel is not confirmed yet."""
         kept = set(self.tags())
         return {queue for tag, queue in self._queues.items() if tag not in kept}
@@ -185,7 +186,9 @@ def adjust(parts: Mapping[str, int], most: int) -> list[str]:
     return ending
 
 
-def shares(window: int, queues: Iterable[str], active: Iterable[str]) -> dict[str, int]:
+def shares(
+    window: int, queues: Iterable[QueueName], active: Iterable[QueueName]
+) -> dict[QueueName, int]:
     """Return the prefetch of each queue.
 
     Active queues share the total; an idle one gets 1, and becomes active with its first message. So

@@ -43,6 +43,7 @@ from flowctl.broker.rabbit.topology import Topology
 from flowctl.broker.rabbit.window import UnconfirmedPublishes
 from flowctl.clock import SystemClock, is_patient
 from flowctl.errors import BrokerUnavailable, FlowError, PublishFailed
+from flowctl.model.addresses import QueueName
 from flowctl.model.calls.messages import Outgoing
 
 WINDOW = 512
@@ -144,7 +145,11 @@ class PendingMessage:
     )
 
     def __init__(
-        self, queue: str, message_id: str, properties: BasicProperties | dict[str, Any], body: bytes
+        self,
+        queue: QueueName,
+        message_id: str,
+        properties: BasicProperties | dict[str, Any],
+        body: bytes,
     ) -> None:
         self.queue = queue
         self.id = message_id

@@ -15,7 +15,7 @@ from flowctl.model.addresses import QueueName
 from flowctl.model.calls.messages import Message
 
 
-def parse_delivery(generation: int, queue: str, delivered: Delivered) -> Delivery | Broken:
+def parse_delivery(generation: int, queue: QueueName, delivered: Delivered) -> Delivery | Broken:
     """Return a delivery with its message, or as `Broken` if it is invalid."""
     tag = (generation, delivered.number)
     properties = delivered.properties
@@ -26,10 +26,10 @@ def parse_delivery(generation: int, queue: str, delivered: Delivered) -> Deliver
     try:
         message = from_properties(properties, body)
     except Malformed as error:
-        return Broken(tag=tag, queue=QueueName(queue), body=body, reason=str(error))
+        return Broken(tag=tag, queue=queue, body=body, reason=str(error))
     return Delivery(
         tag=tag,
-        queue=QueueName(queue),
+        queue=queue,
         message=message,
         redelivered=delivered.redelivered,
         deliveries=_count_returns(headers) if delivered.redelivered else 0,

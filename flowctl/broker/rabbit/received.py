@@ -6,6 +6,7 @@ from collections.abc import Iterable
 
 from flowctl.broker.base import Broken, Delivery
 from flowctl.broker.rabbit.window import UnackedDeliveries
+from flowctl.model.addresses import QueueName
 from flowctl.model.calls.messages import Outgoing
 from flowctl.model.calls.received_messages import ReceivedMessages
 
@@ -18,7 +19,7 @@ class TrackedDeliveries(UnackedDeliveries[Delivery | Broken]):
 
     def __init__(self, window: int) -> None:
         super().__init__(window)
-        self.returned: dict[str, str] = {}
+        self.returned: dict[str, QueueName] = {}
         """The queue by message ID."""
 
     def note_returned(self, numbers: Iterable[int]) -> None:
@@ -36,7 +37,7 @@ class TrackedDeliveries(UnackedDeliveries[Delivery | Broken]):
 def take_received(intakes: Iterable[TrackedDeliveries]) -> ReceivedMessages:
     """Return what these channels hold and have returned, and forget the latter."""
     messages: list[Outgoing] = []
-    returned: dict[str, str] = {}
+    returned: dict[str, QueueName] = {}
     is_complete = True
     for intake in intakes:
         deliveries = (

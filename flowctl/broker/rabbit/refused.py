@@ -7,6 +7,7 @@ from collections.abc import Callable
 from flowctl.broker.rabbit.channel_script import ScriptRunner, try_consuming
 from flowctl.broker.rabbit.connection import RabbitConnection
 from flowctl.broker.rabbit.loop import Loop
+from flowctl.model.addresses import QueueName
 
 PAUSE = 15.0
 """Seconds between attempts."""
@@ -19,20 +20,20 @@ class RefusedQueues:
     """
 
     def __init__(
-        self, loop: Loop, link: RabbitConnection, permitted: Callable[[str], None]
+        self, loop: Loop, link: RabbitConnection, permitted: Callable[[QueueName], None]
     ) -> None:
         self._loop = loop
         self._link = link
         self._permitted = permitted
-        self._names: set[str] = set()
+        self._names: set[QueueName] = set()
 
-    def __contains__(self, queue: str) -> bool:
+    def __contains__(self, queue: QueueName) -> bool:
         return queue in self._names
 
     def __bool__(self) -> bool:
         return bool(self._names)
 
-    def add(self, queue: str) -> None:
+    def add(self, queue: QueueName) -> None:
         """Add a refused queue."""
         if queue not in self._names:
             self._names.add(queue)
@@ -42,7 +43,7 @@ class RefusedQueues:
         """Stop retrying."""
         self._names.clear()
 
-    def _try(self, queue: str) -> None:
+    def _try(self, queue: QueueName) -> None:
         if queue not in self._names:
             return
         connection = self._link.connection
@@ -53,7 +54,7 @@ class RefusedQueues:
                 connection, try_consuming(queue), lambda _, error: self._on_tried(queue, error)
             )
 
-    def _on_tried(self, queue: str, error: Exception | None) -> None:
+    def _on_tried(self, queue: QueueName, error: Exception | None) -> None:
         if error is not None:
             self._loop.later(PAUSE, lambda: self._try(queue))
         elif queue in self._names:

@@ -11,6 +11,7 @@ from math import inf
 from typing import Generic, TypeVar
 
 from flowctl.clock import Clock
+from flowctl.model.addresses import QueueName
 
 ELECTION = 15.0
 """Seconds after a lost connection in which such refusals are repeated instead of reported."""
@@ -24,20 +25,20 @@ class ChannelRenewal(Generic[T]):
     """What the present channel has experienced; used only in the loop's thread."""
 
     def __init__(self, clock: Clock) -> None:
-        self.working: set[str] = set()
+        self.working: set[QueueName] = set()
         """Queues that have accepted a message of this channel."""
         self.is_requested = False
         self._clock = clock
         self._held: list[T] = []
         self._lost_at = -inf
-        self._refusing: dict[str, float] = {}
+        self._refusing: dict[QueueName, float] = {}
         """When each of the other queues first refused a message of this channel."""
 
     def connection_lost(self) -> None:
         """Record that a node may have died."""
         self._lost_at = self._clock.monotonic()
 
-    def holds(self, queue: str, message: T) -> bool:
+    def holds(self, queue: QueueName, message: T) -> bool:
         """Record a refusal; return whether the message is kept for the next channel."""
         if queue in self.working:
             return False

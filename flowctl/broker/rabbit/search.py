@@ -21,13 +21,13 @@ MAX_SEARCHED = 10_000
 """Maximum messages read per queue; consumers do not see them meanwhile."""
 
 
-def locate(message_id: str, queues: Iterable[str]) -> Script[QueuePosition | None]:
+def locate(message_id: str, queues: Iterable[QueueName]) -> Script[QueuePosition | None]:
     """Return where a message is, in these queues or delayed, as far as this user may read them."""
     for queue in (yield from _nonempty_queues(queues)):
         messages = yield from _if_permitted(admin.peek(queue, MAX_SEARCHED, 0), [])
         for ahead, message in enumerate(messages):
             if message.id == message_id:
-                return QueuePosition(queue=QueueName(queue), message=message, ahead=ahead)
+                return QueuePosition(queue=queue, message=message, ahead=ahead)
     names = (name for level in levels() for name in delay_names(level))
     for queue in (yield from _if_permitted(_nonempty_queues(names), [])):
         if position := (yield from _if_permitted(_search_delayed(message_id, queue), None)):
@@ -47,7 +47,7 @@ def _if_permitted(script: Script[T], default: T) -> Script[T]:
         return default
 
 
-def _nonempty_queues(queues: Iterable[str]) -> Script[list[str]]:
+def _nonempty_queues(queues: Iterable[QueueName]) -> Script[list[QueueName]]:
     depths = yield from admin.depths(queues)
     return [queue for queue, depth in depths.items() if depth.ready]
 

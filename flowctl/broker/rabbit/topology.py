@@ -35,6 +35,7 @@ from flowctl.broker.rabbit.channel_script import (
 from flowctl.broker.rabbit.connection import is_missing, is_other
 from flowctl.broker.rabbit.ownership import foreign_queue, is_foreign
 from flowctl.errors import FlowError
+from flowctl.model.addresses import QueueName
 
 REGISTERED_AFTER = 1.5
 """Seconds after which RabbitMQ has reliably saved the name of a new quorum queue.
@@ -58,10 +59,10 @@ class Topology:
         """Whether this user may use only the exchanges of networks."""
         self.exchange_of = socket_exchange if by_socket else network_exchange
         """Returns the exchange through which such a user reaches a queue."""
-        self.specs: dict[str, QueueSpec] = {}
+        self.specs: dict[QueueName, QueueSpec] = {}
         """The last declaration by queue name."""
 
-    def why_refused(self, queue: str) -> str:
+    def why_refused(self, queue: QueueName) -> str:
         """Return why a publish to `queue` was refused."""
         spec = self.specs.get(queue)
         return "refused" if spec is not None and not spec.max_length else "full"
@@ -95,14 +96,14 @@ def declare(specs: Sequence[QueueSpec], *, by_network: bool = False) -> Script[N
         raise errors[0]
 
 
-def _is_foreign(queue: str, error: ChannelClosedByBroker) -> Script[bool]:
+def _is_foreign(queue: QueueName, error: ChannelClosedByBroker) -> Script[bool]:
     """Return whether a queue with other arguments is another application's, or raise a refusal."""
     if not is_other(error):
         raise refusal(queue, error.reply_code, error.reply_text) from error
     return (yield from is_foreign(queue))
 
 
-def ensure(queue: str, spec: QueueSpec | None, *, cancelled: bool = False) -> Script[bool]:
+def ensure(queue: QueueName, spec: QueueSpec | None, *, cancelled: bool = False) -> Script[bool]:
     """Return whether `queue` exists, after declaring it as `spec` if it did not.
 
     Where the broker has `cancelled` its consumers, the queue is probably being deleted: it exists
@@ -120,7 +121,7 @@ def ensure(queue: str, spec: QueueSpec | None, *, cancelled: bool = False) -> Sc
     return True
 
 
-def _exists(queue: str) -> Script[bool]:
+def _exists(queue: QueueName) -> Script[bool]:
     try:
         yield passive(queue)
     except ChannelClosedByBroker as error:
@@ -133,13 +134,13 @@ def _exists(queue: str) -> Script[bool]:
     return True
 
 
-def _bind(queue: str, *, by_network: bool) -> Script[None]:
+def _bind(queue: QueueName, *, by_network: bool) -> Script[None]:
     yield bind(queue, network_exchange(queue), queue)
     if not by_network:
         yield bind(queue, DUE, queue)
 
 
-def _bind_for_callers(queue: str) -> Script[None]:
+def _bind_for_callers(queue: QueueName) -> Script[None]:
     """Bind a new queue to the exchange of its socket, if an account has needed one."""
     # The dead letters of a plug have as many dots, but can have a longer name than any socket.
     if queue.count(".") != _DOTS_OF_SOCKETS or len(socket_exchange(queue)) > MAX_SHORT:
@@ -151,7 +152,7 @@ def _bind_for_callers(queue: str) -> Script[None]:
             raise
 
 
-def _appears(queue: str) -> Script[bool]:
+def _appears(queue: QueueName) -> Script[bool]:
     """Return whether a queue exists that this user may not declare: the scheduler does it."""
     for _ in range(APPEARANCE_CHECKS):
         try:
@@ -165,7 +166,7 @@ def _appears(queue: str) -> Script[bool]:
     return False
 
 
-def _create(name: str, arguments: dict[str, Any]) -> Script[bool]:
+def _create(name: QueueName, arguments: dict[str, Any]) -> Script[bool]:
     """Declare a queue; True if it is new, so that a crash of the broker may still empty it."""
     fresh = False
     try:

@@ -10,6 +10,8 @@ from collections.abc import Callable, Collection, Iterable
 from itertools import takewhile
 from typing import Generic, TypeVar
 
+from flowctl.model.addresses import QueueName
+
 T = TypeVar("T")
 
 
@@ -68,16 +70,16 @@ class UnackedDeliveries(Generic[T]):
 
     def __init__(self, window: int) -> None:
         self.window = window
-        self.unacked: dict[int, tuple[str, str]] = {}
+        self.unacked: dict[int, tuple[QueueName, str]] = {}
         """Queue and consumer by delivery number, in the order of arrival."""
         self.items: dict[int, T] = {}
         """The unsettled deliveries themselves."""
-        self.per_queue: Counter[str] = Counter()
+        self.per_queue: Counter[QueueName] = Counter()
         self.per_consumer: Counter[str] = Counter()
         self._held: deque[tuple[int, T]] = deque()
         self._parked: list[int] = []
 
-    def add(self, number: int, queue: str, consumer: str, item: T) -> None:
+    def add(self, number: int, queue: QueueName, consumer: str, item: T) -> None:
         """Record a delivery."""
         self.unacked[number] = (queue, consumer)
         self.items[number] = item
@@ -95,7 +97,7 @@ class UnackedDeliveries(Generic[T]):
         room = self.window - (len(self.unacked) - len(self._held) - len(self._parked))
         return [self._held.popleft()[1] for _ in range(min(max(0, room), len(self._held)))]
 
-    def park(self, queues: Collection[str]) -> None:
+    def park(self, queues: Collection[QueueName]) -> None:
         """Pass on no more deliveries of these queues; they stay until `take_back`."""
         self._parked += self._pick(lambda queue, _consumer: queue in queues)
 
@@ -104,7 +106,7 @@ class UnackedDeliveries(Generic[T]):
         """Whether deliveries wait for `take_back`."""
         return bool(self._parked or (self._held and not self.window))
 
-    def passed_queues(self) -> set[str]:
+    def passed_queues(self) -> set[QueueName]:
         """Return the queues of the unsettled deliveries that were passed on."""
         kept = {*self._parked, *(number for number, _ in self._held)}
         return {queue for number, (queue, _) in self.unacked.items() if number not in kept}
@@ -119,7 +121,7 @@ class UnackedDeliveries(Generic[T]):
             taken += self._pick(lambda _queue, consumer: has_ended(consumer))
         return taken
 
-    def _pick(self, is_meant: Callable[[str, str], bool]) -> list[int]:
+    def _pick(self, is_meant: Callable[[QueueName, str], bool]) -> list[int]:
         """Remove the matching held deliveries and return their numbers."""
         chosen = [number for number, _ in self._held if is_meant(*self.unacked[number])]
         if chosen:
@@ -149,7 +151,7 @@ class UnackedDeliveries(Generic[T]):
         self._held.clear()
         self._parked.clear()
 
-    def _forget(self, queue: str, consumer: str, count: int) -> None:
+    def _forget(self, queue: QueueName, consumer: str, count: int) -> None:
         self.per_queue[queue] -= count
         self.per_consumer[consumer] -= count
         if not self.per_consumer[consumer]:

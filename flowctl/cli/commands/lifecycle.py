@@ -20,6 +20,7 @@ from flowctl.cli.frame.output import print_message, show_done
 from flowctl.cli.frame.parameters import Interrupt, Processors, Timeout, Wait, Yes
 from flowctl.cli.frame.session import Session, session_of
 from flowctl.errors import InvalidInput, NotFound
+from flowctl.model.addresses import has_socket
 from flowctl.model.cluster.fleet import Worker
 from flowctl.model.networks.flow import Processor, Socket
 from flowctl.planning import socket_state
@@ -338,7 +339,7 @@ def _socket_address(control: Control, verb: str, word: str) -> str:
     ):
         return rest
     try:
-        (sockets.find if "." in word else processors.find)(control, word)
+        (sockets.find if has_socket(word) else processors.find)(control, word)
     except NotFound as error:
         network, name = split(control, word)
         if meant := [
@@ -348,7 +349,7 @@ def _socket_address(control: Control, verb: str, word: str) -> str:
         ]:
             remedy = f"for the task: flowctl {verb} {' '.join(meant)}"
             raise NotFound(error.kind, name, remedy=remedy) from error
-    return word if "." in word else ""
+    return word if has_socket(word) else ""
 
 
 def _request_socket(session: Session, control: Control, verb: str, address: str) -> Socket:

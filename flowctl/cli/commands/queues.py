@@ -22,7 +22,7 @@ from flowctl.cli.frame.output import (
 from flowctl.cli.frame.parameters import NoPrompt, Yes
 from flowctl.cli.frame.session import Session, session_of
 from flowctl.errors import InvalidInput
-from flowctl.model.addresses import DEAD
+from flowctl.model.addresses import QueueName, is_dead
 from flowctl.render.basics.message_bodies import pretty
 from flowctl.render.basics.table import tables
 from flowctl.render.calls.call_tables import messages
@@ -228,11 +228,11 @@ def move(
             why := describe_left_out(control, origin, goal, ids or [])
         ):
             print_message(session.flags, why)
-        if count and not goal.endswith(DEAD):
+        if count and not is_dead(goal):
             report_unserved(session, control, [goal])
 
 
-def report_unserved(session: Session, control: Control, names: Iterable[str]) -> None:
+def report_unserved(session: Session, control: Control, names: Iterable[QueueName]) -> None:
     """Report queues that received messages but have no running consumer."""
     for reason in dict.fromkeys(health.unserved_queue(control, name) for name in names):
         if reason:

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 import typer
 
 from flowctl.errors import FlowError
+from flowctl.model.addresses import has_socket
 from flowctl.render.basics.kinds import KINDS, is_kind, kind_of, plural_of
 
 if TYPE_CHECKING:
@@ -51,7 +52,7 @@ complete_version = _completer("version")
 
 def complete_pausable(ctx: typer.Context, incomplete: str) -> list[str]:
     """Complete the name of a processor, or after its dot that of a socket."""
-    return (complete_socket if "." in incomplete else complete_processor)(ctx, incomplete)
+    return (complete_socket if has_socket(incomplete) else complete_processor)(ctx, incomplete)
 
 
 def complete_context(incomplete: str) -> list[str]:

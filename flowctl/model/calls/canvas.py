@@ -13,7 +13,14 @@ from typing import Annotated, Union
 
 from msgspec import Struct
 
-from flowctl.model.addresses import QueueName, SocketName, SocketReference, place_of, queue_of
+from flowctl.model.addresses import (
+    NO_QUEUE,
+    QueueName,
+    SocketName,
+    SocketReference,
+    place_of,
+    queue_of,
+)
 from flowctl.model.calls.calls import Answer
 from flowctl.model.calls.messages import (
     RESULT_PLUG,
@@ -220,7 +227,7 @@ class Canvas(RunAttributes, frozen=True, kw_only=True):
     program: Node
     name: str = ""
     """The socket of the call that represents the canvas."""
-    exit: QueueName = QueueName("")
+    exit: QueueName = NO_QUEUE
     """The queue that receives the result, if the canvas is part of a recipe."""
     outer: str = ""
     """The pointer of the outer canvas, if this one is a step of it."""

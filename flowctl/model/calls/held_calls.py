@@ -8,7 +8,7 @@ from enum import StrEnum
 
 from msgspec import Struct
 
-from flowctl.model.addresses import QueueName
+from flowctl.model.addresses import NO_QUEUE, QueueName
 from flowctl.model.calls.messages import Failure, Message
 
 
@@ -68,7 +68,7 @@ class TakenCall(Struct, frozen=True):
     """It has no place in its partition, and must not run."""
 
 
-Room = tuple[Sequence[str], int]
+Room = tuple[Sequence[QueueName], int]
 """Sockets, and how many of their calls a worker takes now."""
 
 
@@ -81,9 +81,9 @@ class HeldQuery(Struct, frozen=True):
     """Selects the held calls that match all conditions that are set."""
 
     network: str = ""
-    socket: str = ""
+    socket: QueueName = NO_QUEUE
     """`network.processor.socket`."""
-    queue: str = ""
+    queue: QueueName = NO_QUEUE
     reason: HoldReason | None = None
     partition: str | None = None
     ids: Collection[str] | None = None

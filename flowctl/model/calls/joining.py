@@ -163,7 +163,7 @@ def collected(collector: Collector, ticket: Gather, slot: Slot, call: Call) -> A
 
 
 def tickets_of_values(
-    collectors: Collectors, socket: str, queue: str, slots: Sequence[Slot]
+    collectors: Collectors, socket: str, queue: QueueName, slots: Sequence[Slot]
 ) -> tickets.Tickets:
     """Return the tickets of a call at a socket, given the values of its join or gather.
 

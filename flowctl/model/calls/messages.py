@@ -10,7 +10,7 @@ from typing import Any
 from msgspec import UNSET, Struct, UnsetType, structs
 
 from flowctl.errors import InvalidInput
-from flowctl.model.addresses import QueueName
+from flowctl.model.addresses import NO_QUEUE, QueueName
 from flowctl.model.calls.values import Value
 from flowctl.model.ids import CallId, RunId
 from flowctl.portable.tasks.durations import to_lifetime
@@ -226,7 +226,7 @@ class Message(Value, frozen=True, kw_only=True):
     """Its plug has delayed it, so a later change of that delay does not concern it."""
     reason: str = ""
     """In a dead-letter queue: the reason."""
-    origin: str = ""
+    origin: QueueName = NO_QUEUE
     """In a dead-letter queue: the original queue."""
     replays: str = ""
     """The call that this one repeats."""

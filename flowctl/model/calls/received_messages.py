@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from msgspec import Struct
 
+from flowctl.model.addresses import QueueName
 from flowctl.model.calls.messages import Outgoing
 
 
@@ -12,7 +13,7 @@ class ReceivedMessages(Struct, frozen=True, kw_only=True):
 
     messages: tuple[Outgoing, ...] = ()
     """Those that it holds now."""
-    returned: dict[str, str] = {}
+    returned: dict[str, QueueName] = {}
     """The queue by ID of those that it has returned since it was last asked."""
     is_complete: bool = True
     """False if it returned more than it remembers."""
@@ -24,8 +25,8 @@ class ReceivedReport(Struct, frozen=True, kw_only=True):
     agent: str
     process: str
     """The worker and its process ID."""
-    queues: tuple[str, ...] = ()
+    queues: tuple[QueueName, ...] = ()
     """The queues that it consumes."""
-    returned: dict[str, str] = {}
+    returned: dict[str, QueueName] = {}
     """As in `ReceivedMessages`, like `is_complete`."""
     is_complete: bool = True

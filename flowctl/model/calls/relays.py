@@ -11,6 +11,7 @@ from collections.abc import Sequence
 
 from msgspec import structs
 
+from flowctl.model.addresses import has_socket
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.canvas import place_id
 from flowctl.model.states import CallStatus
@@ -52,7 +53,7 @@ def steps_in(calls: Sequence[Call]) -> set[str]:
         if call.id in tasks
         for index in range(call.outputs)
     }
-    patterns = {str(call.id) for call in calls if "." not in call.socket}
+    patterns = {str(call.id) for call in calls if not has_socket(call.socket)}
     inner = [call for call in calls if call.parent in patterns]
     while more := {call.id for call in inner if call.parent in steps} - steps:
         steps |= more

@@ -14,6 +14,7 @@ from enum import Enum
 
 from msgspec import structs
 
+from flowctl.model.addresses import QueueName
 from flowctl.model.calls.messages import Gather, Message, Outgoing
 from flowctl.model.calls.values import Value
 from flowctl.model.ids import child_call_id
@@ -144,7 +145,7 @@ class Tickets:
         """The gathers among `held` to which no way leads any more."""
 
     @classmethod
-    def of(cls, collectors: Collectors, queue: str, entries: Sequence[Gather]) -> Tickets:
+    def of(cls, collectors: Collectors, queue: QueueName, entries: Sequence[Gather]) -> Tickets:
         """Return the tickets among the `gathers` of a message in a queue, or of a complete join."""
         carried: dict[str, Gather] = {}
         surplus = []

@@ -8,6 +8,7 @@ from collections.abc import Iterable
 from msgspec import Struct, json
 
 from flowctl import decoding
+from flowctl.model.addresses import socket_prefix
 from flowctl.model.cluster.charts import percentiles
 
 
@@ -86,7 +87,11 @@ class Evidence(Struct):
 
     def of_processor(self, name: str) -> dict[str, SocketEvidence]:
         """Return the evidence of the sockets of a processor that were called."""
-        return {key: socket for key, socket in self.sockets.items() if key.startswith(f"{name}.")}
+        return {
+            key: socket
+            for key, socket in self.sockets.items()
+            if key.startswith(socket_prefix(name))
+        }
 
 
 def evidence_of(text: str) -> Evidence:

@@ -8,7 +8,7 @@ from enum import StrEnum
 import msgspec
 from msgspec import Struct
 
-from flowctl.model.addresses import SocketName
+from flowctl.model.addresses import QueueName, SocketName
 from flowctl.model.cluster.extensions import HostExtension
 from flowctl.model.networks.flow import Record
 from flowctl.model.networks.reservations import Offer
@@ -151,7 +151,7 @@ class LongCall(Struct, frozen=True, kw_only=True):
 class QueueWait(Struct, frozen=True, kw_only=True):
     """Outputs of a worker that wait for room in a queue."""
 
-    queue: str
+    queue: QueueName
     sockets: tuple[str, ...]
     """Those whose calls wait for the outputs, as `processor.socket`."""
     since: datetime

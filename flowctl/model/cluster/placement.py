@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from msgspec import Struct, structs
 
+from flowctl.model.addresses import QueueName
 from flowctl.model.cluster.fleet import Agent, Deployment, Worker
 from flowctl.model.cluster.rollouts import CanarySide
 from flowctl.model.networks.collectors import NO_COLLECTORS, Collectors
@@ -33,11 +34,11 @@ class Assignment(Struct, frozen=True, kw_only=True):
     """
     linked: dict[str, frozenset[str]] = {}
     """The arguments that plugs of other networks fill, by socket that joins by a field."""
-    queues: dict[str, str] = {}
+    queues: dict[str, QueueName] = {}
     """The queues of all sockets of the network, by name: functions may send to them."""
     names: SocketNames = NO_NAMES
     """What differs from `queues` after renamings and moves."""
-    priorities: dict[str, tuple[str, ...]] = {}
+    priorities: dict[QueueName, tuple[str, ...]] = {}
     """The priorities that have a separate queue, by the queue of a socket or inbound plug."""
     secrets: tuple[Secret, ...] = ()
     """The secrets of the processor that have a value."""

@@ -12,6 +12,7 @@ from enum import StrEnum
 
 from msgspec import Struct
 
+from flowctl.model.addresses import NO_QUEUE, QueueName
 from flowctl.model.calls.messages import Message
 
 MOST_BYTES = 8 * 1024 * 1024
@@ -57,7 +58,7 @@ class QueueRequest(Struct, frozen=True, kw_only=True):
     act: QueueAction
     network: str
     """The network of the first queue."""
-    queues: tuple[str, ...]
+    queues: tuple[QueueName, ...]
     """The queue; for a move also its target; for a search, a declaration and a deletion all queues.
     """
     ids: tuple[str, ...] | None = None
@@ -72,7 +73,7 @@ class QueueAnswer(Struct, frozen=True, kw_only=True):
     count: int = 0
     """The number of messages that were moved or removed, or of queues that were deleted."""
     messages: tuple[Message, ...] = ()
-    queue: str = ""
+    queue: QueueName = NO_QUEUE
     """For a search, the queue that contains the message."""
     ahead: int | None = None
     """For a search, the number of messages before it."""

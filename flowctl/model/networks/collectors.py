@@ -7,7 +7,7 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 
 from msgspec import Struct, structs
 
-from flowctl.model.addresses import QueueName, SocketName, queue_of
+from flowctl.model.addresses import NO_QUEUE, QueueName, SocketName, queue_of
 from flowctl.model.networks.flow import OnFailure, Plug, PlugKind, SocketSpec
 from flowctl.model.networks.naming import links_networks
 
@@ -45,7 +45,7 @@ class Way(Struct, frozen=True):
 
     source: str
     target: str
-    queue: QueueName = QueueName("")
+    queue: QueueName = NO_QUEUE
 
 
 class Collectors(Struct, frozen=True):
@@ -53,12 +53,12 @@ class Collectors(Struct, frozen=True):
 
     by_name: dict[str, Collector] = {}
     """Each is before those that its outputs can reach."""
-    by_queue: dict[str, dict[str, frozenset[str]]] = {}
+    by_queue: dict[QueueName, dict[str, frozenset[str]]] = {}
     """The `Reach` of the messages in the queues of plugs and sockets."""
     ways: dict[str, tuple[Way, ...]] = {}
     """By their source."""
 
-    def reach(self, queue: str) -> Reach:
+    def reach(self, queue: QueueName) -> Reach:
         """Return what a message in a queue can reach."""
         return self.by_queue.get(queue, _NOTHING)
 
@@ -70,7 +70,7 @@ class Collectors(Struct, frozen=True):
             if collector.generator_id == generator_id
         ]
 
-    def forked_joins(self, queues: Sequence[str]) -> list[Collector]:
+    def forked_joins(self, queues: Sequence[QueueName]) -> list[Collector]:
         """Return the joins for which messages to these queues are a fork.
 
         Only together do the messages fill all arguments of such a join.
@@ -101,7 +101,7 @@ class Collectors(Struct, frozen=True):
         reached_gathers = {closed[queue] for queue in queues if queue in closed}
         return reached_gathers | {join.name for join in joins if join.socket in passed}
 
-    def around(self, socket: str, queue: str) -> list[Collector]:
+    def around(self, socket: str, queue: QueueName) -> list[Collector]:
         """Return the collectors whose generator or fork is before a socket with this queue.
 
         The outermost is first.
@@ -151,7 +151,7 @@ def find_collectors(
     for way in (*map(_way, plugs), *canvases):
         outgoing[way.source].append(way)
         incoming[way.target].append(way)
-    by_queue: defaultdict[str, dict[str, frozenset[str]]] = defaultdict(dict)
+    by_queue: defaultdict[QueueName, dict[str, frozenset[str]]] = defaultdict(dict)
     for collector, inlets in ends:
         by_queue[collector.queue].setdefault(collector.name, frozenset())
         for plug, argument in inlets:
@@ -237,9 +237,9 @@ def _joins(plugs: Sequence[Plug], sockets: Mapping[str, tuple[str, SocketSpec]])
 
 def _queues_before(
     plug: Plug, incoming: Mapping[str, Sequence[Way]], collector: Collector
-) -> set[str]:
+) -> set[QueueName]:
     """Return the queues whose messages reach a plug without passing the generator or join again."""
-    queues: set[str] = {plug.queue}
+    queues: set[QueueName] = {plug.queue}
     visited = {collector.generator or collector.socket}
     waiting: list[str] = [plug.spec.source]
     while waiting:
@@ -250,7 +250,7 @@ def _queues_before(
         for way in incoming.get(socket, ()):
             queues.add(way.queue)
             waiting.append(way.source)
-    return queues - {""}
+    return queues - {NO_QUEUE}
 
 
 def _below(

@@ -14,11 +14,13 @@ import msgspec
 from msgspec import Struct, structs
 
 from flowctl.model.addresses import (
+    NO_QUEUE,
     Address,
     QueueName,
     SocketName,
     SocketReference,
     address_of,
+    named_queue,
     network_of,
 )
 from flowctl.model.declarations import CommandOption, RecipeKey
@@ -194,11 +196,11 @@ class SocketSpec(Struct, frozen=True, kw_only=True):
         """Whether its calls wait in the database for their turn."""
         return bool(self.limit or self.fair or self.debounce)
 
-    def limit_name(self, queue: QueueName) -> str:
+    def limit_name(self, queue: QueueName) -> QueueName:
         """Return the name of its limit in all networks, given its queue; empty without a limit."""
         if self.limit is None:
-            return ""
-        return f"{network_of(queue)}.{self.limit.name}" if self.limit.name else queue
+            return NO_QUEUE
+        return named_queue(network_of(queue), self.limit.name) if self.limit.name else queue
 
     def functions(self) -> tuple[str, ...]:
         """Return the functions of the module that this socket needs."""

@@ -6,6 +6,7 @@ import difflib
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
+from flowctl.model.addresses import QueueName
 from flowctl.model.networks.flow import NetworkSpec
 from flowctl.model.summaries import AffectedWork
 from flowctl.model.synonyms import by_stored_name, current_of
@@ -28,7 +29,7 @@ _CONTEXT = 2
 
 
 def plan_text(
-    changes: Changes, waiting: Mapping[str, int], affected: Sequence[AffectedWork] = ()
+    changes: Changes, waiting: Mapping[QueueName, int], affected: Sequence[AffectedWork] = ()
 ) -> str:
     """Return a plan as text."""
     if changes.is_empty and not changes.new:
@@ -163,7 +164,7 @@ def _recipe_lines(kind: str, spec: Any) -> list[str]:
 
 def plan_document(
     changes: Changes,
-    waiting: Mapping[str, int],
+    waiting: Mapping[QueueName, int],
     revision: int | None,
     affected: Sequence[AffectedWork] = (),
 ) -> Document:

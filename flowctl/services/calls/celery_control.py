@@ -14,7 +14,7 @@ from fnmatch import fnmatch
 from typing import Any, NamedTuple
 
 from flowctl.errors import Refused
-from flowctl.model.addresses import queue_prefix
+from flowctl.model.addresses import name_in_prefix, queue_prefix
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call
 from flowctl.model.cluster.fleet import Deployment
@@ -92,7 +92,7 @@ def _open_calls(control: Control, network: str, task_id: str) -> list[CallId]:
     """Return the calls that a task has or may get, except those that have ended."""
     traffic = control.store.traffic
     former = control.store.renaming.history().former([queue_prefix(network)])
-    names = [network, *(name.removesuffix(".") for name in former)]
+    names = [network, *(name_in_prefix(name) for name in former)]
     ids = {own_call_id(name, task_id) for name in names}
     sends = [
         send for call_id in ids for send in traffic.entries.members(network, sends_id(call_id))

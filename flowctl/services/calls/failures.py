@@ -8,7 +8,7 @@ from contextlib import suppress
 from msgspec.structs import replace
 
 from flowctl.errors import BrokerUnavailable, NotFound, StateDenied
-from flowctl.model.addresses import SocketName, dead_queue, processor_of
+from flowctl.model.addresses import QueueName, SocketName, dead_queue, has_socket, processor_of
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.causes import CallSample, Explanation, SampledCall
@@ -89,7 +89,7 @@ def _group(
 
 def _letters(control: Control, network: str) -> dict[tuple[str, str], int] | None:
     """Return the number of dead letters by network and socket; None without the broker."""
-    sockets: dict[str, Socket] = {
+    sockets: dict[QueueName, Socket] = {
         dead_queue(socket.queue): socket for socket in control.store.flows.sockets(network)
     }
     try:
@@ -131,7 +131,7 @@ def is_explainable(kind: ErrorKind) -> bool:
     Dead letters without records cannot, nor can a canvas, which repeats the failure of its step.
     """
     _, socket, exception = kind
-    return "." in socket and bool(exception)
+    return has_socket(socket) and bool(exception)
 
 
 def explain(control: Control, which: replays.Choice) -> tuple[list[Explanation], str]:

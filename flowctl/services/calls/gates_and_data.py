@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from flowctl.errors import InvalidInput, NotFound
-from flowctl.model.addresses import socket_name, socket_prefix
+from flowctl.model.addresses import QueueName, socket_name, socket_prefix
 from flowctl.model.calls.messages import Payload
 from flowctl.model.cluster.access import Right
 from flowctl.model.ids import CallId
@@ -63,10 +63,10 @@ def gates(control: Control, network: str = "") -> list[GateRow]:
     ]
 
 
-def _entries(control: Control, gate: Processor) -> list[str]:
+def _entries(control: Control, gate: Processor) -> list[QueueName]:
     flows = control.store.flows
     prefix = socket_prefix(gate.name)
-    direct: list[str] = [socket.queue for socket in flows.sockets(gate.network, gate.name)]
+    direct: list[QueueName] = [socket.queue for socket in flows.sockets(gate.network, gate.name)]
     plugs = flows.plugs(gate.network)
     return direct + [plug.queue for plug in plugs if plug.spec.target.startswith(prefix)]
 

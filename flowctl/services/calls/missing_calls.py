@@ -7,7 +7,7 @@ from contextlib import suppress
 from math import inf
 
 from flowctl.errors import NotFound, Unavailable
-from flowctl.model.addresses import SocketName
+from flowctl.model.addresses import NO_QUEUE, QueueName, SocketName
 from flowctl.model.calls.calls import Answer
 from flowctl.model.calls.messages import Failure
 from flowctl.model.ids import CallId, is_id
@@ -28,7 +28,9 @@ _CANCELLED = Failure(type="cancelled", message="a user cancelled it while it was
 class MissingCall:
     """Follows calls with one outcome while none of them has a record."""
 
-    def __init__(self, ids: Sequence[CallId], socket: str = "", queue: str = "") -> None:
+    def __init__(
+        self, ids: Sequence[CallId], socket: str = "", queue: QueueName = NO_QUEUE
+    ) -> None:
         self._ids = ids
         self._socket = socket or "the call"
         self._queue = queue

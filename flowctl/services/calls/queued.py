@@ -13,7 +13,7 @@ from msgspec import Struct, structs
 
 from flowctl.broker.base import QueuePosition
 from flowctl.errors import Denied, NotFound, StateDenied, TimedOut
-from flowctl.model.addresses import QueueName, is_trash, network_of, queue_prefix
+from flowctl.model.addresses import NO_QUEUE, QueueName, is_trash, network_of, queue_prefix
 from flowctl.model.calls.call_columns import call_of
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call, Result
@@ -85,7 +85,7 @@ def find(control: Control, name: str) -> QueuedCall:
 
 def _find_held(control: Control, name: str) -> QueuedCall | None:
     """Return a call that is held, or that a worker has taken from the held calls."""
-    queue = ""
+    queue = NO_QUEUE
     with suppress(StateDenied):  # an account that may only call
         queue = stored_calls.held_queue(control, name)
     if not queue:
@@ -95,7 +95,7 @@ def _find_held(control: Control, name: str) -> QueuedCall | None:
         text = _describe_held(control, held)
         return QueuedCall(call=waits.call_of_held(held), waits=text, given=given)
     message = Message.first(CallId(name), Value(b"", ""))
-    place = QueuePosition(queue=QueueName(queue), message=message, delivered=True)
+    place = QueuePosition(queue=queue, message=message, delivered=True)
     return structs.replace(_describe_queued(control, place, None), given=None)
 
 
@@ -255,7 +255,7 @@ def _describe_queued(control: Control, place: QueuePosition, row: QueueRow | Non
     return QueuedCall(call=call, waits=why, given=Value(message.body, message.content_type))
 
 
-def _socket(control: Control, queue: str, row: QueueRow | None, network: str) -> str:
+def _socket(control: Control, queue: QueueName, row: QueueRow | None, network: str) -> str:
     """Return the socket that a queue leads to, derived from its name if the plug was removed."""
     if row and row.role in ("socket", "dead"):
         return row.owner

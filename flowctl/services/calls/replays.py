@@ -18,7 +18,14 @@ from itertools import islice
 from msgspec import Struct, structs
 
 from flowctl.errors import PublishFailed, Refused
-from flowctl.model.addresses import QueueName, SocketName, dead_queue, queue_of
+from flowctl.model.addresses import (
+    NO_QUEUE,
+    QueueName,
+    SocketName,
+    dead_queue,
+    has_socket,
+    queue_of,
+)
 from flowctl.model.calls.call_columns import call_of
 from flowctl.model.calls.call_events import AS_NEW_CALL
 from flowctl.model.calls.call_queries import CallFilter
@@ -163,13 +170,11 @@ def unrecorded(control: Control, which: Choice) -> list[Call]:
     until = which.filter.until
     failed = []
     for dead, depth in backlog.due_depths(control, sockets).items():
-        letters = queues.all_messages(control, QueueName(dead)) if depth.ready else []
+        letters = queues.all_messages(control, dead) if depth.ready else []
         ended = control.store.traffic.calls.ended_calls([letter.id for letter in letters])
         recorded = {call.id for call in ended}
         failed += [
-            _failed(sockets[QueueName(dead)], letter)
-            for letter in letters
-            if letter.id not in recorded
+            _failed(sockets[dead], letter) for letter in letters if letter.id not in recorded
         ]
     if which.filter.tags and failed:
         runs = set(tags.runs(control, which.filter.tags, _MOST_RUNS))
@@ -516,7 +521,7 @@ def of_run(control: Control, calls: Sequence[Call]) -> list[Call]:
 
 def _is_pattern(call: Call) -> bool:
     """Return whether a call represents a canvas pattern, not a call of a socket."""
-    return "." not in call.socket
+    return not has_socket(call.socket)
 
 
 def _not_in_recipe(call: Call) -> Refused:
@@ -590,7 +595,7 @@ def _return_edited(
         again=True,
     )
     control.store.traffic.retries.reopen([call.id])
-    _send(control, socket, message, origin if has_origin else "")
+    _send(control, socket, message, origin if has_origin else NO_QUEUE)
     backlog.forget_letter(control, dead_queue(socket.queue), call.id)
 
 
@@ -635,9 +640,9 @@ def _input_of(control: Control, old: Call, edited: Payload | None) -> Value:
     return read_input(control, old)
 
 
-def _send(control: Control, socket: Socket, message: Message, queue: str = "") -> None:
+def _send(control: Control, socket: Socket, message: Message, queue: QueueName = NO_QUEUE) -> None:
     queues.declare(control, queues.socket_specs(socket))
-    outgoing = [Outgoing(queue=QueueName(queue or socket.queue), message=message)]
+    outgoing = [Outgoing(queue=queue or socket.queue, message=message)]
     try:
         control.broker.publish(outgoing)
     except PublishFailed as error:

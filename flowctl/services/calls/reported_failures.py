@@ -11,7 +11,14 @@ from collections import defaultdict
 from collections.abc import Sequence
 
 from flowctl.errors import Refused
-from flowctl.model.addresses import processor_of, queue_of, short_name_of
+from flowctl.model.addresses import (
+    has_short_name,
+    has_socket,
+    processor_of,
+    queue_of,
+    short_name_of,
+    socket_prefix,
+)
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.canvas import (
     COMPLETE,
@@ -183,7 +190,7 @@ def failed_steps(control: Control, calls: Sequence[Call]) -> dict[CallId, list[C
         # Without a breakage, `start` has failed before the launch, unless its failure is that of a
         # step.
         failed_before_launch = (
-            call.id == canvases[call.id] and "." in call.socket and not _names_another(call)
+            call.id == canvases[call.id] and has_socket(call.socket) and not _names_another(call)
         )
         may_restart = [step.id for step in steps] == [call.id]
         if not may_restart and (breakages or not failed_before_launch):
@@ -204,11 +211,11 @@ def _retriable_steps(control: Control, calls: Sequence[Call]) -> dict[CallId, li
 
 def steps_among(control: Control, calls: Sequence[Call]) -> list[CallId]:
     """Return those of these calls that are steps of a composition or canvas."""
-    started = [call for call in calls if call.parent and not call.plug and "." in call.socket]
+    started = [call for call in calls if call.parent and not call.plug and has_socket(call.socket)]
     if not started:
         return []
     parents = control.store.traffic.calls.find(sorted({call.parent for call in started}))
-    patterns = {parent.id for parent in parents if "." not in parent.socket}
+    patterns = {parent.id for parent in parents if not has_socket(parent.socket)}
     branches = {
         place_id(parent.id, (index,)) for parent in parents for index in range(parent.outputs)
     }
@@ -278,7 +285,7 @@ def _causes(control: Control, breakages: Sequence[Breakage]) -> dict[CallId, lis
     inner = failed_steps(control, steps)
     by_cause = {call.id: inner.get(call.id, [call]) for call in steps}
     # A canvas of a recipe that could not use its input has started no step, so it may start again.
-    roots = [call for call in failed if call.id in canvases and "." in call.socket]
+    roots = [call for call in failed if call.id in canvases and has_socket(call.socket)]
     unstarted = [call for call in roots if Breakage(Pointer(call.id, ()), call.id) in breakages]
     retried = control.store.traffic.retries.find_retries(unstarted)
     return by_cause | {call.id: [call] for call in unstarted if call.id not in retried}
@@ -286,7 +293,7 @@ def _causes(control: Control, breakages: Sequence[Breakage]) -> dict[CallId, lis
 
 def _canvases(control: Control, calls: Sequence[Call]) -> dict[CallId, CallId]:
     """Return the canvas of each call that represents one, or that has received its failure."""
-    canvas_ids = {call.id: call.id for call in calls if "." not in call.socket}
+    canvas_ids = {call.id: call.id for call in calls if not has_socket(call.socket)}
     canvas_ids |= _returned_canvases(control, calls)
     ends = [call for call in calls if short_name_of(call.socket) in (START, COMPLETE)]
     if not ends:
@@ -300,7 +307,7 @@ def _canvases(control: Control, calls: Sequence[Call]) -> dict[CallId, CallId]:
         network, socket = present[call.id]
         if (network, processor_of(socket)) not in known:
             continue
-        if socket.endswith(f".{START}"):
+        if has_short_name(socket, START):
             canvas_ids[call.id] = call.id
         elif call.parent and call.id != result_id(CallId(call.parent)) and not call.replays:
             canvas_ids[call.id] = CallId(call.parent)
@@ -325,7 +332,7 @@ def _names_another(call: Call) -> bool:
 
 def _is_decided(call: Call) -> bool:
     """Return whether a call is the approval of a composition, and was rejected."""
-    return call.is_rejected and call.socket.startswith(f"{APPROVALS}.")
+    return call.is_rejected and call.socket.startswith(socket_prefix(APPROVALS))
 
 
 def _is_incomplete(call: Call) -> bool:

@@ -15,6 +15,7 @@ from flowctl.errors import Denied, NotFound, Refused, StateDenied, Unavailable
 from flowctl.model.addresses import (
     QueueName,
     SocketName,
+    has_socket,
     place_of,
     processor_of,
     queue_of,
@@ -111,7 +112,7 @@ class RunProgress:
             self.unrecorded = _unrecorded_processors(self._control, run_calls)
         return self._done_state(failure, omitted, _outcome(run_calls))
 
-    def _check_consumers(self, names: set[str]) -> None:
+    def _check_consumers(self, names: set[QueueName]) -> None:
         if self._is_awaited:
             self._stall.check(lambda: _consumers(self._control, names))
 
@@ -146,7 +147,7 @@ class RunProgress:
         return ConditionState(True, sentence)
 
     def _count_unfinished(self, run_calls: Sequence[Call]) -> int:
-        sent: defaultdict[str, list[str]] = defaultdict(list)
+        sent: defaultdict[QueueName, list[str]] = defaultdict(list)
         for call in run_calls:
             if call.status is CallStatus.QUEUED and call.parent and not call.plug:
                 sent[queue_of(call.network, call.socket)].append(call.id)
@@ -186,7 +187,7 @@ def may_be_retried(found: Sequence[Call]) -> list[Call]:
     return [c for c in found if c.status is CallStatus.FAILED or _is_cancelled_by_user(c)]
 
 
-def _consumers(control: Control, names: set[str]) -> Places:
+def _consumers(control: Control, names: set[QueueName]) -> Places:
     """Return the processors of those queues that contain messages."""
     return [health.consumer_of(control, name) for name in queues.count_waiting(control, names)]
 
@@ -203,7 +204,7 @@ def latest_attempts(found: Sequence[Call]) -> list[Call]:
     return [call for call in found if call.id not in retried]
 
 
-def unrecorded_retries(control: Control, found: Sequence[Call]) -> dict[CallId, str]:
+def unrecorded_retries(control: Control, found: Sequence[Call]) -> dict[CallId, QueueName]:
     """Return the queue of each failure of a run whose retry will get a record, but has none yet."""
     failed = may_be_retried(latest_attempts(found))
     retried: Collection[CallId] = ()
@@ -264,13 +265,13 @@ def queued_outputs(control: Control, found: Sequence[Call]) -> list[tuple[str, S
     if not any(call.failure for call in found):
         plugs = [plug for plug in plugs if plug.spec.kind is not PlugKind.ERROR]
     unused = [plug for plug in plugs if plug.name not in used]
-    others = [split_queue(QueueName(name)) for name in names if name.endswith(f".{COMPLETE}")]
+    others = [split_queue(name) for name in names if name.endswith(f".{COMPLETE}")]
     return sorted(
         {target_place(plug.network, plug.spec) for plug in unused or plugs} or set(others)
     )
 
 
-def queued_retries(control: Control, found: Sequence[Call]) -> dict[CallId, str]:
+def queued_retries(control: Control, found: Sequence[Call]) -> dict[CallId, QueueName]:
     """Return the `unrecorded_retries` whose queues contain any message."""
     if not (retries := unrecorded_retries(control, found)):
         return {}
@@ -281,12 +282,12 @@ def queued_retries(control: Control, found: Sequence[Call]) -> dict[CallId, str]
     return {}
 
 
-def _may_be_queued(control: Control, run_calls: Sequence[Call], names: set[str]) -> bool:
+def _may_be_queued(control: Control, run_calls: Sequence[Call], names: set[QueueName]) -> bool:
     """Return whether these calls' outputs are in the outbox or held, or a queue is not empty."""
     if stored_calls.holds_run(control, run_calls[0].run_id):
         return True
     # An open composition returns to the name that its task had at its start.
-    names = names | control.store.renaming.history().former(map(QueueName, names)).keys()
+    names = names | control.store.renaming.history().former(names).keys()
     owners = set(stored_calls.unsent_owners(control, names).values())
     if any(call.id in owners for call in run_calls):
         return True
@@ -294,7 +295,7 @@ def _may_be_queued(control: Control, run_calls: Sequence[Call], names: set[str])
     return any(depth.total for depth in backlog.due_depths(control, names).values())
 
 
-def _next_queues(control: Control, run_calls: Sequence[Call]) -> set[str]:
+def _next_queues(control: Control, run_calls: Sequence[Call]) -> set[QueueName]:
     """Return the queues in which outputs of these calls can wait to be recorded."""
     flows = control.store.flows
     senders = set(
@@ -314,7 +315,7 @@ def _next_queues(control: Control, run_calls: Sequence[Call]) -> set[str]:
         # Outputs will stay missing, so messages of other runs in a queue must not count for ever.
         used = {call.plug for call in run_calls}
         recorded = [plug for plug in recorded if plug.name not in used]
-    processors = {(network, processor_of(SocketName(socket))) for network, socket in senders}
+    processors = {(network, processor_of(socket)) for network, socket in senders}
     canvases = [place for place in processors & specs.keys() if specs[place].canvas]
     ends = {socket_queue(*place, COMPLETE) for place in canvases}
     composing = renamed_queues.present_sockets(control, _composing(run_calls)).values()
@@ -325,7 +326,7 @@ def _next_queues(control: Control, run_calls: Sequence[Call]) -> set[str]:
 def _composing(run_calls: Sequence[Call]) -> list[Call]:
     """Return the tasks that returned a composition, whose outcome returns to their own queue."""
     ids = {call.id for call in run_calls}
-    tasks = (call for call in run_calls if call.outputs and "." in call.socket)
+    tasks = (call for call in run_calls if call.outputs and has_socket(call.socket))
     return [call for call in tasks if place_id(call.id, (0,)) in ids]
 
 

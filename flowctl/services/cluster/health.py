@@ -9,7 +9,14 @@ from functools import partial
 from msgspec import Struct, structs
 
 from flowctl.errors import Refused, StateDenied
-from flowctl.model.addresses import Address, SocketName, has_network, processor_of, split_address
+from flowctl.model.addresses import (
+    Address,
+    QueueName,
+    SocketName,
+    has_network,
+    processor_of,
+    split_address,
+)
 from flowctl.model.cluster.findings import Finding
 from flowctl.model.cluster.fleet import Deployment, Worker
 from flowctl.model.networks.embedding import with_totals
@@ -269,7 +276,7 @@ def _blocked_state(
 
 
 def with_consumer(
-    control: Control, queue: str, state: waiting.ConditionState
+    control: Control, queue: QueueName, state: waiting.ConditionState
 ) -> waiting.ConditionState:
     """Return a condition that needs the consumer of a queue.
 
@@ -358,13 +365,13 @@ def unserved_reason(control: Control, network: str, name: str) -> str:
     return _add_missing_daemon(control, standing).sentence
 
 
-def consumer_of(control: Control, queue: str) -> tuple[str, str]:
+def consumer_of(control: Control, queue: QueueName) -> tuple[str, str]:
     """Return the network and name of the processor that consumes a queue; empty if none does."""
     network, socket = _target_of(control, queue)
     return network, processor_of(SocketName(socket))
 
 
-def _target_of(control: Control, queue: str) -> tuple[str, str]:
+def _target_of(control: Control, queue: QueueName) -> tuple[str, str]:
     """Return the network and name of the socket that a queue leads to; empty if there is none."""
     flows = control.store.flows
     for socket in flows.sockets():
@@ -376,7 +383,7 @@ def _target_of(control: Control, queue: str) -> tuple[str, str]:
     return "", ""
 
 
-def unserved_queue(control: Control, queue: str) -> str:
+def unserved_queue(control: Control, queue: QueueName) -> str:
     """Return why the messages of a queue are not consumed now; empty if they are."""
     network, socket = _target_of(control, queue)
     return unserved_reason(control, network, socket) if socket else f"{queue} has no consumer"

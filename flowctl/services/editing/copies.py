@@ -8,7 +8,7 @@ from __future__ import annotations
 from msgspec import Struct, structs
 
 from flowctl.errors import Conflict
-from flowctl.model.addresses import Address, socket_name, split_address
+from flowctl.model.addresses import Address, address_of, has_network, socket_name, split_address
 from flowctl.model.cluster.access import Right
 from flowctl.model.networks.flow import NetworkSpec, ProcessorSpec
 from flowctl.model.networks.naming import links_networks, plug_name
@@ -47,7 +47,7 @@ def copy_processor(control: Control, address: str, target: str) -> Copied:
     control.refuse_readonly()
     original = processors.find(control, address)
     place = split(control, target)
-    network = place.network if "/" in target else original.network
+    network = place.network if has_network(target) else original.network
     control.may_write(Right.DEVELOP, network)
     source = control.store.flows.spec(original.network)
     copy = with_name(original.spec, place.name)
@@ -56,7 +56,8 @@ def copy_processor(control: Control, address: str, target: str) -> Copied:
     def change(spec: NetworkSpec) -> NetworkSpec:
         if any(processor.name == place.name for processor in spec.processors):
             raise Conflict(
-                f'processor "{network}/{place.name}" exists', remedy="choose another name"
+                f'processor "{address_of(network, place.name)}" exists',
+                remedy="choose another name",
             )
         plugs = inner_plugs(spec, source, {original.name: place.name})
         given = {old: plug.name for old, plug in plugs.items() if plug.name not in ("", old)}

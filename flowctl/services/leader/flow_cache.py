@@ -8,7 +8,7 @@ from collections.abc import Mapping, Sequence
 from msgspec import Struct
 
 from flowctl.broker.base import QueueSpec
-from flowctl.model.addresses import dead_queue, processor_of
+from flowctl.model.addresses import QueueName, dead_queue, processor_of
 from flowctl.model.networks.flow import Plug, Processor, Socket
 from flowctl.model.networks.naming import with_queue
 from flowctl.planning import socket_state
@@ -26,18 +26,18 @@ class CachedFlows(Struct, frozen=True, kw_only=True):
     processors: tuple[Processor, ...]
     sockets: tuple[Socket, ...]
     plugs: tuple[Plug, ...]
-    consumers: dict[str, tuple[str, str]]
+    consumers: dict[QueueName, tuple[str, str]]
     """Network and name of the processor that consumes each queue."""
-    owners: dict[str, tuple[str, str]]
+    owners: dict[QueueName, tuple[str, str]]
     """The same for all queues, including those of dead letters."""
     queues: tuple[QueueSpec, ...]
-    priorities: dict[str, tuple[str, ...]] = {}
+    priorities: dict[QueueName, tuple[str, ...]] = {}
     """The priorities that have a separate queue, by queue."""
-    expiring: tuple[str, ...] = ()
+    expiring: tuple[QueueName, ...] = ()
     """The queues to which messages with `expires` were sent."""
-    targets: dict[str, str] = {}
+    targets: dict[QueueName, str] = {}
     """The socket that each queue of `consumers` leads to, as `processor.socket`."""
-    held: frozenset[str] = frozenset()
+    held: frozenset[QueueName] = frozenset()
     """The queues whose messages a user keeps waiting, for example by a pause."""
 
 
@@ -73,10 +73,10 @@ class FlowCache:
         processors = flows.processors()
         sockets = flows.sockets()
         plugs = flows.plugs()
-        consumers: dict[str, tuple[str, str]] = {
+        consumers: dict[QueueName, tuple[str, str]] = {
             socket.queue: (socket.network, socket.processor) for socket in sockets
         }
-        targets: dict[str, str] = {socket.queue: socket.name for socket in sockets}
+        targets: dict[QueueName, str] = {socket.queue: socket.name for socket in sockets}
         for plug in with_queue(plugs):
             targets[plug.queue] = plug.spec.target
             consumers[plug.queue] = (plug.network, processor_of(plug.spec.target))
@@ -98,9 +98,9 @@ class FlowCache:
 
 def _held_queues(
     processors: Sequence[Processor],
-    consumers: Mapping[str, tuple[str, str]],
-    targets: Mapping[str, str],
-) -> frozenset[str]:
+    consumers: Mapping[QueueName, tuple[str, str]],
+    targets: Mapping[QueueName, str],
+) -> frozenset[QueueName]:
     by_key = {(processor.network, processor.name): processor for processor in processors}
     return frozenset(
         queue

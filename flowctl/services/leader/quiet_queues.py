@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from datetime import datetime
 
 from flowctl.broker.base import Depth
-from flowctl.model.addresses import DEAD
+from flowctl.model.addresses import QueueName, is_dead
 from flowctl.model.cluster.fleet import Worker
 from flowctl.model.cluster.placement import Fleet
 from flowctl.model.networks.flow import Processor
@@ -35,9 +35,9 @@ class Turns:
     """Selects a part of many names for each check, those first that have waited longest."""
 
     def __init__(self) -> None:
-        self._waiting: list[str] = []
+        self._waiting: list[QueueName] = []
 
-    def take(self, names: frozenset[str]) -> list[str]:
+    def take(self, names: frozenset[QueueName]) -> list[QueueName]:
         """Return the names whose turn it is."""
         waiting = [name for name in self._waiting if name in names]
         waiting += sorted(names.difference(waiting))
@@ -50,9 +50,9 @@ class QuietQueues:
     """The depths of all queues. One thread measures; others may read `names`."""
 
     def __init__(self) -> None:
-        self.names: frozenset[str] = frozenset()
+        self.names: frozenset[QueueName] = frozenset()
         """The queues that were quiet at the last measurement."""
-        self._depths: Mapping[str, Depth] = {}
+        self._depths: Mapping[QueueName, Depth] = {}
         self._beats: Beats = {}
         self._revision = -1
         self._turns = Turns()
@@ -61,8 +61,8 @@ class QuietQueues:
         self,
         model: CachedFlows,
         fleet: Fleet,
-        read_depths: Callable[[Sequence[str]], Mapping[str, Depth]],
-    ) -> Mapping[str, Depth]:
+        read_depths: Callable[[Sequence[QueueName]], Mapping[QueueName, Depth]],
+    ) -> Mapping[QueueName, Depth]:
         """Return the depths of all queues that exist; `fleet` must have been read before.
 
         Raises:
@@ -140,8 +140,8 @@ def _delays_calls(processor: Processor) -> bool:
     return any(socket.rate or socket.has_partitions for socket in spec.sockets)
 
 
-def _is_quiet(name: str, depth: Depth | None) -> bool:
+def _is_quiet(name: QueueName, depth: Depth | None) -> bool:
     """Return whether a queue exists, is empty, and has a consumer if it needs one."""
     if depth is None or depth.waiting or depth.unacked:
         return False
-    return depth.consumers > 0 or name.endswith(DEAD)
+    return depth.consumers > 0 or is_dead(name)

@@ -9,6 +9,7 @@ from msgspec import Struct
 
 from flowctl.broker.base import Depth
 from flowctl.errors import BrokerUnavailable
+from flowctl.model.addresses import QueueName
 from flowctl.model.cluster.findings import Finding
 from flowctl.model.cluster.placement import Fleet
 from flowctl.planning import findings
@@ -24,7 +25,7 @@ class Snapshot(Struct, frozen=True):
 
     model: CachedFlows
     fleet: Fleet
-    depths: Mapping[str, Depth]
+    depths: Mapping[QueueName, Depth]
     """By queue, without delayed messages; empty while the broker is unavailable."""
     blocked: Finding | None
     """Why the broker refuses messages; None if it accepts them."""
@@ -55,7 +56,7 @@ class SnapshotReader:
 
     def _queues(
         self, model: CachedFlows, fleet: Fleet
-    ) -> tuple[Mapping[str, Depth], Finding | None]:
+    ) -> tuple[Mapping[QueueName, Depth], Finding | None]:
         """Return the depths of all queues, and why the broker refuses messages."""
         if not model.queues:
             return {}, None

@@ -17,7 +17,7 @@ from msgspec import Struct, structs
 from flowctl.config.contexts import DEFAULT
 from flowctl.config.settings import Settings, load
 from flowctl.errors import InvalidInput, TimedOut
-from flowctl.model.addresses import QueueName, address_of, socket_name, socket_of
+from flowctl.model.addresses import address_of, socket_name, socket_of
 from flowctl.model.calls.call_queries import CallFilter, RunCount
 from flowctl.model.calls.calls import Call, Result
 from flowctl.model.calls.canvas import COMPLETE, START
@@ -368,7 +368,7 @@ def read_results(
         results={name: values for name, values in results.items() if values},
         failures=tuple(failures),
         omitted=tuple(call for call in recorded if call.is_omitted),
-        undecided={socket_of(QueueName(socket)): count for socket, count in held.items()},
+        undecided={socket_of(socket): count for socket, count in held.items()},
         seconds=seconds,
     )
 

@@ -37,7 +37,9 @@ from flowctl.services.queues import backlog, needed_steps, outdated_queues
 from flowctl.text.formatting import plural
 
 
-def count_left_behind(control: Control, changes: Changes, target: NetworkSpec) -> dict[str, int]:
+def count_left_behind(
+    control: Control, changes: Changes, target: NetworkSpec
+) -> dict[QueueName, int]:
     """Return the number of messages in each queue that has no consumer after these changes."""
     names = abandoned_queues(_with_copies(control, changes), target)
     return backlog.count_left_by_removal(control, names) if names else {}
@@ -192,17 +194,17 @@ def _with_copies(control: Control, changes: Changes) -> Changes:
     return changes
 
 
-def abandoned_queues(changes: Changes, target: NetworkSpec) -> list[str]:
+def abandoned_queues(changes: Changes, target: NetworkSpec) -> list[QueueName]:
     """Return the queues that have no consumer after these changes."""
     renamed = {named_queue(changes.network, name) for name in renames(changes, target)}
     renamed |= set(map(dead_queue, renamed))
     names = [
         name for change in changes.changes for name in _queues_abandoned_by(changes.network, change)
     ]
-    return [_present_queue(changes, QueueName(name)) for name in names if name not in renamed]
+    return [_present_queue(changes, name) for name in names if name not in renamed]
 
 
-def _present_queue(changes: Changes, queue: QueueName) -> str:
+def _present_queue(changes: Changes, queue: QueueName) -> QueueName:
     """Return the name that a queue has before the changes rename its processor."""
     network, socket = split_queue(queue)
     processor = _present_name(changes, processor_of(socket))
@@ -213,7 +215,7 @@ def _present_name(changes: Changes, processor: str) -> str:
     return next((old for old, new in changes.names.items() if new == processor), processor)
 
 
-def _queues_abandoned_by(network: str, change: Change) -> list[str]:
+def _queues_abandoned_by(network: str, change: Change) -> list[QueueName]:
     before = change.before
     after = change.after
     if isinstance(before, PlugSpec) and not leaves_network(before):
@@ -268,5 +270,5 @@ def _count_waiting(control: Control, changes: Changes) -> dict[str, int]:
     counts = defaultdict[str, int](int)
     with suppress(BrokerUnavailable):
         for queue, depth in backlog.depths(control, owners).items():
-            counts[owners[QueueName(queue)]] += depth.waiting + depth.delayed
+            counts[owners[queue]] += depth.waiting + depth.delayed
     return counts

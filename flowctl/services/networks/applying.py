@@ -15,7 +15,7 @@ from msgspec.structs import replace
 
 from flowctl.clock import within
 from flowctl.errors import Denied
-from flowctl.model.addresses import Address, QueueName, has_network, network_in
+from flowctl.model.addresses import Address, has_network, network_in
 from flowctl.model.cluster.rollouts import Rollout, RolloutState
 from flowctl.model.networks.flow import NetworkSpec, PlugSpec, ProcessorSpec
 from flowctl.model.networks.naming import plug_queue
@@ -226,8 +226,7 @@ def _waiting_notes(planned: Plan) -> Iterator[str]:
     for queue, count in planned.waiting.items():
         if queue in targets:
             yield (
-                f"{plural(count, 'message')} in {queue} will go to its new target, "
-                f"{targets[QueueName(queue)]}"
+                f"{plural(count, 'message')} in {queue} will go to its new target, {targets[queue]}"
             )
         else:
             yield f"{plural(count, 'message')} left in {queue}: flowctl queue move {queue} OTHER"

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from flowctl.errors import BrokerUnavailable, Refused
+from flowctl.model.addresses import QueueName
 from flowctl.model.cluster.access import Right
 from flowctl.model.networks.flow import Network, Topology
 from flowctl.recipe.changes.diff import diff, differences
@@ -101,7 +102,7 @@ def _check_deletable(control: Control, name: str) -> None:
     control.store.flows.refuse_needed(name)
 
 
-def _nonempty_queues(control: Control, names: Sequence[str]) -> Sequence[str]:
+def _nonempty_queues(control: Control, names: Sequence[QueueName]) -> Sequence[QueueName]:
     """Return the queues that contain messages or will get some.
 
     If the broker is unavailable, all of them are returned.
@@ -122,7 +123,7 @@ def waiting_text(count: int) -> str:
     return f"{plural(count, 'message')} {'waits' if count == 1 else 'wait'}"
 
 
-def refuse_while_waiting(waiting: dict[str, int], name: str, remedy: str) -> None:
+def refuse_while_waiting(waiting: dict[QueueName, int], name: str, remedy: str) -> None:
     """Raise `Refused` with a remedy if messages wait in queues of the network `name`."""
     if waiting:
         total = sum(waiting.values())

@@ -23,7 +23,7 @@ from flowctl.errors import (
     Refused,
     TooLarge,
 )
-from flowctl.model.addresses import Address, has_network, network_in
+from flowctl.model.addresses import Address, QueueName, has_network, network_in
 from flowctl.model.cluster.access import Right
 from flowctl.model.cluster.rollouts import PlannedRollout
 from flowctl.model.networks.flow import Network, NetworkSpec, PlugSpec, Source
@@ -102,7 +102,7 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True):
     revision: int | None
     """The revision of the network that the plan was made from; None if there is no network."""
     changes: Changes
-    waiting: dict[str, int]
+    waiting: dict[QueueName, int]
     """Number of messages in each queue that loses its consumer; they stay there."""
     affected: tuple[AffectedWork, ...] = ()
     """The work of changed processors, if `with_affected` counted it."""

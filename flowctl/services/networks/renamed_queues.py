@@ -17,6 +17,7 @@ from flowctl.failpoints import reach
 from flowctl.model.addresses import (
     QueueName,
     SocketName,
+    name_in_prefix,
     network_of,
     parked_queue,
     processor_of,
@@ -68,14 +69,10 @@ def follow(control: Control, *, is_complete: bool = False) -> int:
     present = {spec.name: spec for spec in queues.specs_of(sockets, flows.plugs())}
     for name in [parked_queue(network.name) for network in flows.networks()]:
         present[name] = QueueSpec(name=name)
-    former = {
-        old: new
-        for old, new in history.former(map(QueueName, present)).items()
-        if is_followed(new[1])
-    }
+    former = {old: new for old, new in history.former(present).items() if is_followed(new[1])}
     moved = 0
     for old, depth in backlog.depths(control, former).items():
-        name, at = former[QueueName(old)]
+        name, at = former[old]
         moved += _move(control, old, present[name], depth, is_grace_over=now - at > GRACE_PERIOD)
     direct = {socket.queue for socket in sockets}
     if joins := [old for old, (name, _) in former.items() if name in direct]:
@@ -140,7 +137,7 @@ def renaming_notes(changes: Changes, spec: NetworkSpec) -> list[str]:
 
 def former_name_warnings(control: Control, network: str) -> list[str]:
     """Return a warning if a new network takes the former name of one that exists."""
-    present = control.store.renaming.history().present(queue_prefix(network)).removesuffix(".")
+    present = name_in_prefix(control.store.renaming.history().present(queue_prefix(network)))
     if present == network or present not in {
         known.name for known in control.store.flows.networks()
     }:
@@ -177,19 +174,17 @@ def _needs_order(spec: SocketSpec) -> bool:
     return spec.keeps_order or is_paired_by_order
 
 
-def present_names(control: Control, names: Sequence[str]) -> dict[str, str]:
+def present_names(control: Control, names: Sequence[QueueName]) -> dict[QueueName, QueueName]:
     """Return the present name of each of these queues that belongs to a renamed object."""
     history = control.store.renaming.history()
-    return {
-        name: present for name in names if (present := history.present(QueueName(name))) != name
-    }
+    return {name: present for name in names if (present := history.present(name)) != name}
 
 
 def with_present(control: Control, network: str, sockets: Sequence[str]) -> tuple[str, ...]:
     """Return sockets of a network, and also their present names if they were renamed."""
     names = [queue_of(network, SocketName(socket)) for socket in sockets]
     present = present_names(control, names).values()
-    return tuple(dict.fromkeys((*sockets, *(socket_of(QueueName(name)) for name in present))))
+    return tuple(dict.fromkeys((*sockets, *(socket_of(name) for name in present))))
 
 
 def with_former(control: Control, network: str, sockets: Sequence[str]) -> tuple[str, ...]:
@@ -248,7 +243,9 @@ def times(control: Control) -> list[datetime]:
     return sorted({change.at for change in changes if not change.new})
 
 
-def _move(control: Control, old: str, new: QueueSpec, depth: Depth, *, is_grace_over: bool) -> int:
+def _move(
+    control: Control, old: QueueName, new: QueueSpec, depth: Depth, *, is_grace_over: bool
+) -> int:
     """Move the messages of a former queue; delete it if it is empty after the grace period."""
     reach("plug.renamed")
     if depth.ready or depth.delayed or depth.held:
@@ -257,9 +254,7 @@ def _move(control: Control, old: str, new: QueueSpec, depth: Depth, *, is_grace_
         if delayed and not (depth.ready or depth.held):
             return delayed
         try:
-            return delayed + backlog.move(
-                control, QueueName(old), QueueName(new.name), limit=new.max_length
-            )
+            return delayed + backlog.move(control, old, new.name, limit=new.max_length)
         except PublishFailed as error:
             if not error.is_full:
                 raise

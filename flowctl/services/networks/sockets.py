@@ -12,6 +12,8 @@ from flowctl.model.addresses import (
     QueueName,
     address_of,
     address_of_queue,
+    has_socket,
+    name_in_prefix,
     named_queue,
     network_of,
     queue_prefix,
@@ -36,7 +38,7 @@ def find(control: Control, address: str) -> Socket:
         NotFound: there is none; the message offers the nearest name.
     """
     network, name = split(control, address)
-    if "." not in name:
+    if not has_socket(name):
         of_processor = control.store.flows.sockets(network, name)
         if len(of_processor) == 1:
             return of_processor[0]
@@ -77,7 +79,7 @@ def present_address(control: Control, address: str) -> str:
     networks = (
         {network} if network else {network_of(renaming.old) for renaming in history.renamings}
     )
-    inner = name if "." in name else socket_prefix(name)
+    inner = name if has_socket(name) else socket_prefix(name)
     former = {named_queue(home, inner) for home in networks}
     candidates = {history.present(old) for old in former} - former
     if network and not candidates:  # it may have been renamed before its network was
@@ -86,11 +88,7 @@ def present_address(control: Control, address: str) -> str:
         candidates = {new for new in earlier if new.startswith(queue_prefix(network))} - former
     # Without a network, only a new name inside of one tells something.
     candidates = {new for new in candidates if network or socket_of(new) != inner}
-    return (
-        address_of_queue(QueueName(candidates.pop().removesuffix(".")))
-        if len(candidates) == 1
-        else address
-    )
+    return name_in_prefix(address_of_queue(candidates.pop())) if len(candidates) == 1 else address
 
 
 def as_shown(control: Control, socket: Socket) -> Socket:

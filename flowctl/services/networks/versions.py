@@ -16,7 +16,7 @@ import msgspec
 from msgspec import Struct, structs
 
 from flowctl.errors import InvalidInput, NotFound, Refused
-from flowctl.model.addresses import address_of
+from flowctl.model.addresses import address_of, socket_prefix
 from flowctl.model.cluster.journal import RECIPE_KINDS, Difference, Entry
 from flowctl.model.networks.flow import NetworkSpec
 from flowctl.recipe.changes.diff import Changes, diff, differences, revert
@@ -98,7 +98,7 @@ def list_versions(
 
 def _concerns(entry: Entry, processor: str) -> bool:
     return any(
-        name == f"processor/{processor}" or name.startswith(f"socket/{processor}.")
+        name == f"processor/{processor}" or name.startswith(f"socket/{socket_prefix(processor)}")
         for name in entry.objects
     )
 

@@ -15,7 +15,7 @@ from msgspec import structs
 
 from flowctl.broker.base import Depth, QueuePosition
 from flowctl.errors import NotFound, PublishFailed, StateDenied
-from flowctl.model.addresses import DEAD, QueueName, is_trash, network_of, queue_of
+from flowctl.model.addresses import QueueName, is_dead, is_trash, network_of, queue_of
 from flowctl.model.calls.messages import Message, Outgoing
 from flowctl.model.networks.naming import target_place
 from flowctl.services.control import Control
@@ -26,7 +26,7 @@ FULL_PAUSE = 0.5
 """Seconds between attempts at a full queue."""
 
 
-def depths(control: Control, queues: Iterable[str]) -> dict[str, Depth]:
+def depths(control: Control, queues: Iterable[QueueName]) -> dict[QueueName, Depth]:
     """Return the depths of these queues.
 
     One that the broker lacks is omitted, unless messages wait for it.
@@ -35,17 +35,17 @@ def depths(control: Control, queues: Iterable[str]) -> dict[str, Depth]:
     return _sum_depths(control, queues, reversed(places.IN_ORDER))
 
 
-def due_depths(control: Control, queues: Iterable[str]) -> dict[str, Depth]:
+def due_depths(control: Control, queues: Iterable[QueueName]) -> dict[QueueName, Depth]:
     """Return the same without timers, of which there may be millions; for those who count often."""
     kinds = (kind for kind in reversed(places.IN_ORDER) if kind is not DelayedMessages)
     return _sum_depths(control, queues, kinds)
 
 
 def _sum_depths(
-    control: Control, queues: Iterable[str], kinds: Iterable[type[Place]]
-) -> dict[str, Depth]:
+    control: Control, queues: Iterable[QueueName], kinds: Iterable[type[Place]]
+) -> dict[QueueName, Depth]:
     names = list(queues)
-    totals: dict[str, Depth] = {}
+    totals: dict[QueueName, Depth] = {}
     if not names:
         return totals
     for kind in kinds:
@@ -56,7 +56,7 @@ def _sum_depths(
     return totals
 
 
-def count_left_by_removal(control: Control, queues: Iterable[str]) -> dict[str, int]:
+def count_left_by_removal(control: Control, queues: Iterable[QueueName]) -> dict[QueueName, int]:
     """Return how many messages stay in each of these queues if their sockets and plugs go."""
     names = list(queues)
     counts = control.store.traffic.left_values.count_if_removed(names)
@@ -73,7 +73,7 @@ def count_left_by_removal(control: Control, queues: Iterable[str]) -> dict[str, 
     return {name: count for name, count in sorted(counts.items()) if count}
 
 
-def peek(control: Control, queue: str, *, limit: int = 50, offset: int = 0) -> list[Message]:
+def peek(control: Control, queue: QueueName, *, limit: int = 50, offset: int = 0) -> list[Message]:
     """Return held and then ready messages, oldest first, and then delayed ones by their due time.
 
     Raises:
@@ -91,7 +91,7 @@ def peek(control: Control, queue: str, *, limit: int = 50, offset: int = 0) -> l
     return messages
 
 
-def browse(control: Control, queue: str) -> Iterator[list[Message]]:
+def browse(control: Control, queue: QueueName) -> Iterator[list[Message]]:
     """Yield all messages in batches, in the order of `peek`.
 
     Raises:
@@ -102,7 +102,7 @@ def browse(control: Control, queue: str) -> Iterator[list[Message]]:
             yield from place.pages(queue)
 
 
-def locate(control: Control, call_id: str, queues: Iterable[str]) -> QueuePosition | None:
+def locate(control: Control, call_id: str, queues: Iterable[QueueName]) -> QueuePosition | None:
     """Return where the message of a call waits in these queues.
 
     Returns None if it is in none, or a worker has it.
@@ -148,14 +148,14 @@ def move(
     return len(returning)
 
 
-def move_delayed(control: Control, source: str, target: str) -> int:
+def move_delayed(control: Control, source: QueueName, target: QueueName) -> int:
     """Move the delayed messages of a queue; they need no room until they are due."""
     if _is_requested(control):
         return 0
     return DelayedMessages(control).move(source, target, None, 0)
 
 
-def _returning_ids(control: Control, source: str, limit: int) -> list[str]:
+def _returning_ids(control: Control, source: QueueName, limit: int) -> list[str]:
     """Return the IDs of the first messages of a queue, or of all.
 
     Messages whose key was sent again since are deleted instead.
@@ -177,7 +177,9 @@ def wait_for_room(control: Control, refused: Sequence[Outgoing]) -> None:
     control.store.timers.add([structs.replace(sent, delay=FULL_PAUSE) for sent in refused])
 
 
-def move_when_room(control: Control, source: str, target: QueueName, ids: Collection[str]) -> None:
+def move_when_room(
+    control: Control, source: QueueName, target: QueueName, ids: Collection[str]
+) -> None:
     """Move messages to a queue that is full; see `wait_for_room`."""
     named = set(ids)
     refused = [
@@ -194,7 +196,7 @@ def move_when_room(control: Control, source: str, target: QueueName, ids: Collec
 
 def _is_return(control: Control, source: QueueName, target: QueueName) -> bool:
     """Return whether messages move from the trash or a queue without a consumer, to wait again."""
-    if is_trash(target) or source.endswith(DEAD) or target.endswith(DEAD):
+    if is_trash(target) or is_dead(source) or is_dead(target):
         return False
     flows = control.store.flows
     network = network_of(source)
@@ -203,7 +205,9 @@ def _is_return(control: Control, source: QueueName, target: QueueName) -> bool:
     return source not in consumed
 
 
-def _move(control: Control, source: str, target: str, ids: Sequence[str] | None, limit: int) -> int:
+def _move(
+    control: Control, source: QueueName, target: QueueName, ids: Sequence[str] | None, limit: int
+) -> int:
     count = 0
     for place in _places(control):
         with _unless_stored(control, source, has_found=count > 0):
@@ -213,13 +217,13 @@ def _move(control: Control, source: str, target: str, ids: Sequence[str] | None,
     return count
 
 
-def end_trashed(control: Control, trash: str) -> None:
+def end_trashed(control: Control, trash: QueueName) -> None:
     """End the calls of the messages that were moved to a queue of the trash."""
     if not _is_requested(control):
         unrun_calls.end_purged(control, trash, browse(control, trash))
 
 
-def delete(control: Control, queue: str, ids: Sequence[str] | None = None) -> int:
+def delete(control: Control, queue: QueueName, ids: Sequence[str] | None = None) -> int:
     """Delete all messages of a queue, or those named, and return their number.
 
     Raises:
@@ -233,12 +237,12 @@ def delete(control: Control, queue: str, ids: Sequence[str] | None = None) -> in
     return count
 
 
-def forget_letter(control: Control, dead: str, call_id: str) -> None:
+def forget_letter(control: Control, dead: QueueName, call_id: str) -> None:
     """Delete a dead letter whose call the caller has ended, or has sent again."""
     control.broker.remove(dead, call_id)
 
 
-def delete_queues(control: Control, queues: Iterable[str]) -> int:
+def delete_queues(control: Control, queues: Iterable[QueueName]) -> int:
     """Delete queues with their messages; return how many there were."""
     names = list(queues)
     count = control.broker.delete_all(names)
@@ -249,12 +253,12 @@ def delete_queues(control: Control, queues: Iterable[str]) -> int:
     return count
 
 
-def delete_used_values(control: Control, sockets: Sequence[str]) -> None:
+def delete_used_values(control: Control, sockets: Sequence[QueueName]) -> None:
     """Delete the values that `latest` joins of removed sockets would reuse if these returned."""
     control.store.traffic.left_values.delete_used(sockets)
 
 
-def handle_late_arrivals(control: Control, queues: Iterable[str]) -> None:
+def handle_late_arrivals(control: Control, queues: Iterable[QueueName]) -> None:
     """Handle what workers stored after these queues lost their consumer.
 
     It is treated like what was there at the removal.
@@ -293,7 +297,9 @@ def _is_requested(control: Control) -> bool:
 
 
 @contextmanager
-def _unless_stored(control: Control, queue: str, *, has_found: bool = False) -> Iterator[None]:
+def _unless_stored(
+    control: Control, queue: QueueName, *, has_found: bool = False
+) -> Iterator[None]:
     """Ignore that the broker lacks a queue if the database has, or just had, messages for it."""
     try:
         yield

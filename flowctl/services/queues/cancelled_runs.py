@@ -7,7 +7,7 @@ from contextlib import suppress
 from itertools import chain
 
 from flowctl.errors import NotFound, Refused
-from flowctl.model.addresses import DEAD, QueueName, network_of
+from flowctl.model.addresses import NO_QUEUE, QueueName, is_dead, network_of
 from flowctl.model.calls.canvas import read_pointer
 from flowctl.model.calls.messages import Message
 from flowctl.model.ids import alone
@@ -49,19 +49,19 @@ def letters_to_send(
 
 
 def describe_left_out(
-    control: Control, queue: str, target: str = "", ids: Sequence[str] = ()
+    control: Control, queue: QueueName, target: QueueName = NO_QUEUE, ids: Sequence[str] = ()
 ) -> str:
     """Return a sentence about the dead letters that were not sent because they were cancelled.
 
     It is empty if there are none. With `ids`, only messages whose IDs begin with one of them count.
     """
-    if not queue.endswith(DEAD):
+    if not is_dead(queue):
         return ""
     letters: list[Message] = []
     with suppress(NotFound):  # nothing was ever in the queue
         letters = list(chain.from_iterable(control.broker.browse(queue)))
     chosen = [letter for letter in letters if not ids or letter.id.startswith(tuple(ids))]
-    cancelled = sorted(cancelled_ids(control, network_of(QueueName(target or queue)), chosen))
+    cancelled = sorted(cancelled_ids(control, network_of(target or queue), chosen))
     if not cancelled:
         return ""
     what = f"{plural(len(cancelled), 'dead letter')} left out: cancelled, or of a cancelled run"

@@ -7,7 +7,7 @@ from contextlib import suppress
 from flowctl.broker.base import QueueSpec
 from flowctl.clock import within
 from flowctl.errors import BrokerUnavailable
-from flowctl.model.addresses import SocketName, dead_queue, queue_of
+from flowctl.model.addresses import QueueName, SocketName, dead_queue, queue_of
 from flowctl.model.networks.flow import PlugSpec, SocketSpec
 from flowctl.model.networks.naming import leaves_network, plug_queue
 from flowctl.recipe.changes.diff import Changes
@@ -32,8 +32,8 @@ def check(control: Control, changes: Changes) -> None:
             queues.declare(control, [QueueSpec(name=name) for name in existing])
 
 
-def _added_queues(changes: Changes) -> list[str]:
-    names: list[str] = []
+def _added_queues(changes: Changes) -> list[QueueName]:
+    names: list[QueueName] = []
     for change in changes.changes:
         added = change.after if change.before is None else None
         if isinstance(added, SocketSpec):

@@ -10,7 +10,7 @@ from flowctl.model.networks.naming import target_place
 from flowctl.services.control import Control
 
 
-def origin_finder(control: Control, socket_queue: str) -> Callable[[str], str]:
+def origin_finder(control: Control, socket_queue: QueueName) -> Callable[[QueueName], QueueName]:
     """Return a function that gives the present name of the queue that a dead letter came from.
 
     The dead letters are those of the socket with `socket_queue`.
@@ -21,8 +21,8 @@ def origin_finder(control: Control, socket_queue: str) -> Callable[[str], str]:
     history = control.store.renaming.history()
 
     @cache
-    def find(origin: str) -> str:
-        meanings = history.meanings(QueueName(origin))
+    def find(origin: QueueName) -> QueueName:
+        meanings = history.meanings(origin)
         if len(meanings) == 1:
             return meanings[0] or socket_queue
         inbound = {

@@ -18,14 +18,14 @@ from flowctl.services.control import Control
 from flowctl.text.formatting import first_of, plural
 
 
-def _runs_by_queue(control: Control, queues: Sequence[str]) -> dict[str, list[str]]:
+def _runs_by_queue(control: Control, queues: Sequence[QueueName]) -> dict[QueueName, list[str]]:
     """Return the runs that still need each of these queues.
 
     A run needs a queue for a step, or for the outcome of its canvas.
     """
     if not queues:
         return {}
-    by_queue = defaultdict[str, set[str]](set)
+    by_queue = defaultdict[QueueName, set[str]](set)
     with suppress(StateDenied):
         present = cache(control.store.renaming.history().present)
         for canvases in _canvases_naming(control, set(queues), present):
@@ -46,17 +46,17 @@ def _sentence(queue: QueueName, runs: Sequence[str]) -> str:
     )
 
 
-def warnings(control: Control, queues: Sequence[str]) -> list[str]:
+def warnings(control: Control, queues: Sequence[QueueName]) -> list[str]:
     """Return a warning for each of these queues that loses its consumer while open runs need it."""
     return [
-        f"{_sentence(QueueName(queue), runs)}; without the socket, such a run stops there. "
+        f"{_sentence(queue, runs)}; without the socket, such a run stops there. "
         "Keep the socket until these runs"
         f" have ended, or continue those that have stopped with `flowctl queue move {queue} SOCKET`"
         for queue, runs in _runs_by_queue(control, queues).items()
     ]
 
 
-def refuse(control: Control, queues: Sequence[str], forced: str) -> None:
+def refuse(control: Control, queues: Sequence[QueueName], forced: str) -> None:
     """Refuse to remove the consumers of queues that open runs need.
 
     `forced` is how to do it anyway.
@@ -66,11 +66,11 @@ def refuse(control: Control, queues: Sequence[str], forced: str) -> None:
     """
     for queue, runs in _runs_by_queue(control, queues).items():
         remedy = f"wait until these runs have ended, or let them stop there: {forced}"
-        raise Refused(_sentence(QueueName(queue), runs), remedy=remedy)
+        raise Refused(_sentence(queue, runs), remedy=remedy)
 
 
 def _canvases_naming(
-    control: Control, queues: Set[str], present: Callable[[str], str]
+    control: Control, queues: Set[QueueName], present: Callable[[QueueName], QueueName]
 ) -> Iterator[list[Canvas]]:
     """Yield in pages the canvases that may continue, and that have one of these queues anywhere."""
     traffic = control.store.traffic
@@ -86,7 +86,7 @@ def _canvases_naming(
         yield [named[root.id] for root in roots if _may_continue(root)]
 
 
-def _queues(canvas: Canvas) -> set[str]:
+def _queues(canvas: Canvas) -> set[QueueName]:
     steps = (node for _, node in nodes(canvas.program) if isinstance(node, Step))
     return {canvas.exit, *map(canvas.queue_of, steps)}
 

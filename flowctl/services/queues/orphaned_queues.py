@@ -17,6 +17,7 @@ from flowctl.model.addresses import (
     is_trash,
     named_queue,
     parked_queue,
+    replaced_queue,
     split_queue,
 )
 from flowctl.model.calls.calls import Event
@@ -34,11 +35,9 @@ _REMOVAL_EVENTS = (
 )
 """Kinds and actions of the events that name such queues."""
 _PAGE = 1000
-ASIDE = ".moving"
-"""The ending of the queue that keeps another one's messages while the scheduler replaces it."""
 
 
-def rows(control: Control, network: str, known: Collection[str]) -> list[QueueRow]:
+def rows(control: Control, network: str, known: Collection[QueueName]) -> list[QueueRow]:
     """Return the queues that are not `known` and may hold messages, in a network or in all."""
     by_name = {
         row.name: row
@@ -48,17 +47,17 @@ def rows(control: Control, network: str, known: Collection[str]) -> list[QueueRo
     for event in _events(control, network):
         by_name |= {row.name: row for row in _of(event)}
     for name in control.broker.queues():
-        row = _row(QueueName(name))
-        if not is_trash(QueueName(name)) and network in ("", row.network):
+        row = _row(name)
+        if not is_trash(name) and network in ("", row.network):
             by_name.setdefault(name, row)
-    return [row for name, row in by_name.items() if name.removesuffix(ASIDE) not in known]
+    return [row for name, row in by_name.items() if replaced_queue(name) not in known]
 
 
-def record(control: Control, queues: Iterable[str]) -> None:
+def record(control: Control, queues: Iterable[QueueName]) -> None:
     """Record that these queues have no consumer."""
     now = control.clock.now()
     note = "it has no consumer, and messages wait in it"
-    rows_ = [_row(QueueName(name)) for name in queues]
+    rows_ = [_row(name) for name in queues]
     control.store.events.add(
         [
             Event(
@@ -81,7 +80,7 @@ def remember(control: Control, before: datetime, network: str = "") -> None:
     Raises:
         BrokerUnavailable: it does not answer, so the events are still needed.
     """
-    latest: dict[str, datetime] = {}
+    latest: dict[QueueName, datetime] = {}
     for event in _events(control, network):
         for row in _of(event):
             latest[row.name] = max(event.at, latest.get(row.name, event.at))

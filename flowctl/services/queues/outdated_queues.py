@@ -5,7 +5,7 @@ The scheduler records them as events.
 
 from __future__ import annotations
 
-from flowctl.model.addresses import address_of
+from flowctl.model.addresses import QueueName, address_of
 from flowctl.services.control import Control
 
 OUTDATED, REPLACED = "outdated", "replaced"
@@ -13,11 +13,11 @@ OUTDATED, REPLACED = "outdated", "replaced"
 _MOST_EVENTS = 1000
 
 
-def names(control: Control, network: str = "") -> set[str]:
+def names(control: Control, network: str = "") -> set[QueueName]:
     """Return the queues of a network, or of all, that are on record as outdated."""
     events = control.store.events.list("queue", network=network, newest=True, limit=_MOST_EVENTS)
     last = {event.object: event.action for event in events if event.action in (OUTDATED, REPLACED)}
-    return {queue for queue, action in last.items() if action == OUTDATED}
+    return {QueueName(queue) for queue, action in last.items() if action == OUTDATED}
 
 
 def remedy(network: str, processor: str) -> str:

@@ -11,7 +11,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from msgspec import structs
 
 from flowctl.broker.base import Depth, QueuePosition
-from flowctl.model.addresses import QueueName, is_trash
+from flowctl.model.addresses import NO_QUEUE, QueueName, is_trash
 from flowctl.model.calls.held_calls import HeldCall, HeldQuery, HoldReason
 from flowctl.model.calls.messages import Message, Outgoing
 from flowctl.model.calls.waits import held_text
@@ -32,30 +32,32 @@ class Place(ABC):
         self._control = control
 
     @abstractmethod
-    def depths(self, queues: Sequence[str]) -> dict[str, Depth]:
+    def depths(self, queues: Sequence[QueueName]) -> dict[QueueName, Depth]:
         """Return what this place adds to the depths of these queues."""
 
     @abstractmethod
-    def peek(self, queue: str, limit: int, offset: int) -> list[Message]:
+    def peek(self, queue: QueueName, limit: int, offset: int) -> list[Message]:
         """Return some messages, in their order."""
 
     @abstractmethod
-    def pages(self, queue: str) -> Iterator[list[Message]]:
+    def pages(self, queue: QueueName) -> Iterator[list[Message]]:
         """Yield all messages in batches, in their order."""
 
     @abstractmethod
-    def locate(self, call_id: str, queues: Sequence[str]) -> QueuePosition | None:
+    def locate(self, call_id: str, queues: Sequence[QueueName]) -> QueuePosition | None:
         """Return the message of a call if it waits here for one of these queues."""
 
     @abstractmethod
-    def move(self, source: str, target: str, ids: Sequence[str] | None, limit: int) -> int:
+    def move(
+        self, source: QueueName, target: QueueName, ids: Sequence[str] | None, limit: int
+    ) -> int:
         """Move all messages, the first `limit`, or those named to a queue; return their number."""
 
     @abstractmethod
-    def delete(self, queue: str, ids: Sequence[str] | None) -> int:
+    def delete(self, queue: QueueName, ids: Sequence[str] | None) -> int:
         """Delete all messages, or those named, and end their calls; return their number."""
 
-    def count(self, queue: str) -> int:
+    def count(self, queue: QueueName) -> int:
         """Return the number of messages that `pages` yields."""
         depth = self.depths([queue]).get(queue, Depth())
         return depth.total - depth.unacked
@@ -76,34 +78,36 @@ class Place(ABC):
 class BrokerMessages(Place):
     """The messages that can run now."""
 
-    def depths(self, queues: Sequence[str]) -> dict[str, Depth]:
+    def depths(self, queues: Sequence[QueueName]) -> dict[QueueName, Depth]:
         """Omit the queues that do not exist."""
         return self._control.broker.depth(queues)
 
-    def count(self, queue: str) -> int:
+    def count(self, queue: QueueName) -> int:
         """Count only ready messages: the broker lists none that an earlier release delayed."""
         return self.depths([queue]).get(queue, Depth()).ready
 
-    def peek(self, queue: str, limit: int, offset: int) -> list[Message]:
+    def peek(self, queue: QueueName, limit: int, offset: int) -> list[Message]:
         """Return ready messages."""
         return self._control.broker.peek(queue, limit=limit, offset=offset)
 
-    def pages(self, queue: str) -> Iterator[list[Message]]:
+    def pages(self, queue: QueueName) -> Iterator[list[Message]]:
         """Yield ready messages."""
         return self._control.broker.browse(queue)
 
-    def locate(self, call_id: str, queues: Sequence[str]) -> QueuePosition | None:
+    def locate(self, call_id: str, queues: Sequence[QueueName]) -> QueuePosition | None:
         """Search the queues."""
         return self._control.broker.locate(call_id, queues)
 
-    def move(self, source: str, target: str, ids: Sequence[str] | None, limit: int) -> int:
+    def move(
+        self, source: QueueName, target: QueueName, ids: Sequence[str] | None, limit: int
+    ) -> int:
         """Move ready messages."""
         return self._control.broker.move(source, target, ids=ids, limit=limit)
 
-    def delete(self, queue: str, ids: Sequence[str] | None) -> int:
+    def delete(self, queue: QueueName, ids: Sequence[str] | None) -> int:
         """Delete ready messages; workers may receive some of them meanwhile."""
         broker = self._control.broker
-        before = self._without_bodies(QueueName(queue))
+        before = self._without_bodies(queue)
         if ids is None:
             count = broker.purge(queue)
             gone = before[max(0, len(before) - count) :]
@@ -118,7 +122,7 @@ class BrokerMessages(Place):
 class RequestedMessages(BrokerMessages):
     """All places, as the scheduler shows them to an account that may only publish."""
 
-    def delete(self, queue: str, ids: Sequence[str] | None) -> int:
+    def delete(self, queue: QueueName, ids: Sequence[str] | None) -> int:
         """Let the scheduler delete the messages and end their calls."""
         broker = self._control.broker
         if ids is None:
@@ -129,20 +133,20 @@ class RequestedMessages(BrokerMessages):
 class DelayedMessages(Place):
     """Timers, in the order of their due times."""
 
-    def depths(self, queues: Sequence[str]) -> dict[str, Depth]:
+    def depths(self, queues: Sequence[QueueName]) -> dict[QueueName, Depth]:
         """Count them as `delayed`."""
         counts = self._control.store.timers.counts(queues)
         return {queue: Depth(delayed=count) for queue, count in counts.items()}
 
-    def peek(self, queue: str, limit: int, offset: int) -> list[Message]:
+    def peek(self, queue: QueueName, limit: int, offset: int) -> list[Message]:
         """Return messages with `delayed_until`."""
         return self._control.store.timers.messages(queue, limit, offset)
 
-    def pages(self, queue: str) -> Iterator[list[Message]]:
+    def pages(self, queue: QueueName) -> Iterator[list[Message]]:
         """Yield messages with `delayed_until`."""
         return self._control.store.timers.pages(queue, PAGE)
 
-    def locate(self, call_id: str, queues: Sequence[str]) -> QueuePosition | None:
+    def locate(self, call_id: str, queues: Sequence[QueueName]) -> QueuePosition | None:
         """Return a message with `delayed_until`."""
         timer = self._control.store.timers.find(call_id)
         if timer is None or timer.queue not in queues:
@@ -150,13 +154,15 @@ class DelayedMessages(Place):
         message = structs.replace(timer.message, delayed_until=timer.due_at)
         return QueuePosition(queue=timer.queue, message=message)
 
-    def move(self, source: str, target: str, ids: Sequence[str] | None, limit: int) -> int:
+    def move(
+        self, source: QueueName, target: QueueName, ids: Sequence[str] | None, limit: int
+    ) -> int:
         """Move timers, which keep their due times."""
         return self._control.store.timers.move(source, target, ids=ids, limit=limit)
 
-    def delete(self, queue: str, ids: Sequence[str] | None) -> int:
+    def delete(self, queue: QueueName, ids: Sequence[str] | None) -> int:
         """Delete timers."""
-        before = self._without_bodies(QueueName(queue))
+        before = self._without_bodies(queue)
         count = self._control.store.timers.remove(queue, ids)
         unrun_calls.end_purged(self._control, queue, [_named(before, ids)])
         return count
@@ -166,11 +172,11 @@ class _ArrivedMessages(Place):
     """Messages that a worker has stored in the database; they leave it through the outbox."""
 
     @abstractmethod
-    def _ids(self, queue: str, limit: int = 0, offset: int = 0) -> list[str]:
+    def _ids(self, queue: QueueName, limit: int = 0, offset: int = 0) -> list[str]:
         """Return the IDs of all messages, or of some, oldest first."""
 
     @abstractmethod
-    def _queue_of(self, call_id: str) -> str:
+    def _queue_of(self, call_id: str) -> QueueName:
         """Return the queue of a message that may be here; empty if it is not."""
 
     @abstractmethod
@@ -178,36 +184,34 @@ class _ArrivedMessages(Place):
         """Return messages as listings show them."""
 
     @abstractmethod
-    def _take_out(self, ids: Sequence[str], target: str | None) -> list[Outgoing]:
+    def _take_out(self, ids: Sequence[str], target: QueueName | None) -> list[Outgoing]:
         """Move messages to the outbox for a queue, or delete them if it is None."""
 
-    def peek(self, queue: str, limit: int, offset: int) -> list[Message]:
+    def peek(self, queue: QueueName, limit: int, offset: int) -> list[Message]:
         """Return messages, oldest first."""
         ids = self._ids(queue, limit, offset)
         return self._load(ids)[:limit] if ids else []
 
-    def pages(self, queue: str) -> Iterator[list[Message]]:
+    def pages(self, queue: QueueName) -> Iterator[list[Message]]:
         """Yield messages, oldest first."""
         return filter(None, map(self._load, batches(self._ids(queue))))
 
-    def locate(self, call_id: str, queues: Sequence[str]) -> QueuePosition | None:
+    def locate(self, call_id: str, queues: Sequence[QueueName]) -> QueuePosition | None:
         """Return a message, which is ahead of those at the broker."""
         queue = self._queue_of(call_id)
         messages = self._load([call_id]) if queue in queues else []
-        return (
-            QueuePosition(queue=QueueName(queue), message=messages[0], ahead=0)
-            if messages
-            else None
-        )
+        return QueuePosition(queue=queue, message=messages[0], ahead=0) if messages else None
 
-    def move(self, source: str, target: str, ids: Sequence[str] | None, limit: int) -> int:
+    def move(
+        self, source: QueueName, target: QueueName, ids: Sequence[str] | None, limit: int
+    ) -> int:
         """Publish messages; if the target refuses a batch, the scheduler sends it later."""
         count = 0
         for batch in batches(self._chosen(source, ids, limit)):
             count += publish_taken(self._control, self._take_out(batch, target))
         return count
 
-    def delete(self, queue: str, ids: Sequence[str] | None) -> int:
+    def delete(self, queue: QueueName, ids: Sequence[str] | None) -> int:
         """Delete messages."""
         count = 0
         for batch in batches(self._chosen(queue, ids, 0)):
@@ -216,7 +220,7 @@ class _ArrivedMessages(Place):
             count += len(messages)
         return count
 
-    def _chosen(self, queue: str, ids: Sequence[str] | None, limit: int) -> list[str]:
+    def _chosen(self, queue: QueueName, ids: Sequence[str] | None, limit: int) -> list[str]:
         if ids is None:
             return self._ids(queue, limit)
         named = set(ids)
@@ -226,15 +230,15 @@ class _ArrivedMessages(Place):
 class HeldMessages(_ArrivedMessages):
     """Calls that wait for their partition, their turn or a decision."""
 
-    def depths(self, queues: Sequence[str]) -> dict[str, Depth]:
+    def depths(self, queues: Sequence[QueueName]) -> dict[QueueName, Depth]:
         """Count them as `held`, and those that a worker has taken as `unacked`."""
         counts = self._control.store.traffic.held.depths(queues)
         return {queue: Depth(held=held, unacked=taken) for queue, (held, taken) in counts.items()}
 
-    def _ids(self, queue: str, limit: int = 0, offset: int = 0) -> list[str]:
+    def _ids(self, queue: QueueName, limit: int = 0, offset: int = 0) -> list[str]:
         return self._control.store.traffic.waits.held_ids(queue, limit, offset)
 
-    def _queue_of(self, call_id: str) -> str:
+    def _queue_of(self, call_id: str) -> QueueName:
         return self._control.store.traffic.waits.queue_of(call_id)
 
     def _load(self, ids: Sequence[str]) -> list[Message]:
@@ -250,31 +254,31 @@ class HeldMessages(_ArrivedMessages):
             delayed_until=call.due_at if is_timed else None,
         )
 
-    def _take_out(self, ids: Sequence[str], target: str | None) -> list[Outgoing]:
+    def _take_out(self, ids: Sequence[str], target: QueueName | None) -> list[Outgoing]:
         return self._control.store.traffic.waits.take_out(ids, target)
 
 
 class LeftMessages(_ArrivedMessages):
     """Values that waited in a join when its socket was removed."""
 
-    def depths(self, queues: Sequence[str]) -> dict[str, Depth]:
+    def depths(self, queues: Sequence[QueueName]) -> dict[QueueName, Depth]:
         """Count them as `held`."""
         counts = self._control.store.traffic.left_values.counts(queues)
         return {queue: Depth(held=count) for queue, count in counts.items()}
 
-    def _ids(self, queue: str, limit: int = 0, offset: int = 0) -> list[str]:
+    def _ids(self, queue: QueueName, limit: int = 0, offset: int = 0) -> list[str]:
         return self._control.store.traffic.left_values.ids(queue, limit, offset)
 
-    def _queue_of(self, call_id: str) -> str:
+    def _queue_of(self, call_id: str) -> QueueName:
         traffic = self._control.store.traffic
         sockets = [socket for _, socket, _ in traffic.waits.joins_of([call_id])]
-        return next(iter(traffic.left_values.counts(sockets)), "")
+        return next(iter(traffic.left_values.counts(sockets)), NO_QUEUE)
 
     def _load(self, ids: Sequence[str]) -> list[Message]:
         messages = self._control.store.traffic.left_values.messages(ids)
         return [structs.replace(message, reason="it waited in a join") for message in messages]
 
-    def _take_out(self, ids: Sequence[str], target: str | None) -> list[Outgoing]:
+    def _take_out(self, ids: Sequence[str], target: QueueName | None) -> list[Outgoing]:
         return self._control.store.traffic.left_values.take_out(ids, target)
 
 

@@ -22,10 +22,13 @@ from flowctl.errors import (
     Refused,
 )
 from flowctl.model.addresses import (
-    DEAD,
-    TRASH,
     QueueName,
+    aside_queue,
     dead_queue,
+    has_socket,
+    is_dead,
+    is_trash,
+    live_queue,
     network_of,
     queue_of,
     split_name,
@@ -79,7 +82,7 @@ def specs_of(sockets: Iterable[Socket], plugs: Iterable[Plug]) -> list[QueueSpec
     return of_sockets + [plug_spec(plug) for plug in with_queue(plugs)]
 
 
-def of_topology(topology: Topology) -> list[str]:
+def of_topology(topology: Topology) -> list[QueueName]:
     """Return the names of all queues of a network."""
     return [spec.name for spec in specs_of(topology.sockets, topology.plugs)]
 
@@ -92,13 +95,13 @@ def list_queues(control: Control, network: str = "") -> list[QueueRow]:
         return rows_of(control, scope(control, network))
 
 
-def every_queue(control: Control) -> list[str]:
+def every_queue(control: Control) -> list[QueueName]:
     """Return all queues in the order that users move messages: dead letters first, trash last."""
     known = {row.name for row in rows_of(control)}
     known |= {row.name for row in orphaned_queues.rows(control, "", known)}
-    known |= control.broker.depth([name + orphaned_queues.ASIDE for name in known]).keys()
+    known |= control.broker.depth([aside_queue(name) for name in known]).keys()
     known |= {trash.queue for trash in control.store.journal.trash()}
-    return sorted(known, key=lambda name: (TRASH in name, not name.endswith(DEAD), name))
+    return sorted(known, key=lambda name: (is_trash(name), not is_dead(name), name))
 
 
 def list_with_orphans(control: Control, network: str = "") -> list[QueueRow]:
@@ -128,13 +131,11 @@ def rows_of(control: Control, network: str = "") -> list[QueueRow]:
         QueueRow(plug.queue, plug.network, "plug", plug.name, target=plug.spec.target)
         for plug in with_queue(plugs)
     ]
-    dead = [
-        QueueRow(dead_queue(QueueName(row.name)), row.network, "dead", row.owner) for row in direct
-    ]
+    dead = [QueueRow(dead_queue(row.name), row.network, "dead", row.owner) for row in direct]
     return sorted([*direct, *carried, *dead], key=lambda row: row.name)
 
 
-def model_queue_names(control: Control) -> set[str]:
+def model_queue_names(control: Control) -> set[QueueName]:
     """Return the names of the queues of all sockets and plugs."""
     return {row.name for row in rows_of(control)}
 
@@ -151,8 +152,8 @@ def _with_depth(row: QueueRow, depth: Depth) -> QueueRow:
 
 
 def count_waiting(
-    control: Control, names: Iterable[str], *, with_delayed: bool = True
-) -> dict[str, int]:
+    control: Control, names: Iterable[QueueName], *, with_delayed: bool = True
+) -> dict[QueueName, int]:
     """Return the number of messages of each queue that is not empty."""
     totals = (
         (name, depth.total - (0 if with_delayed else depth.delayed))
@@ -173,25 +174,26 @@ def find(control: Control, word: str, *, dead: bool = False) -> QueueName:
     rows = rows_of(control, "")
     network, name = split_name(word)
     network = network or control.settings.network
-    dead = dead or name.endswith(DEAD)
+    queue = QueueName(name)
+    dead = dead or is_dead(queue)
     role = "dead" if dead else ""
-    owner = name.removesuffix(DEAD)
-    exact = [row.name for row in rows if row.name == name and _is_role(row, role)]
+    owner: str = live_queue(queue)
+    exact = [row.name for row in rows if row.name == queue and _is_role(row, role)]
     owned = [
         row.name
         for row in rows
         if row.owner == owner and (not network or row.network == network) and _is_role(row, role)
     ]
-    if not (exact or owned) and "." in name and backlog.depths(control, [name]):
-        return QueueName(name)  # it still exists after the removal of its socket or plug
-    return QueueName(_only_match(exact or owned, word, [row.name for row in rows]))
+    if not (exact or owned) and has_socket(name) and backlog.depths(control, [queue]):
+        return queue  # it still exists after the removal of its socket or plug
+    return _only_match(exact or owned, word, [row.name for row in rows])
 
 
 def _is_role(row: QueueRow, role: str) -> bool:
     return row.role == role if role else row.role != "dead"
 
 
-def _only_match(matches: Sequence[str], requested: str, known: Sequence[str]) -> str:
+def _only_match(matches: Sequence[QueueName], requested: str, known: Sequence[str]) -> QueueName:
     if not matches:
         raise NotFound(
             "queue", requested, near=nearest(requested, known), remedy="flowctl ls queues"
@@ -235,7 +237,7 @@ def declare(control: Control, specs: Sequence[QueueSpec]) -> str:
     return ""
 
 
-def ensure(control: Control, names: Iterable[str]) -> None:
+def ensure(control: Control, names: Iterable[QueueName]) -> None:
     """Declare those of these queues that belong to sockets and plugs."""
     flows = control.store.flows
     selected = set(names)
@@ -283,12 +285,12 @@ def remove(
     return _record_deletion(control, number, count)
 
 
-def _note(control: Control, action: str, command: str, names: Sequence[str], result: str) -> int:
+def _note(
+    control: Control, action: str, command: str, names: Sequence[QueueName], result: str
+) -> int:
     """Record a change of queues in the network of the first one."""
     objects = tuple(f"queue/{name}" for name in names)
-    return change_log.note(
-        control, action, command, objects, result, network=network_of(QueueName(names[0]))
-    )
+    return change_log.note(control, action, command, objects, result, network=network_of(names[0]))
 
 
 def _record_deletion(control: Control, number: int, count: int) -> int:
@@ -300,7 +302,7 @@ def _record_deletion(control: Control, number: int, count: int) -> int:
 
 def retry(
     control: Control, queue: QueueName, ids: Sequence[str], *, limit: int = 0
-) -> dict[str, int]:
+) -> dict[QueueName, int]:
     """Send dead letters back to the queues they came from; return how many went to each.
 
     All go, or the first `limit`, or those with these ids, except cancelled ones
@@ -343,7 +345,7 @@ def move(
     ensure(control, [source, target])
     command = " ".join(["flowctl queue move", source, target, *ids])
     known = named or _undoable_ids(control, source, limit)
-    if source.endswith(DEAD) or not known:
+    if is_dead(source) or not known:
         if not (count := _move(control, source, target, named, limit)):
             return 0
         _note(control, "move", command, [source, target], f"{plural(count, 'message')} moved")
@@ -367,7 +369,7 @@ def _undoable_ids(control: Control, queue: QueueName, limit: int) -> list[str]:
 def _move(
     control: Control, source: QueueName, target: QueueName, named: list[str] | None, limit: int
 ) -> int:
-    if source.endswith(DEAD):
+    if is_dead(source):
         read = partial(all_messages, control, source)
         letters = letters_to_send(control, network_of(target), read, named or (), limit)
         return send_again(control, source, target, [letter.id for letter in letters])
@@ -376,7 +378,9 @@ def _move(
     return backlog.move(control, source, target, ids=named, limit=limit)
 
 
-def return_letters(control: Control, dead: QueueName, letters: Iterable[Message]) -> dict[str, int]:
+def return_letters(
+    control: Control, dead: QueueName, letters: Iterable[Message]
+) -> dict[QueueName, int]:
     """Send dead letters back to where they came from and return how many went to each queue.
 
     Each follows its plug to a new name. If the plug is gone, it goes to the queue of its socket.
@@ -384,9 +388,9 @@ def return_letters(control: Control, dead: QueueName, letters: Iterable[Message]
     Raises:
         Refused: the socket is gone as well.
     """
-    socket_queue = dead.removesuffix(DEAD)
+    socket_queue = live_queue(dead)
     present_origin = origin_finder(control, socket_queue)
-    origins: dict[str, list[str]] = {}
+    origins: dict[QueueName, list[str]] = {}
     for letter in letters:
         origins.setdefault(present_origin(letter.origin), []).append(letter.id)
     present = model_queue_names(control)
@@ -396,11 +400,11 @@ def return_letters(control: Control, dead: QueueName, letters: Iterable[Message]
             remedy=f"flowctl queue move {dead} QUEUE, or purge it",
         )
     ensure(control, [*origins, socket_queue])
-    homes: dict[str, list[str]] = {}
+    homes: dict[QueueName, list[str]] = {}
     for origin, ids in origins.items():
         # The queue of a deleted plug may still exist, but has no consumer.
         homes.setdefault(origin if origin in present else socket_queue, []).extend(ids)
-    return {home: send_again(control, dead, QueueName(home), ids) for home, ids in homes.items()}
+    return {home: send_again(control, dead, home, ids) for home, ids in homes.items()}
 
 
 def send_again(control: Control, dead: QueueName, target: QueueName, ids: Sequence[str]) -> int:
@@ -429,7 +433,7 @@ def send_again(control: Control, dead: QueueName, target: QueueName, ids: Sequen
     return count
 
 
-def count_received(control: Control, queue: str) -> int:
+def count_received(control: Control, queue: QueueName) -> int:
     """Return the number of messages of a queue that workers have.
 
     They run, or wait for an executor or their batch.
@@ -474,21 +478,21 @@ def full_ids(control: Control, queue: QueueName, ids: Sequence[str]) -> list[str
     return whole_ids
 
 
-def delete_all(control: Control, names: Iterable[str]) -> int:
+def delete_all(control: Control, names: Iterable[QueueName]) -> int:
     """Delete queues and return how many there were; their messages are moved to the trash.
 
     A queue stays if messages arrive meanwhile, as those do that have waited for room in it.
     """
     if not (names := list(names)):
         return 0
-    control.may_write(Right.DEVELOP, *{network_of(QueueName(name)) for name in names})
+    control.may_write(Right.DEVELOP, *{network_of(name) for name in names})
     throw_all(control, names)
     refilled = {name for name, depth in backlog.due_depths(control, names).items() if depth.ready}
     orphaned_queues.record(control, sorted(refilled))
     return backlog.delete_queues(control, [name for name in names if name not in refilled])
 
 
-def throw_all(control: Control, names: Iterable[str]) -> None:
+def throw_all(control: Control, names: Iterable[QueueName]) -> None:
     """Move the messages of these queues to the trash."""
     for name in count_waiting(control, names):
-        trash.throw(control, QueueName(name), f"flowctl queue purge {name}")
+        trash.throw(control, name, f"flowctl queue purge {name}")

@@ -11,6 +11,7 @@ from collections.abc import Collection, Iterable
 from contextlib import suppress
 
 from flowctl.errors import StateDenied
+from flowctl.model.addresses import QueueName
 from flowctl.model.calls.held_calls import HeldCall, HeldQuery, HoldReason
 from flowctl.model.calls.messages import Outgoing, Timer
 from flowctl.services.control import Control
@@ -21,12 +22,12 @@ def timer_of(control: Control, call_id: str, *, with_payload: bool = False) -> T
     return control.store.timers.find(call_id, with_payload=with_payload)
 
 
-def find_delayed(control: Control, queue: str, ids: Iterable[str]) -> set[str]:
+def find_delayed(control: Control, queue: QueueName, ids: Iterable[str]) -> set[str]:
     """Return the calls among `ids` that have a timer for a queue."""
     return control.store.timers.find_delayed(queue, ids)
 
 
-def count_delayed(control: Control, queues: Iterable[str]) -> dict[str, int]:
+def count_delayed(control: Control, queues: Iterable[QueueName]) -> dict[QueueName, int]:
     """Return the number of timers of each of these queues that has any."""
     return control.store.timers.counts(queues)
 
@@ -47,13 +48,13 @@ def held_calls(
 
 def count_approvals(
     control: Control, *, ids: Collection[str] | None = None, run_id: str = ""
-) -> dict[str, int]:
+) -> dict[QueueName, int]:
     """Return how many of some calls, or of a run's calls, wait for a decision at each socket."""
     query = HeldQuery(ids=ids, run_id=run_id, reason=HoldReason.APPROVAL)
     return {row.socket: row.count for row in control.store.traffic.held.counts(query)}
 
 
-def held_queue(control: Control, call_id: str) -> str:
+def held_queue(control: Control, call_id: str) -> QueueName:
     """Return the queue of a call that is held, or that a worker has taken from the held calls.
 
     For any other call it is empty.
@@ -76,11 +77,11 @@ def unsent_message(control: Control, call_id: str) -> Outgoing | None:
     return None
 
 
-def unsent_owners(control: Control, queues: Collection[str]) -> dict[str, str]:
+def unsent_owners(control: Control, queues: Collection[QueueName]) -> dict[str, str]:
     """Return the call that sends each unconfirmed message for these queues, by message ID."""
     return control.store.traffic.outbox.unsent_owners(queues)
 
 
-def busy_queues(control: Control, queues: Collection[str]) -> set[str]:
+def busy_queues(control: Control, queues: Collection[QueueName]) -> set[QueueName]:
     """Return the queues for which a message is unconfirmed, or is claimed by a long call."""
     return control.store.traffic.outbox.busy_queues(queues)

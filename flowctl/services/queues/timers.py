@@ -14,6 +14,7 @@ from msgspec import structs
 
 from flowctl.errors import FULL, BrokerUnavailable, PublishFailed
 from flowctl.failpoints import reach
+from flowctl.model.addresses import QueueName
 from flowctl.model.calls.messages import Timer
 from flowctl.services.control import Control
 from flowctl.services.queues import backlog
@@ -35,10 +36,10 @@ class Dispatcher:
 
     def __init__(self, control: Control) -> None:
         self._control = control
-        self._full: dict[str, float] = {}
+        self._full: dict[QueueName, float] = {}
         """The monotonic time of the next attempt at each queue that has refused messages."""
 
-    def run(self, queues: Collection[str] | None = None, *, overdue: float = 0.0) -> float:
+    def run(self, queues: Collection[QueueName] | None = None, *, overdue: float = 0.0) -> float:
         """Publish a batch of due messages for these queues, or for all.
 
         Returns the seconds until the next call.

@@ -82,7 +82,7 @@ def bring_back(control: Control, entry: Entry, shift: Shift) -> int:
     return count
 
 
-def _forget(control: Control, queue: str) -> None:
+def _forget(control: Control, queue: QueueName) -> None:
     if backlog.depths(control, [queue]).get(queue, Depth()).delayed:
         return
     if control.broker.delete(queue, if_empty=True) or not control.broker.depth([queue]):

@@ -20,17 +20,19 @@ from flowctl.broker.replies import reply_message
 from flowctl.errors import BrokerUnavailable, PublishFailed, StateDenied
 from flowctl.failpoints import reach
 from flowctl.model.addresses import (
-    DEAD,
-    TRASH,
     QueueName,
     SocketName,
     dead_queue,
+    is_dead,
+    is_trash,
+    live_queue,
     network_of,
     parked_queue,
     processor_of,
     queue_of,
     queue_prefix,
     split_queue,
+    trashed_queue,
 )
 from flowctl.model.calls.call_events import BY_USER
 from flowctl.model.calls.calls import Answer, Call
@@ -57,13 +59,13 @@ _BY_BROKER = {
 }
 
 
-def end_purged(control: Control, queue: str, pages: Iterable[Sequence[Message]]) -> None:
+def end_purged(control: Control, queue: QueueName, pages: Iterable[Sequence[Message]]) -> None:
     """End the calls of messages that a user deleted from a queue, or moved to this trash."""
-    origin, is_trash, _ = queue.partition(TRASH)
-    destination = "to the trash" if is_trash else "permanently"
+    origin = trashed_queue(queue)
+    destination = "to the trash" if is_trash(queue) else "permanently"
     _end(
         control,
-        QueueName(origin),
+        origin,
         pages,
         Failure(type=PURGED, message=f"a user removed it from {origin} {destination}"),
     )
@@ -200,15 +202,15 @@ def _end(
 
 def _reason(
     queue: QueueName, message: Message, failure: Failure | None
-) -> tuple[Message, str, Failure] | None:
+) -> tuple[Message, QueueName, Failure] | None:
     """Return a message with the queue in which it waited and why it ended.
 
     Returns None if a worker has ended it.
     """
-    if queue.endswith(DEAD):
+    if is_dead(queue):
         if message.reason not in BROKER_REASONS:
             return None
-        origin = message.origin or queue.removesuffix(DEAD)
+        origin = message.origin or live_queue(queue)
         return (
             message,
             origin,
@@ -248,22 +250,22 @@ class _Destinations:
             processor.name: processor.spec.track for processor in flows.processors(network)
         }
         self._collectors = control.store.traffic.unrun_calls.collectors(network)
-        self._known: dict[str, Destination] = {}
+        self._known: dict[QueueName, Destination] = {}
 
-    def of(self, queue: str) -> Destination:
+    def of(self, queue: QueueName) -> Destination:
         """Return the destination of a queue, whose socket or plug may be removed."""
         if queue not in self._known:
-            self._known[queue] = self._find(QueueName(queue))
+            self._known[queue] = self._find(queue)
         return self._known[queue]
 
-    def of_message(self, queue: str, origin: str) -> Destination:
+    def of_message(self, queue: QueueName, origin: QueueName) -> Destination:
         """Return the destination of a message that has waited in `origin`.
 
         A dead letter belongs to its socket.
         """
-        if not queue.endswith(DEAD):
+        if not is_dead(queue):
             return self.of(origin)
-        socket_queue = queue.removesuffix(DEAD)
+        socket_queue = live_queue(queue)
         destination = self.of(origin)
         return (
             destination
@@ -290,7 +292,7 @@ class _Destinations:
             waits=required_inputs(socket, self.plugs) if socket and socket.spec.wait_all else (),
         )
 
-    def _named_socket(self, queue: str) -> str:
+    def _named_socket(self, queue: QueueName) -> str:
         """Return the socket in the name of a queue: its own, or the target of a removed plug."""
         name = queue.removeprefix(queue_prefix(self._network))
         targets = [socket for socket in self.sockets if f"-{socket}." in f"{name}."]

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 
-from flowctl.model.addresses import processor_of, queue_prefix
+from flowctl.model.addresses import QueueName, processor_of, queue_prefix
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call
 from flowctl.model.cluster.access import Right
@@ -62,7 +62,7 @@ def record(
     subject: str = "",
     result: str = "",
     *,
-    queues: Iterable[str] = (),
+    queues: Iterable[QueueName] = (),
 ) -> dict[int, list[Call]]:
     """Write an entry for each network of these calls.
 

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 from msgspec.structs import replace
 
 from flowctl.errors import InvalidInput, NotFound
+from flowctl.model.addresses import has_network
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.tags import selector
 from flowctl.model.ids import RunId
@@ -122,7 +123,7 @@ def _address(control: Control, text: str, every: list[Processor]) -> VersionAddr
         raise InvalidInput(
             f'invalid version "{text}"', remedy="write NETWORK/PROCESSOR@NUMBER: shop/price@7"
         )
-    if "/" not in name and all(candidate.network != name for candidate in every):
+    if not has_network(name) and all(candidate.network != name for candidate in every):
         processor = control.store.flows.processor(name, control.settings.network)
         return versions.VersionAddress(processor.network, processor.name, int(number))
     place = versions.address(control, text)

@@ -15,6 +15,7 @@ from flowctl.errors import Refused, StateDenied
 from flowctl.model.addresses import (
     QueueName,
     SocketReference,
+    has_socket,
     place_of,
     queue_of,
     socket_of,
@@ -39,16 +40,14 @@ def check(control: Control, call_id: CallId, sockets: Sequence[Socket]) -> bool:
     Raises:
         Refused: each has a step that the other lacks.
     """
-    current: set[str] = {socket.queue for socket in sockets}
+    current = {socket.queue for socket in sockets}
     earlier = current
     with suppress(StateDenied):  # an account that may only call
         if control.store.traffic.calls.find([call_id]):
             earlier = _queues_of_steps(control, call_id)
     if earlier == current:
         return True
-    tasks = (
-        first_of(sorted(socket_of(QueueName(name)) for name in earlier)) if earlier else "no task"
-    )
+    tasks = first_of(sorted(socket_of(name) for name in earlier)) if earlier else "no task"
     message = f"nothing was sent: the key belongs to run {call_id}, which calls {tasks}"
     remedy = "all compositions and canvases of a network share their keys; name the work in the key"
     if earlier - current and current - earlier:
@@ -57,7 +56,7 @@ def check(control: Control, call_id: CallId, sockets: Sequence[Socket]) -> bool:
     return False
 
 
-def _queues_of_steps(control: Control, call_id: CallId) -> set[str]:
+def _queues_of_steps(control: Control, call_id: CallId) -> set[QueueName]:
     """Return the present queues of the steps of a canvas.
 
     They are read from its tree while it is open, then from its records.
@@ -80,6 +79,6 @@ def _recorded_steps(run: Sequence[Call], root: CallId) -> list[Call]:
     patterns = {root}
     while patterns:
         parts = [call for call in run if call.parent in patterns]
-        steps += [call for call in parts if "." in call.socket]
-        patterns = {call.id for call in parts if "." not in call.socket}
+        steps += [call for call in parts if has_socket(call.socket)]
+        patterns = {call.id for call in parts if not has_socket(call.socket)}
     return steps

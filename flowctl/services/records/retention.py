@@ -11,7 +11,7 @@ from datetime import datetime, timedelta
 from math import inf
 
 from flowctl.errors import BrokerUnavailable, Denied, InvalidInput
-from flowctl.model.addresses import QueueName, SocketName, dead_queue, queue_of, socket_queue
+from flowctl.model.addresses import SocketName, dead_queue, queue_of, socket_queue
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.cluster.access import Right
 from flowctl.model.cluster.retention import (
@@ -242,7 +242,7 @@ def _with_dead_letters(
         depths = backlog.due_depths(control, dead)
     except (BrokerUnavailable, Denied):
         return sockets
-    return {dead[QueueName(queue)] for queue, depth in depths.items() if depth.total}
+    return {dead[queue] for queue, depth in depths.items() if depth.total}
 
 
 def _collection_row(age: Age, count: int) -> Collected:

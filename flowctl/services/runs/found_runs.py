@@ -14,6 +14,7 @@ from flowctl.model.addresses import (
     QueueName,
     SocketName,
     dead_queue,
+    has_socket,
     is_trash,
     network_of,
     queue_of,
@@ -115,7 +116,7 @@ def _places(control: Control, run_calls: Sequence[Call]) -> Iterator[RunPlace]:
     if retries and control.store.traffic.cancels.are_dropped([run_calls[0].run_id]):
         retries = {}
     for queue in sorted(set(retries.values())):
-        network, socket = split_queue(QueueName(queue))
+        network, socket = split_queue(queue)
         yield _queued(control, network, socket)
     latest = run_progress.latest_attempts(run_calls)
     ended = [call for call in latest if call.id not in retries and call.failure != SKIPPED]
@@ -128,7 +129,7 @@ def _places(control: Control, run_calls: Sequence[Call]) -> Iterator[RunPlace]:
             yield _place(RunStatus.PARTIAL, call, call.failure.message)
     for call in ended:
         # A canvas closes the patterns around a failed step in this way.
-        is_around_failure = bool(failed) and call.failure is None and "." not in call.socket
+        is_around_failure = bool(failed) and call.failure is None and not has_socket(call.socket)
         if call.status is CallStatus.CANCELLED and not (call.is_omitted or is_around_failure):
             yield _place(RunStatus.CANCELLED, call, _reason(call))
     yield from _next_places(control, run_calls, has_open_calls=bool(waiting))
@@ -189,7 +190,7 @@ def _dead_letters(control: Control, failed: Sequence[Call]) -> set[str]:
             letters = {call.id for call in of_queue if not call.outputs}
             if of_queue and depth.ready <= _SHORT_QUEUE:
                 with suppress(Denied):
-                    control.may_read_messages(network_of(QueueName(queue)))
+                    control.may_read_messages(network_of(queue))
                     letters = {
                         letter.id for letter in backlog.peek(control, queue, limit=_SHORT_QUEUE)
                     }

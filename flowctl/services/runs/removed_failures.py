@@ -24,7 +24,7 @@ from flowctl.services.queues import backlog, unrun_calls
 from flowctl.services.records import call_changes, call_descent
 from flowctl.text.formatting import first_of, plural
 
-_Letters = dict[str, list[tuple[Call, Message]]]
+_Letters = dict[QueueName, list[tuple[Call, Message]]]
 """Failed calls with their dead letters, by the queue of their socket."""
 
 
@@ -52,7 +52,7 @@ def remove(control: Control, calls: Sequence[Call]) -> int:
     calls = [call for call in calls if call.id not in stranded]
     if not calls:
         replays.refuse_stranded([*stranded.values()])
-    dead = [dead_queue(QueueName(queue)) for queue in letters]
+    dead = [dead_queue(queue) for queue in letters]
     numbers = call_changes.record(control, "remove", "flowctl errors rm", calls, queues=dead)
     composing = reported_failures.composing_calls(control, calls)
     _cancel_left_steps(control, calls)
@@ -136,9 +136,9 @@ def _letters_by_queue(control: Control, calls: Sequence[Call]) -> _Letters:
 def _end_letters(control: Control, letters: _Letters) -> None:
     for queue, pairs in letters.items():
         # First, because only the letters have the tickets.
-        unrun_calls.give_up(control, QueueName(queue), pairs)
+        unrun_calls.give_up(control, queue, pairs)
         for call, _ in pairs:
-            backlog.forget_letter(control, dead_queue(QueueName(queue)), call.id)
+            backlog.forget_letter(control, dead_queue(queue), call.id)
 
 
 def _end_reports(control: Control, reports: Sequence[tuple[Call, Message]]) -> set[CallId]:

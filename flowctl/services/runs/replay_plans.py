@@ -17,7 +17,14 @@ from msgspec.structs import replace
 
 from flowctl import decoding
 from flowctl.errors import Denied, InvalidInput, Refused
-from flowctl.model.addresses import address_of, dead_queue, processor_of, queue_of, socket_name
+from flowctl.model.addresses import (
+    address_of,
+    dead_queue,
+    has_socket,
+    processor_of,
+    queue_of,
+    socket_name,
+)
 from flowctl.model.calls.call_events import AS_NEW_CALL
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call
@@ -191,7 +198,7 @@ class _Planner:
         selected = [call for call in lineage.calls.values() if call.id in self._ids]
         origins = lineage.origins(selected)
         for call in (call for call in lineage.calls.values() if call.id in origins):
-            if call.id not in self._followers and "." in call.socket and not call.is_relay:
+            if call.id not in self._followers and has_socket(call.socket) and not call.is_relay:
                 self._count_follower(call, origins[call.id], lineage)
         if self._join_sockets:
             self._follow_into_joins(list(lineage.arrivals(selected, origins)))
@@ -202,7 +209,7 @@ class _Planner:
                 self._skips[call.id] = Skip.REPEATED
             elif call.id in origins:
                 self._skips[call.id] = Skip.FOLLOWS
-            elif "." not in call.socket or (
+            elif not has_socket(call.socket) or (
                 (call.plug == RESULT_PLUG or lineage.pattern_of(call))
                 and call.status is CallStatus.FINISHED
             ):

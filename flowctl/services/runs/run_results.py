@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from flowctl.errors import NotFound, Refused
+from flowctl.model.addresses import has_socket
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.messages import RESULT_PLUG
 from flowctl.model.calls.plug_messages import SKIPPED
@@ -83,5 +84,5 @@ def _refuse_failures(run_calls: list[Call]) -> None:
     latest = latest_attempts(run_calls)
     cancelled = [call for call in latest if call.status is CallStatus.CANCELLED]
     for call in (*own_failures(latest), *cancelled):
-        if "." in call.socket:
+        if has_socket(call.socket):
             calls.refuse_failed(call)

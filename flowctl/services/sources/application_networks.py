@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from flowctl.errors import Refused
-from flowctl.model.addresses import queue_prefix
+from flowctl.model.addresses import name_in_prefix, queue_prefix
 from flowctl.model.networks.flow import Source
 from flowctl.portable.celery.names import OTHER_TASKS
 from flowctl.services.control import Control
@@ -56,7 +56,7 @@ def choose(control: Control, source: Source, description: Description) -> Networ
     history = control.store.renaming.history()
 
     def present(name: str) -> str:
-        renamed = history.present(queue_prefix(name)).removesuffix(".")
+        renamed = name_in_prefix(history.present(queue_prefix(name)))
         return renamed if renamed in running and name not in existing else name
 
     chosen = present(description.network)

@@ -7,7 +7,7 @@ from collections.abc import Mapping, Sequence
 
 from msgspec.structs import replace
 
-from flowctl.model.addresses import DEAD, processor_of
+from flowctl.model.addresses import QueueName, is_dead, processor_of
 from flowctl.model.cluster.findings import Finding
 from flowctl.model.networks.flow import Plug, Processor, Socket
 from flowctl.model.networks.naming import with_queue
@@ -45,7 +45,7 @@ def explain_queues(
     readers: dict[str, Processor | None] = {
         end.queue: known.get((end.network, _reader(end))) for end in ends
     }
-    by_queue: dict[str, Socket | Plug] = {end.queue: end for end in ends}
+    by_queue: dict[QueueName, Socket | Plug] = {end.queue: end for end in ends}
     is_unread = any(row.ready and not row.consumers and readers.get(row.name) for row in rows)
     busy = _fully_busy(control, network, known) if is_unread else set()
     return [_explain(row, readers.get(row.name), by_queue.get(row.name), busy) for row in rows]
@@ -64,7 +64,7 @@ def _fully_busy(
     return {key for key in known if 0 < known[key].running_concurrency <= busy[key]}
 
 
-def reason(control: Control, queue: str) -> str:
+def reason(control: Control, queue: QueueName) -> str:
     """Return why the messages of a queue are not consumed; empty if they are."""
     depth = backlog.due_depths(control, [queue]).get(queue)
     if depth is None:
@@ -92,7 +92,7 @@ def finding(row: QueueRow) -> Finding | None:
 
 def has_dead_letters(row: QueueRow) -> bool:
     """Return whether a queue is for the dead letters of a socket, which may have been removed."""
-    return row.role == "dead" or (row.role == LEFT and row.name.endswith(DEAD))
+    return row.role == "dead" or (row.role == LEFT and is_dead(row.name))
 
 
 def _reader(end: Socket | Plug) -> str:

@@ -11,7 +11,7 @@ from collections.abc import Iterable, Sequence
 from datetime import datetime, timedelta
 
 from flowctl.errors import NotFound
-from flowctl.model.addresses import queue_of
+from flowctl.model.addresses import QueueName, queue_of
 from flowctl.model.calls.field_paths import canonical
 from flowctl.model.calls.joining import (
     Gathering,
@@ -93,14 +93,14 @@ def find(control: Control, name: str) -> tuple[JoinRow, list[Slot]]:
     )
 
 
-def _queue_of_socket(socket: Socket) -> str:
+def _queue_of_socket(socket: Socket) -> QueueName:
     return queue_of(socket.network, socket.name)
 
 
 def _join_rows(
-    control: Control, known: dict[str, Socket], piles: Iterable[WaitingValues]
+    control: Control, known: dict[QueueName, Socket], piles: Iterable[WaitingValues]
 ) -> list[JoinRow]:
-    grouped: dict[tuple[str, str], list[WaitingValues]] = {}
+    grouped: dict[tuple[QueueName, str], list[WaitingValues]] = {}
     for pile in piles:
         if pile.socket in known:
             grouped.setdefault((pile.socket, pile.key), []).append(pile)

@@ -57,9 +57,9 @@ def list_waits(
     return _with_pauses(control, waits)
 
 
-def pause_of(control: Control, queue: str) -> str:
+def pause_of(control: Control, queue: QueueName) -> str:
     """Return a sentence if the socket with this queue, or its processor, is paused."""
-    network, socket = split_queue(QueueName(queue))
+    network, socket = split_queue(queue)
     with suppress(NotFound, StateDenied):
         processor = control.store.flows.processor(processor_of(socket), network)
         if pause := socket_state.main_obstacle(processor, socket, among=socket_state.PAUSES):
@@ -106,11 +106,11 @@ def of_sockets(
     }
     places = known | {queue: known[name] for queue, name in targets.items() if name in known}
     latest = [name for name, socket in known.items() if socket.spec.join.mode is JoinMode.LATEST]
-    by_reason: dict[tuple[str, str], Wait] = {}
+    by_reason: dict[tuple[QueueName, str], Wait] = {}
     for place, reason, count, oldest, due in control.store.traffic.waits.totals(
         known, places, latest
     ):
-        socket = places[QueueName(place)]
+        socket = places[place]
         if other := by_reason.get((socket.queue, reason)):
             count = count + other.count
             oldest = oldest or other.oldest_at
@@ -124,9 +124,7 @@ def of_sockets(
             due_at=due,
         )
     order = sorted(by_reason, key=lambda key: (key[0], [*REASONS].index(key[1])))
-    return [
-        _with_groups(control, known[QueueName(key[0])], by_reason[key], groups) for key in order
-    ]
+    return [_with_groups(control, known[key[0]], by_reason[key], groups) for key in order]
 
 
 def _with_groups(control: Control, socket: Socket, wait: Wait, most: int) -> Wait:
@@ -227,7 +225,7 @@ def _explain_values(control: Control, ids: Sequence[str]) -> dict[str, str]:
     now = control.clock.now()
     sentences = {}
     for call_id, place, key in store.traffic.waits.joins_of(ids):
-        network, name = split_queue(QueueName(place))
+        network, name = split_queue(place)
         socket = store.flows.socket(name, network)
         for row in joins.with_keys(control, socket, [key]):
             text = f"waits for {' and '.join(row.missing) or 'a value'}"
@@ -269,9 +267,9 @@ def _sent_steps(control: Control, calls: Sequence[Call]) -> Iterator[Call]:
                 yield _queued_step(canvas, step.path, present(step.queue))
 
 
-def _queued_step(canvas: Canvas, path: Path, queue: str) -> Call:
+def _queued_step(canvas: Canvas, path: Path, queue: QueueName) -> Call:
     message = canvas.message(path[:-1]).child(place_id(canvas.id, path), NULL)
-    network, socket = split_queue(QueueName(queue))
+    network, socket = split_queue(queue)
     return call_of(
         message,
         network=network,

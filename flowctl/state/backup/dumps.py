@@ -14,7 +14,7 @@ from typing import Any
 import msgspec
 
 from flowctl.errors import Refused
-from flowctl.model.addresses import DEAD, TRASH
+from flowctl.model.addresses import QueueName, is_dead, is_trash
 from flowctl.model.cluster.stored_values import DATABASE, StoredValue
 from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.state.backup import restored_roles, restoring
@@ -215,11 +215,11 @@ class Dumps(Repository):
             raise self.database.driver.understand(error).error from error
 
 
-def _is_over(queue: str, status: str | None) -> bool:
+def _is_over(queue: QueueName, status: str | None) -> bool:
     """Return whether a message is obsolete, as its call has this status."""
-    if status is None or TRASH in queue:
+    if status is None or is_trash(queue):
         return False
-    if queue.endswith(DEAD):
+    if is_dead(queue):
         return status == CallStatus.FINISHED  # it was retried meanwhile
     return CallStatus(status) in TERMINAL
 

@@ -16,6 +16,7 @@ from msgspec import structs
 from peewee import SQL, fn
 
 from flowctl.errors import Conflict
+from flowctl.model.addresses import QueueName
 from flowctl.model.calls.approvals import ApprovalRequest, Decision, Verdict
 from flowctl.model.calls.held_calls import HoldReason
 from flowctl.model.calls.inputs import keep_whole
@@ -134,7 +135,7 @@ class Approvals(Repository):
         insert_new(self.database, "decision", _COLUMNS, list(map(_row, late)))
 
     @reading
-    def late(self, sockets: Collection[str]) -> list[CallId]:
+    def late(self, sockets: Collection[QueueName]) -> list[CallId]:
         """Return some held calls whose timeout has passed."""
         now = micros(server_time(self.database))
         rows = look_up(self.database, _LATE, [(socket, now) for socket in sockets])

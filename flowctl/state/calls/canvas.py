@@ -14,6 +14,7 @@ from datetime import datetime
 from msgspec import UNSET, structs
 from peewee import SQL, fn
 
+from flowctl.model.addresses import has_short_name
 from flowctl.model.calls.calls import Call, Event
 from flowctl.model.calls.canvas import (
     COMPLETE,
@@ -196,7 +197,7 @@ class Canvases:
             reports = select(self._database, [CallRow.id], *where, CallRow.plug == RESULT_PLUG)
             return [id_ for (id_,) in reports]
         rows = select(self._database, [CallRow.id, CallRow.socket], *where)
-        named = [id_ for id_, socket in rows if socket.endswith(f".{COMPLETE}")]
+        named = [id_ for id_, socket in rows if has_short_name(socket, COMPLETE)]
         if not named:
             return []
         # A step may be a socket of the same name.

@@ -58,7 +58,7 @@ _CANDIDATES = (
 class _Candidate(NamedTuple):
     """A call that may be the last of its partition: a row of `_CANDIDATES`."""
 
-    socket: str
+    socket: QueueName
     partition: str
     seq: int
     call_id: str
@@ -69,8 +69,8 @@ class _Candidate(NamedTuple):
 
 
 def continue_due(
-    database: Database, sockets: Mapping[str, SocketSpec], due: Sequence[int], now: int
-) -> tuple[list[Message], set[tuple[str, str, str]]]:
+    database: Database, sockets: Mapping[QueueName, SocketSpec], due: Sequence[int], now: int
+) -> tuple[list[Message], set[tuple[QueueName, str, str]]]:
     """Postpone, continue or supersede the debounced calls whose `seq` is in `due`.
 
     Return the superseded messages, and the socket, limit and partition of each winner that now
@@ -89,7 +89,7 @@ def continue_due(
 
 
 def _postpone_or_end(
-    database: Database, sockets: Mapping[str, SocketSpec], due: Sequence[int], now: int
+    database: Database, sockets: Mapping[QueueName, SocketSpec], due: Sequence[int], now: int
 ) -> list[_Partition]:
     """Return the partitions of due rows whose wait has ended; postpone the rows of the others."""
     read = f"SELECT seq, socket, partition, successor FROM held_call WHERE {seq_in(database, due)}"

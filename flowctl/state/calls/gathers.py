@@ -14,6 +14,7 @@ from typing import NamedTuple
 
 from msgspec import structs
 
+from flowctl.model.addresses import QueueName
 from flowctl.model.calls.call_events import GATHER
 from flowctl.model.calls.calls import Event
 from flowctl.model.calls.failed_tickets import notice_id
@@ -129,7 +130,7 @@ class _Batch:
         self._counts.write()
 
 
-def forget_progress(database: Database, socket: str, key: str) -> None:
+def forget_progress(database: Database, socket: QueueName, key: str) -> None:
     """Delete all rows that count for a gather or join (`/` is followed by `0`)."""
     is_below = (GatheringRow.key >= f"{key}/") & (GatheringRow.key < f"{key}0")
     delete(

@@ -13,7 +13,7 @@ from typing import Any
 from msgspec import structs
 from peewee import SQL, fn
 
-from flowctl.model.addresses import QueueName, network_of
+from flowctl.model.addresses import NO_QUEUE, QueueName, network_of, prefix_end, queue_prefix
 from flowctl.model.calls.canvas import read_pointer
 from flowctl.model.calls.held_calls import HeldCall, HeldCount, HeldQuery, HoldReason
 from flowctl.model.calls.messages import Message, Outgoing, SendOptions, rank_of
@@ -111,16 +111,16 @@ class HeldCalls(Repository):
         ]
 
     @reading
-    def depths(self, queues: Iterable[str]) -> dict[str, tuple[int, int]]:
+    def depths(self, queues: Iterable[QueueName]) -> dict[QueueName, tuple[int, int]]:
         """Return the numbers of held calls and of taken ones, for each queue that has any."""
         rows = look_up(self.database, _DEPTH, [(queue,) for queue in set(queues)])
         return {queue: (total - taken, taken) for queue, total, taken in rows if total}
 
     @reading
-    def missing_sockets(self) -> list[str]:
+    def missing_sockets(self) -> list[QueueName]:
         """Return the sockets that have rows, but were removed or renamed."""
         row = HeldCallRow
-        names = [""]
+        names = [NO_QUEUE]
         while following := select(
             self.database, [row.socket], row.socket > names[-1], order=[row.socket], limit=1
         ):
@@ -132,11 +132,11 @@ class HeldCalls(Repository):
         ]
 
     @writing
-    def detach_from_plugs(self, queues: Sequence[str]) -> None:
+    def detach_from_plugs(self, queues: Sequence[QueueName]) -> None:
         """Let the calls from these queues belong to their sockets, if only plugs were removed."""
         detach_held_calls(self.database, queues)
 
-    def tidy_missing(self, socket: str, *, is_renamed: bool) -> int:
+    def tidy_missing(self, socket: QueueName, *, is_renamed: bool) -> int:
         """Free what the rows of a missing socket occupy; return how many calls are requeued.
 
         The calls of a removed socket stay held, so that they keep their order if it returns, unless
@@ -149,18 +149,18 @@ class HeldCalls(Repository):
         return 0
 
     @reading
-    def _shares_limit(self, socket: str) -> bool:
+    def _shares_limit(self, socket: QueueName) -> bool:
         of_socket = HeldCallRow.socket == socket
         return bool(select(self.database, [HeldCallRow.seq], of_socket, _SHARES_LIMIT, limit=1))
 
     @reading
-    def _has_stale_rows(self, socket: str) -> bool:
+    def _has_stale_rows(self, socket: QueueName) -> bool:
         """Return whether a call is taken, or the last row of a partition is no longer needed."""
         now = micros(self.database.clock.now())
         return bool(look_up(self.database, _STALE, [(socket, now)]))
 
     @writing
-    def _tidy(self, socket: str, must_leave: bool, *, keeps_backoff: bool) -> int:
+    def _tidy(self, socket: QueueName, must_leave: bool, *, keeps_backoff: bool) -> int:
         database = self.database
         row = HeldCallRow
         now = micros(database.clock.now())
@@ -190,7 +190,8 @@ def _selection(query: HeldQuery) -> list[Any]:
     where: list[Any] = [_IS_HELD]
     where += within(row, socket=query.socket, queue=query.queue, reason=query.reason or "")
     if network:
-        where += [row.socket > f"{network}.", row.socket < f"{network}/"]
+        prefix = queue_prefix(network)
+        where += [row.socket > prefix, row.socket < prefix_end(prefix)]
     if query.partition is not None:
         where.append(row.partition == query.partition)
     if query.ids is not None:
@@ -223,9 +224,9 @@ def _held_call(row: Row) -> HeldCall:
     return HeldCall(message=message, **values | {"reason": HoldReason(values["reason"])})
 
 
-def lock_held(database: Database, sockets: Iterable[str]) -> None:
+def lock_held(database: Database, sockets: Iterable[QueueName]) -> None:
     """Lock the held calls of the networks of these sockets until the transaction ends."""
-    lock_places(database, {(HELD, network_of(QueueName(socket))) for socket in sockets})
+    lock_places(database, {(HELD, network_of(socket)) for socket in sockets})
     if database.driver.lock:
         database.execute(_BY_INDEX)
 
@@ -273,7 +274,11 @@ def _remove(database: Database, ids: Collection[str]) -> list[HeldCall]:
 
 
 def release_held(
-    database: Database, ids: Collection[str], target: str | None = "", *, is_decided: bool = False
+    database: Database,
+    ids: Collection[str],
+    target: QueueName | None = NO_QUEUE,
+    *,
+    is_decided: bool = False,
 ) -> list[Outgoing]:
     """Move held calls to the outbox, for a queue or for their own ones; return their messages.
 
@@ -282,7 +287,7 @@ def release_held(
     decision.
     """
     calls = _remove(database, ids)
-    back = [Outgoing(queue=QueueName(target or call.queue), message=call.message) for call in calls]
+    back = [Outgoing(queue=target or call.queue, message=call.message) for call in calls]
     if is_decided:
         back = [outgoing.as_repeat() for outgoing in back]
     else:

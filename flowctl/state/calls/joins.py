@@ -23,7 +23,7 @@ from msgspec import structs
 from peewee import SQL, Case, fn
 
 from flowctl.errors import StateDenied
-from flowctl.model.addresses import QueueName
+from flowctl.model.addresses import NO_QUEUE, QueueName, prefix_end, queue_prefix
 from flowctl.model.calls.joining import (
     FIELD_KEY,
     Arrival,
@@ -48,7 +48,7 @@ from flowctl.state.db.place_locks import lock_places, lock_socket_names
 from flowctl.state.db.rows import exactly, load, update
 from flowctl.state.db.traffic_tables import CallRow, GatheringRow, SlotRow
 
-Place = tuple[str, str]
+Place = tuple[QueueName, str]
 """Socket and key, which identify a join."""
 Queues = dict[Place, dict[str, deque[Contribution]]]
 """Waiting values by join and argument, oldest first."""
@@ -132,7 +132,7 @@ class Joins(Repository):
         return [(call, other) for _, call, other in sorted(look_up(self.database, _LINKS, looks))]
 
     @reading
-    def first_values(self, socket: str, limit: int) -> list[tuple[CallId, datetime]]:
+    def first_values(self, socket: QueueName, limit: int) -> list[tuple[CallId, datetime]]:
         """Return the calls of the oldest values of a socket, and when they arrived."""
         # As a subquery, the call is found by its ID: the planner cannot start with all calls.
         since = CallRow.select(fn.COALESCE(CallRow.received_at, CallRow.at))
@@ -141,7 +141,12 @@ class Joins(Repository):
         return [(call, moment(int(at or 0))) for call, at in self.database.rows(query.limit(limit))]
 
     def piles(
-        self, network: str = "", socket: str = "", limit: int = 1000, *, keys: Sequence[str] = ()
+        self,
+        network: str = "",
+        socket: QueueName = NO_QUEUE,
+        limit: int = 1000,
+        *,
+        keys: Sequence[str] = (),
     ) -> list[WaitingValues]:
         """Count the waiting values of each argument of each join, or of some; oldest join first.
 
@@ -187,7 +192,7 @@ class Joins(Repository):
         call = CallRow.select(CallRow.at).where(
             CallRow.id == SlotRow.call_id, CallRow.status == CallStatus.WAITING
         )
-        where = [*_inside(SlotRow, network, ""), SlotRow.socket.not_in(sorted(without))]
+        where = [*_inside(SlotRow, network, NO_QUEUE), SlotRow.socket.not_in(sorted(without))]
         if runs:
             where.append(fn.SUBSTR(SlotRow.key, 1, 1) != FIELD_KEY)  # saves reading their calls
             call = call.where(_is_of_one_run(SlotRow, CallRow), _is_in_run(runs))
@@ -199,7 +204,9 @@ class Joins(Repository):
         ]
 
     @snapshot
-    def gatherings(self, network: str = "", socket: str = "", limit: int = 200) -> list[Gathering]:
+    def gatherings(
+        self, network: str = "", socket: QueueName = NO_QUEUE, limit: int = 200
+    ) -> list[Gathering]:
         """Return the progress of each waiting gather."""
         query = GatheringRow.select(
             GatheringRow.socket, GatheringRow.key, GatheringRow.arrived, GatheringRow.total
@@ -233,7 +240,7 @@ class Joins(Repository):
         )
 
     @reading
-    def waiting_values(self, socket: str, key: str, limit: int = 50) -> list[Slot]:
+    def waiting_values(self, socket: QueueName, key: str, limit: int = 50) -> list[Slot]:
         """Return the waiting values of one join, oldest first."""
         where = exactly(SlotRow, socket=socket, key=key)
         order = (SlotRow.seq,)
@@ -263,12 +270,13 @@ def _is_of_stream(message: Message, ticket: Gather) -> bool:
     return ticket.total == UNKNOWN_TOTAL or (is_surplus and is_last)
 
 
-def _inside(table: Any, network: str, socket: str) -> list[Any]:
+def _inside(table: Any, network: str, socket: QueueName) -> list[Any]:
     """Return the condition that a row is in this network or socket (`.` is followed by `/`)."""
     if socket:
         return [table.socket == socket]
     if network:
-        return [table.socket >= f"{network}.", table.socket < f"{network}/"]
+        prefix = queue_prefix(network)
+        return [table.socket >= prefix, table.socket < prefix_end(prefix)]
     return [SQL("1 = 1")]
 
 
@@ -391,7 +399,7 @@ def _waiting_values(database: Database, arrivals: Iterable[Arrival]) -> Queues:
     most: Counter[Place] = Counter()
     replaced: set[tuple[str, str, str]] = set()
     for arrival in arrivals:
-        place: tuple[str, str] = arrival.slot.socket, arrival.slot.key
+        place = arrival.slot.socket, arrival.slot.key
         names[place] |= {*arrival.needs, arrival.slot.argument}
         most[place] += 1
         if arrival.mode == "latest":

@@ -42,19 +42,19 @@ class LeftValues(Repository):
     """The values of removed sockets; the name of a socket is that of its queue."""
 
     @reading
-    def counts(self, queues: Iterable[str]) -> dict[str, int]:
+    def counts(self, queues: Iterable[QueueName]) -> dict[QueueName, int]:
         """Return the number of values for each of these queues that has any."""
         # In one statement, Postgres would count the values of existing sockets, too.
         removed = look_up(self.database, _REMOVED_WITH_VALUES, [(queue,) for queue in set(queues)])
         return dict(look_up(self.database, _COUNT, removed))
 
     @reading
-    def count_if_removed(self, sockets: Iterable[str]) -> dict[str, int]:
+    def count_if_removed(self, sockets: Iterable[QueueName]) -> dict[QueueName, int]:
         """Return the number of values that the removal of each of these sockets would leave."""
         return dict(look_up(self.database, _WAITING, [(socket,) for socket in set(sockets)]))
 
     @reading
-    def ids(self, queue: str, limit: int = 0, offset: int = 0) -> list[str]:
+    def ids(self, queue: QueueName, limit: int = 0, offset: int = 0) -> list[str]:
         """Return the calls of all values, or of some, oldest first."""
         if not self.counts([queue]):
             return []
@@ -70,7 +70,7 @@ class LeftValues(Repository):
         return [slot.message for _, slot in load_values(self.database, SlotRow.call_id.in_(ids))]
 
     @writing
-    def take_out(self, ids: Sequence[str], target: str | None) -> list[Outgoing]:
+    def take_out(self, ids: Sequence[str], target: QueueName | None) -> list[Outgoing]:
         """Move values to the outbox for a queue, or delete them for None; return their messages."""
         database = self.database
         chosen = SlotRow.call_id.in_(ids)
@@ -78,22 +78,21 @@ class LeftValues(Repository):
         values = load_values(database, chosen, SQL(IS_LEFT))
         delete_values(database, [call_id for call_id, _ in values])
         moved = [
-            Outgoing(queue=QueueName(target or slot.socket), message=_as_sent(slot))
-            for _, slot in values
+            Outgoing(queue=target or slot.socket, message=_as_sent(slot)) for _, slot in values
         ]
         if target is not None:
             put(database, [(outgoing.message.id, outgoing) for outgoing in moved])
         return moved
 
     @writing
-    def delete_used(self, sockets: Sequence[str]) -> None:
+    def delete_used(self, sockets: Sequence[QueueName]) -> None:
         """Delete what the `latest` joins of these removed sockets have kept for further calls."""
         is_removed = SlotRow.socket.not_in(SocketRow.select(SocketRow.queue))
         for chunk in chunks(sockets):
             forget_used_values(self.database, SlotRow.socket.in_(chunk) & is_removed)
 
     @writing
-    def end_late(self, socket: str) -> None:
+    def end_late(self, socket: QueueName) -> None:
         """End the calls of values stored after their socket was removed, unless it is back."""
         if not count(self.database, SocketRow, SocketRow.queue == socket):
             end_waits(self.database, socket)

@@ -9,7 +9,7 @@ from typing import Any
 from msgspec import structs
 from peewee import SQL, fn
 
-from flowctl.model.addresses import is_trash
+from flowctl.model.addresses import QueueName, is_trash
 from flowctl.model.calls.canvas import read_pointer
 from flowctl.model.calls.commits import Claim, Finished
 from flowctl.model.calls.messages import Outgoing, Timer
@@ -44,16 +44,16 @@ class Outbox(Repository):
         return _message(*rows[0]) if rows else None
 
     @reading
-    def unsent_owners(self, queues: Collection[str]) -> dict[str, str]:
+    def unsent_owners(self, queues: Collection[QueueName]) -> dict[str, str]:
         """Return the call that sends each unconfirmed message for these queues, by message ID."""
         fields = (OutboxRow.message_id, OutboxRow.owner)
         rows = select(self.database, fields, OutboxRow.queue.in_(sorted(queues)))
         return {row[0]: row[1] for row in rows}
 
     @reading
-    def busy_queues(self, queues: Collection[str]) -> set[str]:
+    def busy_queues(self, queues: Collection[QueueName]) -> set[QueueName]:
         """Return those of these queues with a message that is unconfirmed, or claimed by a call."""
-        busy: set[str] = set()
+        busy: set[QueueName] = set()
         for column in (OutboxRow.queue, CallOwnerRow.queue):
             query = column.model.select(column).distinct()
             busy |= {queue for (queue,) in self.database.rows(query)}
@@ -132,7 +132,7 @@ def load_unsent(database: Database, owners: Sequence[str]) -> dict[CallId, list[
     return unsent
 
 
-def _message(queue: str, outgoing: Outgoing) -> Outgoing:
+def _message(queue: QueueName, outgoing: Outgoing) -> Outgoing:
     """Return a message for the queue of its row: accounts add rows only for their networks."""
     return structs.replace(outgoing, queue=queue)
 

@@ -62,7 +62,7 @@ from flowctl.state.db.fields import micros
 from flowctl.state.db.rows import select, server_time
 from flowctl.state.db.traffic_tables import HeldCallRow
 
-Sockets = Mapping[str, SocketSpec]
+Sockets = Mapping[QueueName, SocketSpec]
 """The sockets of one processor, by `network.processor.socket`."""
 
 LOWEST_RANK = rank_of(LOW)
@@ -146,7 +146,7 @@ class _Ready(NamedTuple):
     priority: int
     turn: int
     seq: int
-    socket: str
+    socket: QueueName
     limit_name: str
     limit_partition: str
 
@@ -156,7 +156,7 @@ class _Due(NamedTuple):
 
     seq: int
     reason: str
-    socket: str
+    socket: QueueName
     limit_name: str
     limit_partition: str
     next_start: int
@@ -245,7 +245,7 @@ class Partitions(Repository):
         return Taken(calls, superseded)
 
     @idempotent_writing
-    def give_back(self, sockets: Collection[str], lease: str, kept: Collection[int]) -> None:
+    def give_back(self, sockets: Collection[QueueName], lease: str, kept: Collection[int]) -> None:
         """Let the calls under a lease await an executor again, in turn, except the rows `kept`."""
         lock_held(self.database, sockets)
         others = SQL(f"NOT {seq_in(self.database, kept)}")
@@ -258,7 +258,7 @@ class Partitions(Repository):
         end_places(self.database, places)
 
     @reading
-    def paused_partners(self, sockets: Sockets) -> set[str]:
+    def paused_partners(self, sockets: Sockets) -> set[QueueName]:
         """Return the paused sockets, and those of paused processors, that share these limits."""
         return paused_sockets(self.database, _shared_limits(sockets)).difference(sockets)
 
@@ -284,20 +284,20 @@ class Partitions(Repository):
         return len(rows) >= MOST_DUE
 
     @reading
-    def lapsed_leases(self, sockets: Collection[str]) -> dict[str, int | None]:
+    def lapsed_leases(self, sockets: Collection[QueueName]) -> dict[str, int | None]:
         """Return the ended leases under which calls run, with their expiry; None if released."""
         rows = look_up(self.database, _LEASES, [(socket,) for socket in sockets])
         now = micros(server_time(self.database)) if rows else 0
         return {lease: until for lease, until in rows if until is None or until < now}
 
     @idempotent_writing
-    def recover(self, sockets: Collection[str], leases: Collection[str]) -> None:
+    def recover(self, sockets: Collection[QueueName], leases: Collection[str]) -> None:
         """Let the calls of workers that have died run again; they keep their places and turns."""
         lock_held(self.database, sockets)
         _return_to_ready(self.database, sockets, self.lapsed_leases(sockets).keys() & leases)
 
     @idempotent_writing
-    def apply_changes(self, sockets: Collection[str]) -> None:
+    def apply_changes(self, sockets: Collection[QueueName]) -> None:
         """Check again the partitions that await a running call or their rate: the limit changed."""
         lock_held(self.database, sockets)
         row = HeldCallRow
@@ -305,18 +305,18 @@ class Partitions(Repository):
         self.database.change(row.update(due_at=0).where(*where))
 
     @reading
-    def lengths(self, queues: Collection[str], most: int) -> dict[str, int]:
+    def lengths(self, queues: Collection[QueueName], most: int) -> dict[QueueName, int]:
         """Return how many calls from each of these queues await their first start, up to `most`."""
         rows = look_up(self.database, _LENGTH, [(queue, most) for queue in queues])
         return dict(rows)
 
-    def full_queues(self, most: Mapping[str, int]) -> set[str]:
+    def full_queues(self, most: Mapping[QueueName, int]) -> set[QueueName]:
         """Return the queues from which at least so many calls wait."""
         lengths = self.lengths(most, max(most.values()))
         return {queue for queue, length in lengths.items() if length >= most[queue]}
 
     @reading
-    def backlog(self, sockets: Collection[str]) -> dict[str, int]:
+    def backlog(self, sockets: Collection[QueueName]) -> dict[QueueName, int]:
         """Return for each socket with calls how many wait only for an executor, up to 100,000."""
         rows = look_up(self.database, _BACKLOG, [(socket,) for socket in sockets])
         return {socket: ready for socket, ready, is_used in rows if is_used}
@@ -383,12 +383,12 @@ def _insert_with_turns(database: Database, calls: Sequence[HeldCall]) -> None:
     insert_held(database, with_turns)
 
 
-def _shared_limits(sockets: Sockets) -> dict[str, str]:
+def _shared_limits(sockets: Sockets) -> dict[QueueName, QueueName]:
     """Return one socket for each limit with a name."""
     return {
         name: socket
         for socket, spec in sockets.items()
-        if (name := spec.limit_name(QueueName(socket))) not in ("", socket)
+        if (name := spec.limit_name(socket)) not in ("", socket)
     }
 
 
@@ -401,7 +401,7 @@ def _due_rows(database: Database, sockets: Sockets, now: int) -> list[_Due]:
     due = {}
     query = f"{_SELECT_DUE}{_SHARED_DUE} LIMIT {MOST_DUE}"
     for row in map(_Due._make, look_up(database, query, [(name, now) for name in shared])):
-        due[row.seq] = row._replace(socket=shared[row.limit_name])
+        due[row.seq] = row._replace(socket=shared[QueueName(row.limit_name)])
     query = f"{_SELECT_DUE}{_OWN_DUE} LIMIT {MOST_DUE}"
     for row in map(_Due._make, look_up(database, query, [(socket, now) for socket in sockets])):
         due[row.seq] = row
@@ -412,7 +412,7 @@ def _continue_due(
     database: Database,
     sockets: Sockets,
     due: Sequence[_Due],
-    passed: Collection[tuple[str, str, str]],
+    passed: Collection[tuple[QueueName, str, str]],
     now: int,
 ) -> list[int]:
     """Move due rows to their next state, and fill their partitions; return the expired calls.
@@ -459,10 +459,12 @@ def _continue_due(
     return [row.seq for row in due if row.reason == HoldReason.LIMIT and row.due_at]
 
 
-def _next_in_turn(database: Database, sockets: Sequence[str], most: int, rank: int) -> list[_Ready]:
+def _next_in_turn(
+    database: Database, sockets: Sequence[QueueName], most: int, rank: int
+) -> list[_Ready]:
     """Return up to `most` calls, down to `rank`: by priority, and then from the sockets in turn."""
     rows = look_up(database, f"{_READY} LIMIT {most}", [(socket, rank) for socket in sockets])
-    by_socket: dict[str, list[_Ready]] = {socket: [] for socket in sockets}
+    by_socket: dict[QueueName, list[_Ready]] = {socket: [] for socket in sockets}
     for row in map(_Ready._make, sorted(rows)):
         by_socket[row.socket].append(row)
     alternating = [row for one_each in zip_longest(*by_socket.values()) for row in one_each if row]
@@ -522,7 +524,7 @@ def _lease_calls(
 
 def _return_to_ready(
     database: Database,
-    sockets: Collection[str],
+    sockets: Collection[QueueName],
     leases: Collection[str],
     *where: Any,
     **values: Any,

@@ -51,7 +51,7 @@ class _Waiting(NamedTuple):
     """A call that waits for a place: a row of `_WAITING_FOR_PLACE`."""
 
     seq: int
-    limit_name: str
+    limit_name: QueueName
     limit_partition: str
     socket: str
     priority: int
@@ -141,7 +141,7 @@ def take_places(database: Database, rows: Sequence[int]) -> None:
         database.execute(f"UPDATE held_call SET {waits} WHERE {seq_in(database, chunk)}")
 
 
-def paused_sockets(database: Database, names: Collection[str]) -> set[str]:
+def paused_sockets(database: Database, names: Collection[QueueName]) -> set[QueueName]:
     """Return the sockets with one of these limits that are paused, or whose processor is.
 
     A processor counts as paused whenever it takes no calls.
@@ -149,7 +149,7 @@ def paused_sockets(database: Database, names: Collection[str]) -> set[str]:
     if not names:
         return set()
     owner = ProcessorRow
-    networks = sorted({network_of(QueueName(name)) for name in names})
+    networks = sorted({network_of(name) for name in names})
     paused = select(database, [owner.network, owner.name], owner.network.in_(networks), _IS_PAUSED)
     is_likely = SocketRow.processor.in_([name for _, name in paused]) | IS_PAUSED
     fields = SocketRow.queue, SocketRow.spec, IS_PAUSED

@@ -15,7 +15,7 @@ from typing import Any
 from msgspec import structs
 from peewee import SQL, Tuple, fn
 
-from flowctl.model.addresses import QueueName, is_trash
+from flowctl.model.addresses import QueueName, is_trash, prefix_end, queue_prefix
 from flowctl.model.calls.messages import Message, Outgoing, SendOptions, Timer
 from flowctl.model.calls.values import Value
 from flowctl.model.ids import CallId, alone
@@ -49,7 +49,7 @@ class Timers(Repository):
 
     @reading
     def seconds_left(
-        self, queues: Collection[str] | None = None, *, without: Collection[str] = ()
+        self, queues: Collection[QueueName] | None = None, *, without: Collection[QueueName] = ()
     ) -> float | None:
         """Return the seconds until the next timer of these queues, or of all; None without any."""
         if queues is None:
@@ -65,7 +65,11 @@ class Timers(Repository):
 
     @writing
     def fire(
-        self, limit: int, queues: Collection[str] | None = None, *, without: Collection[str] = ()
+        self,
+        limit: int,
+        queues: Collection[QueueName] | None = None,
+        *,
+        without: Collection[QueueName] = (),
     ) -> list[Timer]:
         """Move the first due timers of these queues, or of all, to the outbox, and return them."""
         where = [*_selection(queues, without), TimerRow.due_at <= server_time(self.database)]
@@ -91,7 +95,8 @@ class Timers(Repository):
         now = server_time(self.database)
         count = 0
         for network, calls, groups in cancelled_names(cancelled):
-            inside = [TimerRow.queue > f"{network}.", TimerRow.queue < f"{network}/"]
+            prefix = queue_prefix(network)
+            inside = [TimerRow.queue > prefix, TimerRow.queue < prefix_end(prefix)]
             for column, values in (
                 (TimerRow.message_id, calls),
                 (TimerRow.run_id, groups),
@@ -105,9 +110,9 @@ class Timers(Repository):
         return count
 
     @reading
-    def counts(self, queues: Iterable[str]) -> dict[str, int]:
+    def counts(self, queues: Iterable[QueueName]) -> dict[QueueName, int]:
         """Return the number of timers of each of these queues that has any."""
-        by_queue: dict[str, int] = {}
+        by_queue: dict[QueueName, int] = {}
         for chunk in chunks(sorted(set(queues))):
             query = TimerRow.select(TimerRow.queue, fn.COUNT(SQL("*")))
             query = query.where(TimerRow.queue.in_(chunk)).group_by(TimerRow.queue)
@@ -122,16 +127,16 @@ class Timers(Repository):
         return {id_: moment(due_at) for id_, due_at in rows}
 
     @reading
-    def find_delayed(self, queue: str, ids: Iterable[str]) -> set[str]:
+    def find_delayed(self, queue: QueueName, ids: Iterable[str]) -> set[str]:
         """Return those of these calls that have a timer for a queue."""
         query = "SELECT message_id FROM timer WHERE message_id = {0} AND queue = {1}"
         return {id_ for (id_,) in look_up(self.database, query, [(id_, queue) for id_ in ids])}
 
-    def messages(self, queue: str, limit: int, offset: int = 0) -> list[Message]:
+    def messages(self, queue: QueueName, limit: int, offset: int = 0) -> list[Message]:
         """Return the messages that wait for a queue, with `delayed_until`, by their due times."""
         return [_as_message(timer) for timer in self._page(queue, None, limit, offset)]
 
-    def pages(self, queue: str, size: int) -> Iterator[list[Message]]:
+    def pages(self, queue: QueueName, size: int) -> Iterator[list[Message]]:
         """Yield all messages of `messages`, some at once."""
         last = None
         while page := self._page(queue, last, size, 0):
@@ -139,7 +144,7 @@ class Timers(Repository):
             last = page[-1]
 
     @reading
-    def _page(self, queue: str, after: Timer | None, limit: int, offset: int) -> list[Timer]:
+    def _page(self, queue: QueueName, after: Timer | None, limit: int, offset: int) -> list[Timer]:
         order = (*_ORDER, TimerRow.message_id)
         query = TimerRow.select(*_FIELDS).where(TimerRow.queue == queue)
         if after:
@@ -168,7 +173,12 @@ class Timers(Repository):
         return None
 
     def move(
-        self, source: str, target: str, *, ids: Sequence[str] | None = None, limit: int = 0
+        self,
+        source: QueueName,
+        target: QueueName,
+        *,
+        ids: Sequence[str] | None = None,
+        limit: int = 0,
     ) -> int:
         """Move timers (all, the first `limit`, or those named) to another queue; return how many.
 
@@ -176,12 +186,12 @@ class Timers(Repository):
         """
         return self._change_all(source, target, ids, limit) if source != target else 0
 
-    def remove(self, queue: str, ids: Sequence[str] | None = None) -> int:
+    def remove(self, queue: QueueName, ids: Sequence[str] | None = None) -> int:
         """Delete the timers of a queue, or those named; return their number."""
         return self._change_all(queue, None, ids, 0)
 
     def _change_all(
-        self, source: str, target: str | None, ids: Sequence[str] | None, limit: int
+        self, source: QueueName, target: QueueName | None, ids: Sequence[str] | None, limit: int
     ) -> int:
         if not self.counts([source]):  # needs no privilege to change timers
             return 0
@@ -196,7 +206,7 @@ class Timers(Repository):
 
     @writing
     def _change(
-        self, source: str, target: str | None, ids: Sequence[str] | None, limit: int
+        self, source: QueueName, target: QueueName | None, ids: Sequence[str] | None, limit: int
     ) -> int:
         """Move the first timers of a queue to `target`, or delete them."""
         fields = (TimerRow.message_id, TimerRow.attempt)
@@ -216,7 +226,7 @@ class Timers(Repository):
                 TimerRow,
                 chosen,
                 queue=target,
-                in_trash=int(is_trash(QueueName(target))),
+                in_trash=int(is_trash(target)),
             )
         return len(rows)
 
@@ -235,7 +245,7 @@ def cancelled_names(keys: Iterable[str]) -> Iterator[tuple[str, list[str], list[
         yield network, calls, [name for name in names if name and not name.startswith(alone(""))]
 
 
-def _selection(queues: Collection[str] | None, without: Collection[str]) -> list[Any]:
+def _selection(queues: Collection[QueueName] | None, without: Collection[QueueName]) -> list[Any]:
     """Return the conditions for the timers that may fire."""
     if queues is not None:
         return [TimerRow.queue.in_(sorted(set(queues) - set(without)))]

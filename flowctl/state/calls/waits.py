@@ -12,7 +12,7 @@ from typing import Any, NamedTuple
 
 from peewee import SQL, fn
 
-from flowctl.model.addresses import network_of
+from flowctl.model.addresses import NO_QUEUE, QueueName, network_of
 from flowctl.model.calls.held_calls import HoldReason
 from flowctl.model.calls.messages import Outgoing
 from flowctl.model.calls.waits import DELAY, JOIN, WaitGroup
@@ -61,7 +61,7 @@ _CANCELLED = [
 class Total(NamedTuple):
     """The number of calls that wait for one reason."""
 
-    place: str
+    place: QueueName
     """The queue of timers; else `network.processor.socket`."""
     reason: str
     calls: int
@@ -74,7 +74,10 @@ class Waits(Repository):
 
     @reading
     def totals(
-        self, sockets: Iterable[str], queues: Iterable[str], latest: Iterable[str] = ()
+        self,
+        sockets: Iterable[QueueName],
+        queues: Iterable[QueueName],
+        latest: Iterable[QueueName] = (),
     ) -> list[Total]:
         """Count what waits at sockets and for queues; joins of `latest` also keep used values."""
         database = self.database
@@ -96,7 +99,7 @@ class Waits(Repository):
 
     @reading
     def partitions(
-        self, socket: str, reason: str, total: int, limit: int
+        self, socket: QueueName, reason: str, total: int, limit: int
     ) -> tuple[list[WaitGroup], bool]:
         """Return the partitions with most of the `total` calls, and whether counts are estimates.
 
@@ -116,7 +119,7 @@ class Waits(Repository):
         return [WaitGroup(name, count * step, moment(at)) for name, count, at in rows], step > 1
 
     @reading
-    def held_ids(self, queue: str, limit: int = 0, offset: int = 0) -> list[str]:
+    def held_ids(self, queue: QueueName, limit: int = 0, offset: int = 0) -> list[str]:
         """Return the held calls that came from a queue, or the first `limit`, oldest first."""
         row = HeldCallRow
         first = row.select(row.seq).where(row.queue == queue, SQL(_IS_HELD))
@@ -127,7 +130,7 @@ class Waits(Repository):
         return [call_id for (call_id,) in rows]
 
     @reading
-    def oldest_joins(self, socket: str, limit: int) -> list[str]:
+    def oldest_joins(self, socket: QueueName, limit: int) -> list[str]:
         """Return the keys of the oldest values that wait at a socket."""
         status = CallRow.select(CallRow.status).where(CallRow.id == SlotRow.call_id)
         where = SlotRow.socket == socket, fn.EXISTS(status.where(is_waiting()))
@@ -135,16 +138,16 @@ class Waits(Repository):
         return list(dict.fromkeys(key for (key,) in rows))
 
     @reading
-    def joins_of(self, calls: Sequence[str]) -> list[tuple[str, str, str]]:
+    def joins_of(self, calls: Sequence[str]) -> list[tuple[str, QueueName, str]]:
         """Return the call, socket and key of those of these calls whose values are in a join."""
         query = "SELECT call_id, socket, key FROM slot WHERE call_id = {0}"
         return list(look_up(self.database, query, [(call,) for call in calls]))
 
     @reading
-    def queue_of(self, call_id: str) -> str:
+    def queue_of(self, call_id: str) -> QueueName:
         """Return the queue of a call that is held, or was taken by a worker; empty for others."""
         query = "SELECT queue FROM held_call WHERE call_id = {0} AND reason <> 'ended'"
-        return next((queue for (queue,) in look_up(self.database, query, [(call_id,)])), "")
+        return next((queue for (queue,) in look_up(self.database, query, [(call_id,)])), NO_QUEUE)
 
     @reading
     def holds_calls(self) -> bool:
@@ -168,12 +171,12 @@ class Waits(Repository):
         return list(held)
 
     @writing
-    def take_out(self, ids: Sequence[str], target: str | None = "") -> list[Outgoing]:
+    def take_out(self, ids: Sequence[str], target: QueueName | None = NO_QUEUE) -> list[Outgoing]:
         """Move held calls to the outbox, or delete them; see `release_held`."""
         return release_held(self.database, ids, target)
 
 
-def _held_totals(database: Database, sockets: Sequence[tuple[str]]) -> Iterator[Total]:
+def _held_totals(database: Database, sockets: Sequence[tuple[QueueName]]) -> Iterator[Total]:
     rows = look_up(database, _HELD, sockets)
     since = {row[0]: row[1] for row in look_up(database, _SINCE, [(row[-1],) for row in rows])}
     timed = [(socket, reason) for socket, reason, *_ in rows if reason in _HAS_DUE_TIME]

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import NamedTuple
 
+from flowctl.model.addresses import name_in_prefix
 from flowctl.model.networks.name_history import Span
 from flowctl.state.db.fields import micros
 
@@ -48,7 +49,7 @@ class Reader(NamedTuple):
             if span.since or span.until:
                 tests.append(_is_within(span))
             else:
-                lasting_names.append(span.name.removesuffix("."))
+                lasting_names.append(name_in_prefix(span.name))
         if lasting_names:
             tests.insert(0, f"network IN ({_quoted(lasting_names)})")
         is_own = " OR ".join(tests) or "1 = 0"
@@ -61,7 +62,7 @@ class Reader(NamedTuple):
 
 def _is_within(span: Span) -> str:
     """Return the condition that a record has the name of a span, and is from its period."""
-    network = span.name.removesuffix(".")
+    network = name_in_prefix(span.name)
     tests = [f"network = {_quoted([network])}"]
     if span.since:
         tests.append(f"at > {micros(span.since)}")

@@ -9,7 +9,7 @@ from typing import Any
 from msgspec import structs
 from peewee import SQL, fn
 
-from flowctl.model.addresses import split_queue
+from flowctl.model.addresses import QueueName, split_queue
 from flowctl.model.calls.messages import Outgoing
 from flowctl.model.cluster.extensions import SchedulerExtensions
 from flowctl.model.cluster.fleet import Lease
@@ -115,7 +115,7 @@ class Scheduling(Repository):
         return len(new)
 
     @writing
-    def backfill(self, socket: str, due_times: Sequence[datetime]) -> None:
+    def backfill(self, socket: QueueName, due_times: Sequence[datetime]) -> None:
         """Let the scheduler run due times of a socket, including skipped or cancelled ones."""
         bump_revision(self.database)  # wakes the scheduler
         now = micros(self.database.clock.now())
@@ -130,7 +130,7 @@ class Scheduling(Repository):
         insert_rows(self.database, "fire", names, rows, rule)
 
     @reading
-    def covered_times(self, socket: str, start: datetime, end: datetime) -> list[datetime]:
+    def covered_times(self, socket: QueueName, start: datetime, end: datetime) -> list[datetime]:
         """Return the due times in a range that wait or have an uncancelled call; oldest first."""
         cancelled = CallRow.select(SQL("1")).where(
             CallRow.id == FireRow.call_id, CallRow.status == CallStatus.CANCELLED
@@ -144,7 +144,7 @@ class Scheduling(Repository):
         return [due for (due,) in self.database.rows(query.order_by(FireRow.due_at))]
 
     @reading
-    def remembered_since(self, socket: str) -> datetime | None:
+    def remembered_since(self, socket: QueueName) -> datetime | None:
         """Return the oldest of the last `KEPT_RUNS` due times that ran; None if fewer have run."""
         ran = FireRow.select(FireRow.due_at).where(FireRow.socket == socket, FireRow.call_id != "")
         rows = self.database.rows(
@@ -158,7 +158,7 @@ class Scheduling(Repository):
         return load(self.database, Fire, FireRow, _WAITS, order=(FireRow.due_at,))
 
     @reading
-    def last_sent(self, socket: str) -> Fire | None:
+    def last_sent(self, socket: QueueName) -> Fire | None:
         """Return the due time of a socket whose call was sent last."""
         # Schedulers of earlier releases record no `sent_at`.
         order = fn.COALESCE(FireRow.sent_at, FireRow.due_at).desc(), FireRow.due_at.desc()
@@ -182,7 +182,7 @@ class Scheduling(Repository):
         return Fire(**dict(zip(names, rows[0], strict=True))) if rows else None
 
     @reading
-    def last_fire(self, socket: str, *, called: bool = False) -> datetime | None:
+    def last_fire(self, socket: QueueName, *, called: bool = False) -> datetime | None:
         """Return the latest handled due time of a socket; with `called` the latest one that ran."""
         query = FireRow.select(fn.MAX(FireRow.due_at).python_value(_maybe_moment))
         where = [FireRow.socket == socket]

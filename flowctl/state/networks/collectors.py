@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from flowctl.model.addresses import processor_of, socket_name
+from flowctl.model.addresses import has_short_name, processor_of, socket_name
 from flowctl.model.calls.canvas import COMPLETE, START
 from flowctl.model.networks.collectors import NO_COLLECTORS, Collectors, Way, find_collectors
 from flowctl.state.db.database import Database
@@ -19,7 +19,7 @@ def read_collectors(database: Database, network: str) -> Collectors:
     fields = (SocketRow.name, SocketRow.id, SocketRow.spec)
     rows = select(database, fields, SocketRow.network == network)
     sockets = {name: (id_, spec) for name, id_, spec in rows}
-    started = [processor_of(name) for name in sockets if name.endswith(f".{START}")]
+    started = [processor_of(name) for name in sockets if has_short_name(name, START)]
     where = ProcessorRow.network == network, ProcessorRow.name.in_(started)
     specs = select(database, [ProcessorRow.spec], *where) if started else []
     canvases = [

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from datetime import datetime
 
-from flowctl.model.addresses import queue_prefix
+from flowctl.model.addresses import name_in_prefix, queue_prefix
 from flowctl.state.db.database import Database
 from flowctl.state.db.fields import EPOCH
 from flowctl.state.db.rows import insert, select, update
@@ -39,7 +39,7 @@ def close_records(database: Database, name: str) -> bool:
     now = database.clock.now()
     periods = (
         {
-            "name": span.name.removesuffix("."),
+            "name": name_in_prefix(span.name),
             "since": span.since or EPOCH,
             "until": span.until or now,
         }

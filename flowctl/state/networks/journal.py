@@ -10,6 +10,7 @@ from msgspec import structs
 from peewee import fn
 
 from flowctl.errors import NotFound
+from flowctl.model.addresses import QueueName
 from flowctl.model.cluster.journal import (
     RECIPE_KINDS,
     DesiredState,
@@ -257,7 +258,7 @@ class Journal(Repository):
         return load(self.database, Trash, TrashRow, *where, order=(TrashRow.at, TrashRow.queue))
 
     @writing
-    def forget_trash(self, queues: Sequence[str]) -> None:
+    def forget_trash(self, queues: Sequence[QueueName]) -> None:
         """Delete records of empty or deleted trash queues; their changes cannot be undone then."""
         for queue in queues:
             delete(self.database, TrashRow, TrashRow.queue == queue)

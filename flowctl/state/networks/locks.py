@@ -12,13 +12,13 @@ import msgspec
 
 from flowctl.errors import Refused
 from flowctl.model.addresses import (
-    DEAD,
-    TRASH,
     QueueName,
     SocketName,
     address_of,
+    live_queue,
     network_of,
     processor_of,
+    trashed_queue,
 )
 from flowctl.model.cluster.access import Right, Role, Token
 from flowctl.model.cluster.journal import Difference, Entry
@@ -123,8 +123,8 @@ def _affected_processors(
     """Return the networks that a change concerns, each with its processors that it concerns."""
     named = [name.partition("/")[::2] for name in entry.objects]
     affected: dict[str, set[str]] = {}
-    for queue in (name for kind, name in named if kind == "queue"):
-        affected.setdefault(network_of(QueueName(queue)), set()).update(_consumers(database, queue))
+    for queue in (QueueName(name) for kind, name in named if kind == "queue"):
+        affected.setdefault(network_of(queue), set()).update(_consumers(database, queue))
     # New workers for the same recipe are no difference, nor are changes of calls.
     others = {name for kind, name in named if kind == "processor" and not entry.undoes}
     if changed or others or any(kind in {"secret", "network"} for kind, _ in named):
@@ -151,11 +151,10 @@ def _processors(changed: Difference) -> set[str]:
     return processors
 
 
-def _consumers(database: Database, queue: str) -> set[str]:
+def _consumers(database: Database, queue: QueueName) -> set[str]:
     """Return the processors whose messages a queue contains."""
-    origin, _, number = queue.rpartition(TRASH)
-    queue = origin if "." in origin and "." not in number else queue
-    direct = select(database, [SocketRow.processor], SocketRow.queue == queue.removesuffix(DEAD))
-    in_network = PlugRow.network == network_of(QueueName(queue))
+    queue = trashed_queue(queue)
+    direct = select(database, [SocketRow.processor], SocketRow.queue == live_queue(queue))
+    in_network = PlugRow.network == network_of(queue)
     carried = select(database, [PlugRow.source, PlugRow.target], in_network, PlugRow.queue == queue)
     return {processor_of(name) for row in (*direct, *carried) for name in row}

@@ -17,8 +17,12 @@ from flowctl.errors import Refused
 from flowctl.model.addresses import (
     DEAD,
     QueueName,
+    address_of,
+    is_prefix,
+    live_queue,
     named_queue,
     network_of,
+    prefix_end,
     queue_prefix,
     socket_of,
     socket_prefix,
@@ -91,7 +95,7 @@ def rename(database: Database, old: QueueName, new: QueueName, *, merges: bool =
         delete(database, FireRow, is_covered(FireRow.socket, new))
         rename_in(database, FireRow.socket, old, new)
     _rename_waiting(database, old, new, is_network=network != former_network)
-    if old.endswith("."):
+    if is_prefix(old):
         record(database, "queue", old, _RENAMING, new, network)
     else:
         record(database, "plug", socket_of(old), _RENAMING, socket_of(new), network)
@@ -119,7 +123,7 @@ def follow_processor(database: Database, network: str, old: str, new: str) -> No
         update(database, table, [table.network == network, column == old], **{column.name: new})
 
 
-def forget_former_values(database: Database, name: str) -> None:
+def forget_former_values(database: Database, name: QueueName) -> None:
     """Delete the used values that a removed network's or socket's joins left under a name."""
     forget_used_values(database, is_covered(SlotRow.socket, name))
 
@@ -190,7 +194,9 @@ def _find_open_canvas(database: Database, name: QueueName) -> str:
     text = CanvasRow.canvas.cast("TEXT")
     is_own = CallRow.network == network
     if socket:
-        is_naming = (is_own & text.contains(f'"{socket}"')) | text.contains(f'"{network}/{socket}"')
+        is_naming = (is_own & text.contains(f'"{socket}"')) | text.contains(
+            f'"{address_of(network, socket)}"'
+        )
     else:
         is_naming = is_own | text.contains(f'"{network}/')
     # A retry, or the undo of a purge, continues one that has failed.
@@ -199,7 +205,7 @@ def _find_open_canvas(database: Database, name: QueueName) -> str:
     return next((id_ for (id_,) in database.rows(query.where(is_naming, is_open).limit(1))), "")
 
 
-def _has_messages_to_move(database: Database, name: str) -> bool:
+def _has_messages_to_move(database: Database, name: QueueName) -> bool:
     """Return whether the database has messages for a former name.
 
     Those in the trash and those of removed objects stay, and do not count.
@@ -212,7 +218,7 @@ def _has_messages_to_move(database: Database, name: str) -> bool:
         )
     }
     names = history(database)
-    present = {names.present(queue).removesuffix(DEAD) for queue in queues}
+    present = {live_queue(names.present(queue)) for queue in queues}
     return any(
         count(database, table, table.queue.in_(sorted(present))) for table in (SocketRow, PlugRow)
     )
@@ -233,7 +239,7 @@ def _rename_waiting(
 
     def is_of_present(column: Any) -> list[Any]:
         present = SocketRow.select(SocketRow.queue)
-        return [_renamed(column, old, new).in_(present)] if old.endswith(".") else []
+        return [_renamed(column, old, new).in_(present)] if is_prefix(old) else []
 
     lock_socket_names(database, is_changing=True)
     for column in catalogue.following_columns(table_life.Name.FULL_SOCKET):
@@ -241,7 +247,7 @@ def _rename_waiting(
     lock_places(database, [(HELD, network_of(old))])
     has_socket = is_of_present(HeldCallRow.socket)
     # The queue of a plug may begin with the name of a processor, and keep it.
-    is_processor = old.endswith(".") and not is_network
+    is_processor = is_prefix(old) and not is_network
     is_direct = [HeldCallRow.queue == HeldCallRow.socket] if is_processor else []
     rename_in(database, HeldCallRow.queue, old, new, *is_direct, *has_socket)
     for column in (HeldCallRow.limit_name, HeldCallRow.socket):
@@ -265,8 +271,8 @@ def _renamed(column: Any, old: str, new: str) -> Any:
 
 def is_covered(column: Any, name: str) -> Any:
     """Return the condition of `name_history.covers`."""
-    if name.endswith("."):
-        return (column >= name) & (column < f"{name[:-1]}/")  # `.` is followed by `/`
+    if is_prefix(name):
+        return (column >= name) & (column < prefix_end(name))
     return column.in_([name, name + DEAD])
 
 

@@ -22,6 +22,7 @@ from flowctl.model.addresses import (
     network_in,
     processor_of,
     socket_name,
+    socket_prefix,
     split_address,
     split_socket,
 )
@@ -149,7 +150,7 @@ def refuse_linked(database: Database, network: str, name: str = "") -> None:
     address = address_of(network, name)
     for plug in links(database):
         for end in (plug.spec.source, plug.spec.target):
-            if end == address or end.startswith(f"{address}." if name else address):
+            if end == address or end.startswith(socket_prefix(address) if name else address):
                 raise _refusal(database, plug, f"connects {end} with another network")
 
 

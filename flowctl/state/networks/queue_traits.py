@@ -17,9 +17,9 @@ from flowctl.state.networks import flow_queries
 EXPIRES = "expires"
 
 
-def priorities(database: Database) -> dict[str, tuple[str, ...]]:
+def priorities(database: Database) -> dict[QueueName, tuple[str, ...]]:
     """Return the priorities with a separate queue, highest first, by socket's or plug's queue."""
-    by_queue: dict[str, tuple[str, ...]] = {}
+    by_queue: dict[QueueName, tuple[str, ...]] = {}
     rows = select(database, [QueueTraitRow.queue, QueueTraitRow.trait])
     for queue, priority in sorted(rows, key=lambda row: rank_of(row[1])):
         if priority in PRIORITIES:
@@ -31,17 +31,17 @@ class QueueTraits(Repository):
     """A row is added by the first sender that uses a trait; most clusters have none."""
 
     @single_statement
-    def priorities(self) -> dict[str, tuple[str, ...]]:
+    def priorities(self) -> dict[QueueName, tuple[str, ...]]:
         """Return the `priorities` of all queues."""
         return priorities(self.database)
 
     @single_statement
-    def expiring(self) -> list[str]:
+    def expiring(self) -> list[QueueName]:
         """Return the queues to which messages with `expires` were sent."""
         rows = select(self.database, [QueueTraitRow.queue], QueueTraitRow.trait == EXPIRES)
         return [queue for (queue,) in rows]
 
-    def note_expiring(self, queue: str) -> None:
+    def note_expiring(self, queue: QueueName) -> None:
         """Record that a message with `expires` is sent to a queue."""
         if queue not in self.expiring():
             self.add(queue, EXPIRES)
@@ -64,12 +64,12 @@ class QueueTraits(Repository):
         return None
 
     @writing
-    def add(self, queue: str, trait: str) -> None:
+    def add(self, queue: QueueName, trait: str) -> None:
         """Record a trait, and notify the daemons."""
         bump_revision(self.database)
         insert_new(self.database, "queue_trait", ("queue", "trait"), [(queue, trait)])
 
     @writing
-    def forget(self, queues: Sequence[str]) -> None:
+    def forget(self, queues: Sequence[QueueName]) -> None:
         """Delete the rows of deleted queues."""
         delete_keys(self.database, "queue_trait", "queue", queues)

@@ -12,7 +12,7 @@ from typing import Any
 
 from peewee import SQL, fn
 
-from flowctl.model.addresses import named_queue
+from flowctl.model.addresses import QueueName, named_queue
 from flowctl.model.calls.held_calls import HoldReason
 from flowctl.model.calls.messages import REMOVED, Failure
 from flowctl.model.states import ALIVE, CallStatus, Desired
@@ -47,14 +47,14 @@ A move first reopens its call.
 """
 
 
-def end_waits(database: Database, socket: str) -> None:
+def end_waits(database: Database, socket: QueueName) -> None:
     """End the calls that wait in a removed socket's join or approval, like those in its queue."""
     for ids in (_value_ids(socket), _approval_ids(socket)):
         where = [CallRow.status == CallStatus.WAITING, CallRow.id.in_(ids)]
         record_cancelled(database, where, _NO_SOCKET, worker="")
 
 
-def reopen_waits(database: Database, socket: str) -> None:
+def reopen_waits(database: Database, socket: QueueName) -> None:
     """Let the calls wait again that `end_waits` has ended.
 
     The values of a gather wait again only when its plug returns.
@@ -81,16 +81,16 @@ def forget_used_values(database: Database, is_chosen: Any) -> None:
     delete(database, SlotRow, is_chosen, SQL(f"NOT {IS_LEFT}"), ~has_waiting_call)
 
 
-def _approval_ids(socket: str) -> Any:
+def _approval_ids(socket: QueueName) -> Any:
     row = HeldCallRow
     return row.select(row.call_id).where(row.socket == socket, row.reason == HoldReason.APPROVAL)
 
 
-def _value_ids(socket: str) -> Any:
+def _value_ids(socket: QueueName) -> Any:
     return SlotRow.select(SlotRow.call_id).where(SlotRow.socket == socket)
 
 
-def detach_held_calls(database: Database, queues: Sequence[str]) -> None:
+def detach_held_calls(database: Database, queues: Sequence[QueueName]) -> None:
     """Let held calls whose plug was removed belong to the queue of the socket that they reached."""
     row = HeldCallRow
     has_socket = row.socket.in_(SocketRow.select(SocketRow.queue))

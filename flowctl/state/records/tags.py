@@ -23,7 +23,7 @@ from typing import Any
 from peewee import SQL, Case, fn
 
 from flowctl.errors import Conflict
-from flowctl.model.addresses import QueueName, queue_prefix, split_queue
+from flowctl.model.addresses import QueueName, name_in_prefix, queue_prefix, split_queue
 from flowctl.model.calls.tags import KeyedCall, Match, Selector, Tag, TagRow, split_term
 from flowctl.model.ids import keyed_call_id
 from flowctl.model.networks.name_history import NameHistory, covers
@@ -254,7 +254,7 @@ class _Search:
         first_term, *other_terms = self._selector
         history = name_changes.history(self._database)
         spans = history.spans(queue_prefix(network))
-        network_names = [network, *(span.name.removesuffix(".") for span in spans)]
+        network_names = [network, *(name_in_prefix(span.name) for span in spans)]
         matches = self.all_matches_if_few() if other_terms or network else None
         if matches is None:
             where = [self.run_condition(term, RunTagRow.run_id) for term in other_terms]

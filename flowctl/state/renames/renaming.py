@@ -255,7 +255,7 @@ class Renaming(Repository):
         update(self.database, TaskEntryRow, [TaskEntryRow.network == old], network=new, at=at)
 
     @writing
-    def return_values(self, sockets: Sequence[str]) -> int:
+    def return_values(self, sockets: Sequence[QueueName]) -> int:
         """Send values joined under these former names back to their queues; return their number.
 
         Workers of 0.5.0 stored such values until they had read the new name of their socket.
@@ -284,9 +284,7 @@ def _to_queue(slot: Slot) -> Outgoing:
     """Return the message of a value for the queue that it came from."""
     plug = slot.message.plug
     network = network_of(slot.socket)
-    return Outgoing(
-        queue=QueueName(named_queue(network, plug) if plug else slot.socket), message=slot.message
-    )
+    return Outgoing(queue=named_queue(network, plug) if plug else slot.socket, message=slot.message)
 
 
 def _check_names(known: set[str], kind: str, old: str, new: str) -> None:

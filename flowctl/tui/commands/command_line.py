@@ -11,6 +11,7 @@ from contextlib import suppress
 from functools import partial
 
 from flowctl.errors import Denied, FlowError, InvalidInput
+from flowctl.model.addresses import split_name
 from flowctl.presenters.kinds import names as names_of
 from flowctl.render.basics.tones import Tone
 from flowctl.services.access import contexts
@@ -220,8 +221,8 @@ class CommandLine:
     def _target(self, kind: str, name: str) -> Target:
         if kind == commands.TAGS:
             return Target(kind, name)
-        network, slash, short_name = name.rpartition("/")
-        return Target(kind, short_name if slash else name, network or self._screen.network)
+        network, short_name = split_name(name)
+        return Target(kind, short_name, network or self._screen.network)
 
     def _change(self, change: commands.ChangeCommand) -> None:
         screen = self._screen

@@ -15,6 +15,7 @@ from dataclasses import dataclass
 from itertools import takewhile
 
 from flowctl.errors import InvalidInput
+from flowctl.model.addresses import has_socket
 from flowctl.model.calls.tags import selector
 from flowctl.model.networks.naming import nearest
 from flowctl.render.basics.kinds import KINDS, is_kind, kind_of
@@ -265,8 +266,10 @@ def _change(text: str, words: Words) -> Meaning:
         amounts.add(value if equals else "")
         head, slash, tail = name.partition("/")
         names.append((kind_of(head), tail) if slash and is_kind(head) else ("", name))
-    if verb in ("pause", "resume") and any("." in name and not kind for kind, name in names):
-        names = [(kind or ("socket" if "." in name else "processor"), name) for kind, name in names]
+    if verb in ("pause", "resume") and any(has_socket(name) and not kind for kind, name in names):
+        names = [
+            (kind or ("socket" if has_socket(name) else "processor"), name) for kind, name in names
+        ]
     kinds = {kind for kind, _ in names if kind}
     if verb in words.shell and (kinds - words.verbs[verb] or len(kinds) > 1 or len(amounts) > 1):
         return Shell(_split(text))

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
-from flowctl.model.addresses import address_of, address_prefix
+from flowctl.model.addresses import QueueName, address_of, address_prefix
 from flowctl.model.calls.call_queries import CancelledCall
 from flowctl.model.cluster.fleet import Agent, Worker
 from flowctl.model.networks.flow import Processor, Socket
@@ -112,16 +112,18 @@ def _purged_message(_control: Control, target: Target, count: int) -> str:
     return f"{target.name}: {plural(count, 'message')} removed"
 
 
-def _requeued_message(control: Control, _target: Target, sent: tuple[str, int]) -> str:
+def _requeued_message(control: Control, _target: Target, sent: tuple[QueueName, int]) -> str:
     queue, count = sent
     message = f"{queue}: {plural(count, 'message')} sent back"
     return "; ".join(filter(None, [message, describe_left_out(control, queue)]))
 
 
-def _moved_message(control: Control, target: Target, sent: tuple[str, int]) -> str:
+def _moved_message(control: Control, target: Target, sent: tuple[QueueName, int]) -> str:
     goal, count = sent
     message = f"{target.name}: {plural(count, 'message')} moved to {goal}"
-    return "; ".join(filter(None, [message, describe_left_out(control, target.name, goal)]))
+    return "; ".join(
+        filter(None, [message, describe_left_out(control, QueueName(target.name), goal)])
+    )
 
 
 def _agent_message(_control: Control, _target: Target, agent: Agent) -> str:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from datetime import datetime
 
-from flowctl.model.addresses import DEAD
+from flowctl.model.addresses import QueueName, is_dead
 from flowctl.render.basics.boxes import fit
 from flowctl.render.basics.lines import Line, Span, cut_off, line, wrap_words
 from flowctl.render.basics.text_width import size
@@ -141,7 +141,7 @@ def _is_useful(action: Action, target: Target | None) -> bool:
     if target is None:
         return action.when is None and action.scope not in ("object", "pick")
     if action.id == "queue.requeue":
-        return target.name.endswith(DEAD) or bool(target.document.get("dead"))
+        return is_dead(QueueName(target.name)) or bool(target.document.get("dead"))
     return action.when is None or action.when(target)
 
 

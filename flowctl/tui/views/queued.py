@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from flowctl.errors import NotFound
-from flowctl.model.addresses import DEAD, QueueName, address_of, network_of
+from flowctl.model.addresses import QueueName, address_of, is_dead, network_of
 from flowctl.model.calls.messages import Failure, Message
 from flowctl.render.basics.lines import Line, Span
 from flowctl.render.basics.listing import Board, Row, board, in_order
@@ -60,7 +60,7 @@ def _requeue(control: Control, target: Target, _argument: str) -> str:
 
 
 def _is_dead(target: Target) -> bool:
-    return str(target.document.get("queue", "")).endswith(DEAD)
+    return is_dead(QueueName(target.document.get("queue", "")))
 
 
 CHANGES = (
@@ -104,7 +104,7 @@ CHANGES = (
 class Peeked:
     """Messages read from a queue."""
 
-    queue: str
+    queue: QueueName
     board: Board
     waits: int
 
@@ -218,16 +218,16 @@ class MessageView(TextView, AboutMessages):
         queue, name = self.address()
 
         def read(control: Control) -> tuple[Message, Failure | None]:
-            failure = failures.of_letter(control, name) if queue.endswith(DEAD) else None
-            return find(control, QueueName(queue), name), failure
+            failure = failures.of_letter(control, name) if is_dead(queue) else None
+            return find(control, queue, name), failure
 
         return read
 
-    def address(self) -> tuple[str, str]:
+    def address(self) -> tuple[QueueName, str]:
         """Return its queue and its id."""
         assert self.place.about is not None
         queue, _, name = self.place.about.name.partition(" ")
-        return queue, name
+        return QueueName(queue), name
 
     def lines(self, value: Any) -> Sequence[Line]:
         """Return the page as lines."""
@@ -240,7 +240,7 @@ class MessageView(TextView, AboutMessages):
         return Target(
             "message",
             name,
-            network_of(QueueName(queue)),
+            network_of(queue),
             {"queue": queue, "id": name, "run_id": run},
         )
 
@@ -255,7 +255,7 @@ class MessageView(TextView, AboutMessages):
 def peek(control: Control, about: Target) -> Peeked:
     """Return the messages of a queue, plug, socket or group of failures."""
     queue = _queue_of(control, about)
-    waiting = queues.peek(control, QueueName(queue), limit=ROWS)
+    waiting = queues.peek(control, queue, limit=ROWS)
     depth = backlog.depths(control, [queue]).get(queue)
     table = in_order(messages(waiting, control.clock.now()), _FIRST)
     return Peeked(
@@ -263,9 +263,9 @@ def peek(control: Control, about: Target) -> Peeked:
     )
 
 
-def _queue_of(control: Control, about: Target) -> str:
+def _queue_of(control: Control, about: Target) -> QueueName:
     if about.kind == "queue":
-        return about.name
+        return QueueName(about.name)
     if about.kind == "failure":
         address = address_of(about.network, about.name.partition(" ")[0])
         return queues.find(control, address, dead=True)

@@ -6,10 +6,10 @@ import pytest
 from flowctl.broker.base import Broker, QueueSpec
 from flowctl.broker.connect import open_broker
 from flowctl.errors import QueueMismatch
+from flowctl.model.addresses import aside_queue
 from flowctl.model.calls.messages import Message, Outgoing
 from flowctl.model.ids import CallId, RunId
 from schedulerd.queues.queue_replacement import (
-    ASIDE,
     replace_queue,
     restore_messages,
     unfinished_replacements,
@@ -52,7 +52,7 @@ def test_arguments_change_and_messages_stay(broker):
     assert restore_messages(broker, OLD.name)
     broker.declare([NEW])
     assert ids(broker) == ["c0", "c1", "c2", "c3", "c4"]
-    assert OLD.name + ASIDE not in broker.queues()
+    assert aside_queue(OLD.name) not in broker.queues()
 
 
 def test_a_queue_that_is_worked_on_is_not_replaced(broker):
@@ -83,8 +83,8 @@ def test_replacement_without_atomic_delete_requires_no_consumers(broker):
 
 def test_messages_set_aside_before_a_crash_are_restored(broker):
     fill(broker, 3)
-    broker.declare([QueueSpec(name=OLD.name + ASIDE)])
-    broker.move(OLD.name, OLD.name + ASIDE, limit=2)
+    broker.declare([QueueSpec(name=aside_queue(OLD.name))])
+    broker.move(OLD.name, aside_queue(OLD.name), limit=2)
     assert unfinished_replacements(broker, [OLD.name]) == {OLD.name}
     assert restore_messages(broker, OLD.name)
     assert sorted(ids(broker)) == ["c0", "c1", "c2"]
@@ -96,4 +96,4 @@ def test_messages_that_do_not_fit_stay_in_the_side_queue(broker):
     small = QueueSpec(name=OLD.name, max_length=2)
     replace_queue(broker, small, atomic=True)
     assert not restore_messages(broker, OLD.name)
-    assert (len(ids(broker)), len(ids(broker, OLD.name + ASIDE))) == (2, 1)
+    assert (len(ids(broker)), len(ids(broker, aside_queue(OLD.name)))) == (2, 1)

@@ -10,7 +10,7 @@ import pytest
 
 from flowctl.broker.base import QueueSpec
 from flowctl.errors import BrokerUnavailable, Conflict, Refused, StateUnavailable
-from flowctl.model.addresses import TRASH
+from flowctl.model.addresses import trash_queue
 from flowctl.model.cluster.requests import RequestKind
 from flowctl.services import requested_queues
 from flowctl.services.control import Control
@@ -20,7 +20,7 @@ from tests import stores
 from tests.cluster import TIMEOUT, until
 
 SOURCE, TARGET = "shop.a.b", "shop.c.d"
-BIN = f"{SOURCE}{TRASH}0123abcd"
+BIN = trash_queue(SOURCE, "0123abcd")
 Act = Callable[[RequestedQueues], Any]
 
 

@@ -20,6 +20,7 @@ from flowctl.broker.rabbit.management.permissions import RESERVED, permissions_o
 from flowctl.broker.rabbit.management.policies import QueuePolicy, policy_of
 from flowctl.config.addresses import nodes_of
 from flowctl.errors import BrokerDenied, BrokerUnavailable, Conflict, InvalidInput, NotFound
+from flowctl.model.addresses import queue_prefix
 from flowctl.model.cluster.access import Account
 from flowctl.portable.formats import json_values
 from flowctl.portable.http_requests import http_exchange
@@ -143,7 +144,7 @@ class RabbitAccounts:
         if reserved := RESERVED.intersection(account.networks):
             raise InvalidInput(f"an account cannot be limited to network {min(reserved)}")
         for network in account.networks:
-            exchange = network_exchange(network)
+            exchange = network_exchange(queue_prefix(network))
             self._request("PUT", "exchanges", self._vhost, exchange, json=_DIRECT)
         for queue in queues_of(account):  # one that is missing is bound when it is declared
             exchange = socket_exchange(queue)

@@ -18,7 +18,7 @@ from collections.abc import Iterable
 from msgspec import Struct
 
 from flowctl.broker.rabbit.arguments import DELAY, DUE, LOST, NETWORK, PROBE, socket_exchange
-from flowctl.model.addresses import Address, queue_at
+from flowctl.model.addresses import Address, QueueName, queue_at
 from flowctl.model.cluster.access import LIMITED, Account, Right, Role
 
 EVERYTHING, NOTHING = ".*", "^$"
@@ -71,7 +71,7 @@ def permissions_of(account: Account) -> Permissions:
     )
 
 
-def queues_of(account: Account) -> list[str]:
+def queues_of(account: Account) -> list[QueueName]:
     """Return the queues of the sockets of a caller."""
     return sorted(queue_at(Address(socket)) for socket in account.sockets)
 

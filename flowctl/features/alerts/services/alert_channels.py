@@ -17,7 +17,7 @@ from flowctl.config.adaptor_urls import split_url
 from flowctl.errors import Misconfigured, NotFound, TimedOut
 from flowctl.features.alerts.rules.alert_rules import SEVERITIES
 from flowctl.features.alerts.services.alert_messages import AlertMessage, chat_text
-from flowctl.model.addresses import Address, network_in
+from flowctl.model.addresses import Address, QueueName, live_queue, network_in
 from flowctl.model.calls.messages import Payload, SendOptions
 from flowctl.model.cluster.alerts import Alert
 from flowctl.model.ids import CallId, derived_id
@@ -198,7 +198,7 @@ class SocketChannel(Channel):
     def _concerns_target(self, alert: Alert, target: Socket) -> bool:
         if (alert.kind, alert.object) == ("processor", target.processor):
             return len(self._control.store.flows.sockets(target.network, target.processor)) == 1
-        return alert.kind == "queue" and alert.object.removesuffix(".dead") == target.queue
+        return alert.kind == "queue" and live_queue(QueueName(alert.object)) == target.queue
 
     def send(self, message: AlertMessage, key: str) -> str:
         """Queue a call."""

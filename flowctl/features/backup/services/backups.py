@@ -32,11 +32,12 @@ from flowctl import __version__
 from flowctl.broker.base import QueueSpec
 from flowctl.errors import InvalidInput, Refused, Unavailable
 from flowctl.features.backup.services.received_messages import WorkerSurvey
+from flowctl.model.addresses import QueueName, replaced_queue
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.messages import Outgoing
 from flowctl.services.cluster import fleet
 from flowctl.services.control import Control, current_user
-from flowctl.services.queues import backlog, orphaned_queues, queues
+from flowctl.services.queues import backlog, queues
 from flowctl.services.values import collection
 from flowctl.services.values.transfers import chunks_for_dump
 from flowctl.services.waiting import ConditionState, until
@@ -180,19 +181,14 @@ def _read_queues(control: Control, messages: MessageSpool, report: Progress) -> 
 
 
 def _copy(
-    control: Control, names: Collection[str], messages: MessageSpool, report: Progress
+    control: Control, names: Collection[QueueName], messages: MessageSpool, report: Progress
 ) -> None:
     count = 0
 
     def take(batch: list[Outgoing]) -> None:
         nonlocal count
         # The scheduler moves messages aside while it replaces a queue, and then returns them.
-        messages.take(
-            [
-                structs.replace(copy, queue=copy.queue.removesuffix(orphaned_queues.ASIDE))
-                for copy in batch
-            ]
-        )
+        messages.take([structs.replace(copy, queue=replaced_queue(copy.queue)) for copy in batch])
         count += len(batch)
         report(f"reading queues: {plural(count, 'message')}")
 
@@ -228,7 +224,7 @@ def restore(
         Refused: the cluster is not empty, or daemons are running.
     """
     control.may_write()
-    former: list[str] = []
+    former: list[QueueName] = []
     values = collection.contents_outside(control) if replace else []
     if control.store.schema()[0]:
         _refuse_daemons(control)

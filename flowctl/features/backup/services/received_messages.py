@@ -16,6 +16,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection
 
 from flowctl.errors import TimedOut
+from flowctl.model.addresses import QueueName
 from flowctl.model.calls.received_messages import ReceivedReport
 from flowctl.model.cluster.requests import RequestKind
 from flowctl.services.control import Control
@@ -38,11 +39,11 @@ class WorkerSurvey:
     def __init__(self, control: Control, report: Callable[[str], object]) -> None:
         self._control = control
         self._report = report
-        self._queues: dict[str, tuple[str, ...]] = {}
+        self._queues: dict[str, tuple[QueueName, ...]] = {}
         """The queues of each process that answered the last request."""
         self._request = self._new_request()
 
-    def request_reports(self) -> tuple[dict[str, str], set[str]]:
+    def request_reports(self) -> tuple[dict[str, QueueName], set[QueueName]]:
         """Have all workers store their messages, and return what happened since the last request.
 
         That is the queue by ID of returned messages, and the queues to which unknown ones may have
@@ -58,7 +59,7 @@ class WorkerSurvey:
         known = self._queues | {answer.process: answer.queues for answer in late}
         self._queues = {answer.process: answer.queues for answer in answers}
         unknown = {queue for ended in known.keys() - self._queues.keys() for queue in known[ended]}
-        returned: dict[str, str] = {}
+        returned: dict[str, QueueName] = {}
         for answer in (*late, *answers):
             returned |= answer.returned
             if not answer.is_complete:
@@ -71,8 +72,8 @@ class WorkerSurvey:
 
     def complete(
         self,
-        queues: Collection[str],
-        read: Callable[[Collection[str]], None],
+        queues: Collection[QueueName],
+        read: Callable[[Collection[QueueName]], None],
         is_copied: Callable[[str], bool],
     ) -> None:
         """Read queues again until no message can be missing.
@@ -84,7 +85,7 @@ class WorkerSurvey:
                 messages.
         """
         unsure = set(queues)
-        missing: dict[str, str] = {}
+        missing: dict[str, QueueName] = {}
 
         def look() -> ConditionState:
             nonlocal unsure, missing

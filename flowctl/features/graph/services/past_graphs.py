@@ -26,7 +26,14 @@ from flowctl.features.monitoring.services.flow_graphs import (
     depths_at,
     queue_samples,
 )
-from flowctl.model.addresses import SocketName, address_prefix, processor_of, queue_prefix
+from flowctl.model.addresses import (
+    QueueName,
+    SocketName,
+    address_prefix,
+    name_in_prefix,
+    processor_of,
+    queue_prefix,
+)
 from flowctl.model.calls.calls import Event
 from flowctl.model.networks.flow import NetworkSpec, Processor, Topology
 from flowctl.model.networks.topology import topology_of
@@ -101,7 +108,7 @@ def _names_since(control: Control, network: str, moment: datetime) -> tuple[_Nam
     for change in reversed(control.store.renaming.history().renamings):
         if change.new == queue_prefix(network) and change.at >= moment:
             later_names.append(_Name(network, change.at, until))
-            network = change.old.removesuffix(".")
+            network = name_in_prefix(change.old)
             until = change.at
     return (_Name(network, moment, until), *reversed(later_names))
 
@@ -202,11 +209,13 @@ class _Records:
         return queue_samples(self.control, self.former, self.since, self.moment)
 
     @cached_property
-    def depths(self) -> dict[str, Depth]:
+    def depths(self) -> dict[QueueName, Depth]:
         """The depth of each queue."""
         oldest = self.moment - UNCHANGED
         return {
-            queue: Depth(**{metric: int(series[-1].value) for metric, series in metrics.items()})
+            QueueName(queue): Depth(
+                **{metric: int(series[-1].value) for metric, series in metrics.items()}
+            )
             for queue, metrics in self.queues.items()
             if all(series[-1].at >= oldest for series in metrics.values())
         }

@@ -19,7 +19,14 @@ from flowctl.features.graph.views.selection_panels import processors_of
 from flowctl.features.monitoring.rules.live import Overlay
 from flowctl.features.monitoring.services.card_numbers import CardMeter
 from flowctl.features.monitoring.services.flow_graphs import Reading, with_sends
-from flowctl.model.addresses import Address, SocketName, network_in, processor_of
+from flowctl.model.addresses import (
+    Address,
+    SocketName,
+    has_network,
+    has_short_name,
+    network_in,
+    processor_of,
+)
 from flowctl.model.networks.flow import NetworkSpec
 from flowctl.portable.celery.names import OTHER_TASKS
 from flowctl.render.basics.lines import Span
@@ -41,7 +48,7 @@ def _zoom_words(drawn: RenderedGraph) -> str:
     """Return the zoom that the user chose, or else the number of tasks of an application."""
     if drawn.request.zoom is not None:
         return _WORDS[drawn.zoom]
-    tasks = [card for card in drawn.graph.vertices if not card.name.endswith(f".{OTHER_TASKS}")]
+    tasks = [card for card in drawn.graph.vertices if not has_short_name(card.name, OTHER_TASKS)]
     return plural(len(tasks), "task") if drawn.graph.of_tasks else ""
 
 
@@ -186,7 +193,8 @@ class Graph(PanelledView):
             held = snapshot.reading.overlay.plugs.get(item.name)
             document = {"queue": plug.queue if plug else "", "ready": held.depth if held else None}
             return Target("plug", item.name, network, document)
-        if "/" in item.name:  # another network, or a socket in it, which this graph cannot edit
+        # Another network, or a socket in it, which this graph cannot edit.
+        if has_network(item.name):
             return Target("network", network_in(Address(item.name)))
         return snapshot.processor(item.name) or snapshot.socket(item.name)
 

@@ -13,6 +13,7 @@ from flowctl.features.monitoring.rules.bottleneck import Limit
 from flowctl.features.monitoring.rules.build import Graph
 from flowctl.features.monitoring.rules.live import Overlay, PlugLive, ProcessorLive
 from flowctl.features.monitoring.services.flow_graphs import Reading
+from flowctl.model.addresses import has_network
 from flowctl.model.summaries import Trend
 from flowctl.render.basics.lines import Span
 from flowctl.render.basics.tones import Tone
@@ -62,7 +63,7 @@ def about(graph: Graph, reading: Reading, item: Item) -> list[Span]:
             ]
         return [*spans, Span(f"  {plug_text(numbers)}", label_tone(numbers))]
     vertex = next(vertex for vertex in graph.vertices if vertex.name == item.name)
-    if "/" in vertex.name:
+    if has_network(vertex.name):
         return [Span(vertex.name, Tone.HERE), Span("  in another network", Tone.DIM)]
     known = reading.overlay.of(vertex.name)
     facts = [Span(f"  {processor_text(known)}", box_tone(known))]

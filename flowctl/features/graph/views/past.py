@@ -12,6 +12,7 @@ from flowctl.features.graph.drawing.cursor import Item
 from flowctl.features.graph.services import past_graphs
 from flowctl.features.graph.views.graphview import GraphSnapshot, GraphView, sketch_graph
 from flowctl.features.graph.views.legend import about, problems
+from flowctl.model.addresses import has_socket
 from flowctl.recipe.syntax.times import moment
 from flowctl.render.basics.lines import Span
 from flowctl.render.basics.tones import Tone
@@ -144,7 +145,7 @@ class Past(GraphView):
         item = self.graph_widget.cursor
         if item is None:
             return self.place.about
-        kind = "plug" if item.is_edge else "socket" if "." in item.name else "processor"
+        kind = "plug" if item.is_edge else "socket" if has_socket(item.name) else "processor"
         return Target(kind, item.name, self.network)
 
     def problems(self) -> list[Item]:

@@ -28,7 +28,7 @@ from flowctl.features.monitoring.jobs.stalls import StallMeter
 from flowctl.features.monitoring.jobs.stats import agent_values
 from flowctl.features.monitoring.services import certificates, checks
 from flowctl.features.monitoring.services.certificates import Certificate
-from flowctl.model.addresses import QueueName, network_of
+from flowctl.model.addresses import QueueName, is_dead, network_of
 from flowctl.model.cluster.alerts import METRICS, Alert, Rule
 from flowctl.model.cluster.extensions import SchedulerExtensions
 from flowctl.model.cluster.findings import Finding
@@ -70,7 +70,7 @@ class AlertMonitor:
         self._adaptors = adaptors
         self._term = term
         self._since: Mapping[Key, float] = {}
-        self._histories: dict[str, DepthHistory] = {}
+        self._histories: dict[QueueName, DepthHistory] = {}
         self._blocked_since: float | None = None
         self._certificates: dict[str, Certificate] = {}
         self._certificates_read_at = -inf
@@ -201,7 +201,7 @@ class AlertMonitor:
             for certificate in self._certificates.values()
         }
 
-    def _queues(self, model: CachedFlows, depths: Mapping[str, Depth]) -> Readings:
+    def _queues(self, model: CachedFlows, depths: Mapping[QueueName, Depth]) -> Readings:
         now = self._control.clock.monotonic()
         histories = {
             name: self._histories.get(name, DepthHistory()).add(depth.waiting, now)
@@ -248,14 +248,17 @@ def _continued(
 
 
 def queue_readings(
-    spec: QueueSpec, depths: Mapping[str, Depth], histories: Mapping[str, DepthHistory], now: float
+    spec: QueueSpec,
+    depths: Mapping[QueueName, Depth],
+    histories: Mapping[QueueName, DepthHistory],
+    now: float,
 ) -> Iterator[tuple[Subject, float | None]]:
     """Yield the measurements of a queue; unknown while the broker is unavailable."""
     name = spec.name
-    network = network_of(QueueName(name))
+    network = network_of(name)
     depth = depths.get(name)
     ready = float(depth.waiting) if depth else None
-    if name.endswith(".dead"):
+    if is_dead(name):
         yield ("queue", network, name, "dead"), ready
         return
     yield ("queue", network, name, "ready"), ready
@@ -279,7 +282,7 @@ def queue_findings(seen: Snapshot) -> dict[Subject, Finding | None]:
     by_subject: dict[Subject, Finding | None] = {}
     for queue, owner in seen.model.owners.items():
         depth = seen.depths.get(queue)
-        network = network_of(QueueName(queue))
+        network = network_of(queue)
         if not (depth and depth.waiting and owner in processors):
             continue
         if queue in seen.model.consumers:

@@ -183,7 +183,7 @@ class StallMeter:
         store = self._control.store
         samples = store.call_samples
         read = partial(samples.longest_batch, size=batch_size) if batch_size else samples.longest
-        names = {span.name for span in store.renaming.history().spans(QueueName(name))}
+        names = {span.name for span in store.renaming.history().spans(name)}
         durations = (read(*split_queue(queue)) for queue in names)
         return max((seconds for seconds in durations if seconds is not None), default=None)
 
@@ -224,7 +224,7 @@ def _queue_stalls(
     processors = {_key(processor): processor for processor in snapshot.fleet.processors}
 
     @cache
-    def consumer_of(queue: str) -> QueueConsumer | None:
+    def consumer_of(queue: QueueName) -> QueueConsumer | None:
         key = snapshot.model.consumers.get(queue)
         if key is None or key not in processors:
             return None

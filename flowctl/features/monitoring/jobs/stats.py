@@ -13,7 +13,7 @@ from flowctl.broker.base import Depth
 from flowctl.features.monitoring.jobs.call_counter import CallCounter
 from flowctl.features.monitoring.jobs.send_learner import SendLearner
 from flowctl.features.monitoring.jobs.traffic import TrafficMeter
-from flowctl.model.addresses import DEAD, address_of
+from flowctl.model.addresses import QueueName, address_of, is_dead
 from flowctl.model.cluster.fleet import Agent, Worker
 from flowctl.model.cluster.placement import Fleet
 from flowctl.model.cluster.reports import Sample
@@ -67,7 +67,7 @@ class Sampler:
         return last is None or last[0] != value or moment - last[1] >= STALE
 
 
-def queue_values(depths: Mapping[str, Depth]) -> dict[Series, float]:
+def queue_values(depths: Mapping[QueueName, Depth]) -> dict[Series, float]:
     """Return the measurements of queues."""
     values: dict[Series, float] = {}
     for name, depth in depths.items():
@@ -77,12 +77,12 @@ def queue_values(depths: Mapping[str, Depth]) -> dict[Series, float]:
 
 
 def network_values(
-    owners: Mapping[str, tuple[str, str]], depths: Mapping[str, Depth]
+    owners: Mapping[QueueName, tuple[str, str]], depths: Mapping[QueueName, Depth]
 ) -> dict[Series, float]:
     """Return the messages that wait in all queues of each network, and its dead letters."""
     values: dict[Series, float] = defaultdict(float)
     for name in owners.keys() & depths:
-        metric = "dead" if name.endswith(DEAD) else "ready"
+        metric = "dead" if is_dead(name) else "ready"
         values["network", owners[name][0], metric] += depths[name].waiting
     return values
 

@@ -32,7 +32,7 @@ class TrafficMeter:
         self._first = control.clock.now().timestamp() * 1e6
         """Calls that ended earlier belong to the time without a leader."""
         self._at: datetime | None = None
-        self._lengths: dict[str, int] = {}
+        self._lengths: dict[QueueName, int] = {}
         self._inputs: dict[tuple[str, str, str, int], Traffic] = defaultdict(Traffic)
         """By network, socket and plug, and by the version that ran the calls."""
 
@@ -52,7 +52,7 @@ class TrafficMeter:
                     traffic.unstarted += 1
 
     def samples(
-        self, now: datetime, model: CachedFlows, depths: Mapping[str, Depth]
+        self, now: datetime, model: CachedFlows, depths: Mapping[QueueName, Depth]
     ) -> list[Sample]:
         """Return the traffic since the last call, and begin to count again."""
         since = self._at

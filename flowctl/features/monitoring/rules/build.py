@@ -217,7 +217,7 @@ def _call_edges(
             name=f"{source} calls {target}", source=source, target=target, calls=True, title="calls"
         )
         for source, target in dict.fromkeys(pairs)
-        if source != target and source in known and (target in known or "/" in target)
+        if source != target and source in known and (target in known or has_network(target))
     ]
 
 

@@ -19,6 +19,7 @@ from flowctl.features.monitoring.rules.stalls import (
     long_calls,
     longest_pause,
 )
+from flowctl.model.addresses import QueueName
 from flowctl.model.cluster.fleet import QueueWait, Worker
 from flowctl.model.networks.flow import Processor
 from flowctl.planning import findings, socket_state
@@ -114,7 +115,7 @@ def _blocking_waits(consumer: QueueConsumer) -> Iterator[QueueWait]:
     yield from (wait for wait in waits if not blocking.isdisjoint(wait.sockets))
 
 
-def _deadlock(queues: Sequence[str]) -> str:
+def _deadlock(queues: Sequence[QueueName]) -> str:
     remedy = "raise or remove the `max_length`"
     if len(queues) == 1:
         return f"deadlock, its consumer waits for room in the same queue; {remedy}"
@@ -127,7 +128,7 @@ def _waits(workers: Sequence[Worker]) -> list[QueueWait]:
 
     The queue has had no room for any worker since then.
     """
-    by_queue: dict[str, QueueWait] = {}
+    by_queue: dict[QueueName, QueueWait] = {}
     for report in filter(None, (worker.call_report for worker in workers)):
         for wait in report.queue_waits:
             other = by_queue.get(wait.queue, wait)

@@ -24,7 +24,7 @@ from flowctl.features.monitoring.rules.live import (
 )
 from flowctl.features.monitoring.services import flow_graphs
 from flowctl.features.monitoring.services.flow_graphs import FlowMeter, Reading, group_by
-from flowctl.model.addresses import SocketName, dead_queue, queue_of
+from flowctl.model.addresses import QueueName, SocketName, dead_queue, queue_of
 from flowctl.model.calls.held_calls import HoldReason
 from flowctl.model.calls.waits import DELAY, JOIN, Wait
 from flowctl.model.cluster.evidence import Sides
@@ -57,11 +57,11 @@ class _Stored:
     expires_at: datetime
     depths: Mapping[str, tuple[datetime, float]]
     """Earlier depths of queues."""
-    history: Mapping[str, Sequence[float]]
+    history: Mapping[QueueName, Sequence[float]]
     """Messages per second, by queue."""
     waits: Mapping[str, Sequence[Wait]]
     """By socket."""
-    timers: Mapping[str, int]
+    timers: Mapping[QueueName, int]
     """By the queue of each plug with a delay."""
     incomplete: Mapping[str, int]
     """By `network.processor.socket`."""
@@ -149,17 +149,19 @@ def _read_stored(control: Control, topology: Topology) -> _Stored:
     )
 
 
-def _history(control: Control, queues: Sequence[str], now: datetime) -> dict[str, list[float]]:
+def _history(
+    control: Control, queues: Sequence[QueueName], now: datetime
+) -> dict[QueueName, list[float]]:
     """Return the messages per second of each queue with traffic.
 
     Only steps that the scheduler has sampled are included.
     """
     end = int(now.timestamp() / STEP) - 1
     since = now - timedelta(seconds=STEP * (_STEPS + 2))
-    rates: dict[str, list[float]] = {}
+    rates: dict[QueueName, list[float]] = {}
     for sample in control.store.scheduling.samples_of("queue", queues, ["traffic"], since):
         if sample.traffic and sample.traffic.seconds:
-            values = rates.setdefault(sample.object, [0.0] * _STEPS)
+            values = rates.setdefault(QueueName(sample.object), [0.0] * _STEPS)
             last = sample.at.timestamp()
             seconds = sample.traffic.seconds
             for step in range(int((last - seconds) / STEP), int(last / STEP) + 1):
@@ -199,7 +201,7 @@ def _overlay(meter: FlowMeter, reading: Reading, stored: _Stored, canaries: list
             stored,
             socket,
             known.sockets[socket.name],
-            dict[str, PlugLive]({socket.queue: reading.sockets[socket.name]})
+            {socket.queue: reading.sockets[socket.name]}
             | {plug.queue: known.plugs[plug.name] for plug in inbound.get(socket.name, ())},
         )
         for socket in topology.sockets
@@ -249,7 +251,7 @@ def _socket(
     stored: _Stored,
     socket: Socket,
     task: ProcessorLive,
-    queues: Mapping[str, PlugLive],
+    queues: Mapping[QueueName, PlugLive],
 ) -> ProcessorLive:
     """Return the numbers of a socket, which consumes these queues."""
     histories = [stored.history[queue] for queue in queues if queue in stored.history]

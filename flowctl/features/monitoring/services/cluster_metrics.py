@@ -21,7 +21,7 @@ from prometheus_client.registry import Collector
 
 from flowctl.broker.base import Depth
 from flowctl.errors import BrokerUnavailable
-from flowctl.model.addresses import SocketName, processor_of, short_name_of, socket_name
+from flowctl.model.addresses import QueueName, SocketName, processor_of, short_name_of, socket_name
 from flowctl.model.calls.call_totals import MICROSECONDS, OUTCOMES, RANGES, Totals
 from flowctl.model.cluster.fleet import Agent, Worker
 from flowctl.model.networks.flow import Processor, Track
@@ -193,7 +193,7 @@ def _queues(control: Control) -> Iterator[Metric]:
     yield from _task_queues(rows, depths or {})
 
 
-def _task_queues(rows: Iterable[QueueRow], depths: Mapping[str, Depth]) -> Iterator[Metric]:
+def _task_queues(rows: Iterable[QueueRow], depths: Mapping[QueueName, Depth]) -> Iterator[Metric]:
     waiting: Counter[tuple[str, ...]] = Counter()
     dead: Counter[tuple[str, ...]] = Counter()
     for row in rows:

@@ -30,6 +30,7 @@ from flowctl.features.monitoring.rules.folded_graphs import fold_copies, totals
 from flowctl.features.monitoring.rules.live import Overlay, PlugLive, ProcessorLive
 from flowctl.features.monitoring.rules.tasks import as_tasks
 from flowctl.model.addresses import (
+    QueueName,
     SocketName,
     address_prefix,
     processor_of,
@@ -148,7 +149,7 @@ def read_meter(
     control: Control,
     topology: Topology,
     before: Mapping[str, tuple[datetime, float]],
-    queues: Sequence[str] = (),
+    queues: Sequence[QueueName] = (),
 ) -> FlowMeter:
     """Read the data for the current numbers, with the depths of further `queues`."""
     name = topology.network.name
@@ -165,9 +166,9 @@ def read_meter(
 
 
 def _depths(
-    control: Control, topology: Topology, more: Sequence[str]
-) -> Mapping[str, Depth] | None:
-    names: list[str] = [socket.queue for socket in topology.sockets]
+    control: Control, topology: Topology, more: Sequence[QueueName]
+) -> Mapping[QueueName, Depth] | None:
+    names: list[QueueName] = [socket.queue for socket in topology.sockets]
     names += [*(plug.queue for plug in topology.plugs), *more]
     try:
         depths = backlog.due_depths(control, names)
@@ -217,7 +218,7 @@ class FlowMeter:
 
     topology: Topology
     paces: Sequence[InputRate]
-    depths: Mapping[str, Depth] | None
+    depths: Mapping[QueueName, Depth] | None
     """The queues whose depth is known; None if the broker did not respond."""
     before: Mapping[str, tuple[datetime, float]]
     workers: Sequence[Worker]
@@ -256,7 +257,7 @@ class FlowMeter:
         leaving = self._rate(self._direct.get(socket.name, ())) if counted else None
         return self._live(socket.queue, socket.name, leaving, socket.spec.queue.max_length)
 
-    def _live(self, queue: str, socket: str, leaving: float | None, limit: int) -> PlugLive:
+    def _live(self, queue: QueueName, socket: str, leaving: float | None, limit: int) -> PlugLive:
         depth = self.depth(queue)
         change = self._change(queue)
         taken = self.depths[queue].unacked if self.depths and depth else 0
@@ -332,12 +333,12 @@ class FlowMeter:
     def _rate(self, paces: Sequence[InputRate]) -> float:
         return rates.departure_rate(paces, self._span)
 
-    def depth(self, queue: str) -> int | None:
+    def depth(self, queue: QueueName) -> int | None:
         """Return the messages in a queue; None if that is unknown."""
         depth = self.depths.get(queue) if self.depths else None
         return depth.ready + depth.unacked if depth else None
 
-    def _change(self, queue: str) -> float:
+    def _change(self, queue: QueueName) -> float:
         """Return the growth of a queue per second; 0 if unknown."""
         depth = self.depth(queue)
         at, earlier = self.before.get(queue, (self.now, 0.0))

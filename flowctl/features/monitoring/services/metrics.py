@@ -15,9 +15,10 @@ from typing import NamedTuple
 
 from flowctl.errors import NotFound
 from flowctl.model.addresses import (
-    DEAD,
     Address,
+    QueueName,
     address_of,
+    is_dead,
     network_in,
     split_address,
     split_queue,
@@ -271,7 +272,8 @@ def _measure(
     timed: dict[tuple[str, str], list[TimedValue]] = defaultdict(list)
     for sample in samples:
         if not sample.traffic:
-            metric = "dead" if sample.kind == "queue" and sample.object.endswith(DEAD) else ""
+            is_of_letters = sample.kind == "queue" and is_dead(QueueName(sample.object))
+            metric = "dead" if is_of_letters else ""
             # Half an interval earlier, so that it belongs to the step with the nearest end.
             at = sample.at.timestamp() - interval / 2
             timed[metric or sample.metric, sample.object].append(TimedValue(at, sample.value))

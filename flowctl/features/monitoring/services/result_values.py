@@ -10,7 +10,7 @@ from datetime import datetime, timedelta
 from flowctl import decoding
 from flowctl.errors import StateDenied
 from flowctl.features.monitoring.services.metrics import POINTS, RECENT, Steps, TimedValue, resample
-from flowctl.model.addresses import SocketName, short_name_of
+from flowctl.model.addresses import SocketName, short_name_of, socket_prefix
 from flowctl.model.cluster.charts import Chart, Series, Unit
 from flowctl.portable.formats.unset_marks import without_marks
 from flowctl.services.cluster import processors
@@ -48,7 +48,7 @@ def charts(
     for at, verb, called, value in _values(
         control, network, name, end - timedelta(minutes=minutes)
     ):
-        if only in ("", called) and called.startswith(f"{name}."):
+        if only in ("", called) and called.startswith(socket_prefix(name)):
             for key, number in _numbers(value):
                 series = by_key.setdefault(key, {}).setdefault(
                     f"{verb} by {short_name_of(SocketName(called))}", []

@@ -13,6 +13,7 @@ from flowctl.features.monitoring.rules.live import SILENT, STALLED, ProcessorLiv
 from flowctl.features.monitoring.services.card_numbers import CardMeter
 from flowctl.features.monitoring.services.flow_graphs import Reading, group_by
 from flowctl.features.monitoring.services.metrics import SampleCache
+from flowctl.model.addresses import QueueName, has_short_name
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.cluster import queue_ages
 from flowctl.model.cluster.charts import Traffic, percentiles
@@ -64,11 +65,11 @@ class TaskMeter:
         now = control.clock.now()
         network = topology.network.name
         reading = self._cards[network].measure(control, topology)
-        readers: dict[str, str] = {socket.queue: socket.name for socket in topology.sockets}
+        readers: dict[QueueName, str] = {socket.queue: socket.name for socket in topology.sockets}
         readers |= {plug.queue: plug.spec.target for plug in with_queue(topology.plugs)}
         traffic: dict[str, Traffic] = defaultdict(Traffic)
         for sample in self._samples.read(control, "queue", [*readers], ["traffic"], now - RECENT):
-            traffic[readers[sample.object]].add(sample.traffic or Traffic())
+            traffic[readers[QueueName(sample.object)]].add(sample.traffic or Traffic())
         by_queue = _oldest_arrivals(control, _backlogs(topology, reading))
         arrivals = group_by(by_queue, lambda queue: readers[queue])
         concurrency = {
@@ -104,31 +105,33 @@ class TaskMeter:
 def _is_unused_default(task: TaskLoad) -> bool:
     """Return whether a socket is the unused default for an application's undeclared tasks."""
     is_used = task.rate or task.waiting or task.failures or task.dead or task.p50 or task.paused
-    return task.name.endswith(f".{OTHER_TASKS}") and not is_used
+    return has_short_name(task.name, OTHER_TASKS) and not is_used
 
 
 def _age(arrival: Arrival | None, now: datetime) -> float | None:
     return max(0.0, (now - arrival.at).total_seconds()) if arrival else None
 
 
-def _backlogs(topology: Topology, reading: Reading) -> dict[str, int]:
+def _backlogs(topology: Topology, reading: Reading) -> dict[QueueName, int]:
     """Return the depths of the queues in which messages wait."""
     queues = {socket.queue: reading.sockets[socket.name] for socket in topology.sockets}
     queues |= {plug.queue: reading.overlay.plugs[plug.name] for plug in with_queue(topology.plugs)}
     return {name: queue.depth or 0 for name, queue in queues.items() if queue.has_backlog}
 
 
-def _oldest_arrivals(control: Control, depths: Mapping[str, int]) -> dict[str, Arrival]:
+def _oldest_arrivals(control: Control, depths: Mapping[QueueName, int]) -> dict[QueueName, Arrival]:
     arrivals = _read_arrivals(control, [*depths], RECENT)
     older = [queue for queue, arrival in arrivals.items() if arrival.is_earlier]
     deepest = sorted(older, key=lambda queue: -depths[queue])[:_DEEPEST]
     return arrivals | _read_arrivals(control, deepest, _LONG_AGO)
 
 
-def _read_arrivals(control: Control, queues: Sequence[str], span: timedelta) -> dict[str, Arrival]:
+def _read_arrivals(
+    control: Control, queues: Sequence[QueueName], span: timedelta
+) -> dict[QueueName, Arrival]:
     since = control.clock.now() - span
     samples = control.store.scheduling.samples_of("queue", queues, queue_ages.METRICS, since)
-    by_queue = group_by(samples, lambda sample: sample.object)
+    by_queue = group_by(samples, lambda sample: QueueName(sample.object))
     arrivals = {}
     for queue, queue_samples in by_queue.items():
         if arrival := oldest_arrival(queue_samples):

@@ -9,7 +9,7 @@ from functools import cached_property
 from flowctl.errors import InvalidInput, NotFound
 from flowctl.features.monitoring.rules.live import PlugLive
 from flowctl.features.monitoring.services import flow_graphs, queue_rates
-from flowctl.model.addresses import address_of, processor_of
+from flowctl.model.addresses import QueueName, address_of, processor_of
 from flowctl.model.cluster.fleet import Agent, Worker
 from flowctl.model.networks.flow import Plug, PlugKind, Processor, Socket, Topology, schedule_text
 from flowctl.model.networks.naming import target_place
@@ -107,7 +107,7 @@ def _place(control: Control, kind: str, address: str) -> _TreePosition:
     return _TreePosition(socket.network, socket.processor, socket.name)
 
 
-def _owner(control: Control, queue: str) -> str:
+def _owner(control: Control, queue: QueueName) -> str:
     """Return the socket that a queue belongs to."""
     row = next(
         (queue_row for queue_row in queues.rows_of(control) if queue_row.name == queue), None

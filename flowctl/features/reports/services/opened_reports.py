@@ -20,6 +20,7 @@ from flowctl.config.contexts import DEFAULT
 from flowctl.config.settings import Settings
 from flowctl.errors import InvalidInput, Refused
 from flowctl.features.reports.services import report_archive
+from flowctl.model.addresses import QueueName
 from flowctl.model.summaries import QueueRow
 from flowctl.services.control import Control, LazyBroker, open_control
 from flowctl.text import texts
@@ -64,7 +65,7 @@ class RecordedBroker:
             for row in rows
         }
 
-    def depth(self, queues: Sequence[str]) -> dict[str, Depth]:
+    def depth(self, queues: Sequence[QueueName]) -> dict[QueueName, Depth]:
         """Return the recorded depths."""
         return {name: self._depths[name] for name in queues if name in self._depths}
 
