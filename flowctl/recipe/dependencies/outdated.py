@@ -1,7 +1,7 @@
 """Detect an outdated lock file: one that does not meet a requirement of pyproject.toml.
 
 Hosts install a lock file as it is, so only this check keeps tasks from starting without a package
-that they need. It reports the first difference.
+that they need. It reports the first difference. Other edits only cause a warning; see `changes`.
 
 `uv lock --check` and `poetry check --lock` cannot replace it:
 
