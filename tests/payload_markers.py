@@ -11,9 +11,10 @@ import shlex
 from base64 import b64encode
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing, suppress
+from contextlib import ExitStack, closing, contextmanager, suppress
 from functools import partial
 from pathlib import Path
+from queue import SimpleQueue
 from tempfile import TemporaryDirectory
 from typing import Any, NamedTuple
 from urllib.parse import quote
@@ -32,8 +33,8 @@ from flowctl.client.session import ClientSession
 from flowctl.render.basics.kinds import plural_of
 from flowctl.services.calls.known_access import KnownAccess
 from flowctl.state.db.account_payloads import PARTLY_VISIBLE
-from tests import warm_cli
 from tests.api import Api
+from tests.command_loop import CommandLoop, command_loop
 
 MARKS = {
     name: f"{name}-was-planted"
@@ -64,7 +65,6 @@ _NOT_RUN = frozenset(
 """Commands and groups that do not end, or act on machines instead of a cluster."""
 _ENDLESS_FLAGS = frozenset({"--follow", "--watch", "--wait"})
 _READERS = 6
-_COMMAND_TIMEOUT = 120.0
 _STREAM_SILENCE = 0.5
 """Seconds without an event after which a stream counts as read."""
 _QUERIES = ("?rows=1000&limit=10000", f"?tag={MARKS['deleted']}")
@@ -175,16 +175,32 @@ class Output(NamedTuple):
     text: str
 
 
-def run_command(environment: Mapping[str, str], line: str) -> Output:
+RunCommand = Callable[[str], Output]
+
+
+@contextmanager
+def command_line(environment: Mapping[str, str]) -> Iterator[RunCommand]:
+    """Yield a function that runs a user's commands; several threads may call it at once."""
+    idle: SimpleQueue[CommandLoop] = SimpleQueue()
+
+    def run(line: str) -> Output:
+        loop = idle.get()
+        try:
+            return _run_command(loop, line)
+        finally:
+            idle.put(loop)
+
+    with ExitStack() as stack:
+        for _ in range(_READERS):
+            idle.put(stack.enter_context(command_loop(environment)))
+        yield run
+
+
+def _run_command(loop: CommandLoop, line: str) -> Output:
     """Run a command in read-only mode, unless it is `show`, which hides addresses in that mode."""
     readonly = {} if line.startswith("show ") else {"FLOWCTL_READONLY": "1"}
     with TemporaryDirectory() as folder:
-        done = warm_cli.run(
-            shlex.split(line),
-            env={**environment, **readonly},
-            cwd=Path(folder),
-            timeout=_COMMAND_TIMEOUT,
-        )
+        done = loop.run(shlex.split(line), variables=readonly, cwd=Path(folder))
         files = "".join(map(_file_text, Path(folder).iterdir()))
     assert "internal error" not in done.stderr, (line, done.stderr)
     return Output(done.returncode, done.stdout + done.stderr + files)
@@ -199,9 +215,9 @@ def _file_text(file: Path) -> str:
 
 def try_commands(environment: Mapping[str, str], names: Names) -> Places:
     """Return the outputs of all commands, with the objects and flags that each takes."""
-    with ThreadPoolExecutor(_READERS) as pool:
+    with command_line(environment) as run, ThreadPoolExecutor(_READERS) as pool:
         tries = [
-            pool.submit(_try_command, environment, " ".join(words), command, names)
+            pool.submit(_try_command, run, " ".join(words), command, names)
             for words, command in _commands((), typer.main.get_command(app))
         ]
     return {line: text for tried in tries for line, text in tried.result().items()}
@@ -216,11 +232,11 @@ def _commands(words: tuple[str, ...], command: Any) -> Iterator[tuple[tuple[str,
             yield from _commands((*words, name), loaded)
 
 
-def _try_command(environment: Mapping[str, str], name: str, command: Any, names: Names) -> Places:
+def _try_command(run: RunCommand, name: str, command: Any, names: Names) -> Places:
     places = {}
     for arguments in _arguments(command, names):
         line = f"{name} {arguments}".strip()
-        output = run_command(environment, f"{line} -o json")
+        output = run(f"{line} -o json")
         if output.code == exit_codes.DENIED:  # it would change something
             return places
         if output.code != exit_codes.USAGE:
@@ -228,7 +244,7 @@ def _try_command(environment: Mapping[str, str], name: str, command: Any, names:
     longest = max(places, key=lambda line: len(places[line]), default="")
     for flag in ("", *_flags(command)) if longest else ():
         line = f"{longest.removesuffix(' -o json')} {flag}".strip()
-        places[line] = run_command(environment, line).text
+        places[line] = run(line).text
     return places
 
 

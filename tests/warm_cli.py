@@ -14,6 +14,7 @@ import functools
 import gc
 import os
 import pkgutil
+import runpy
 import selectors
 import signal
 import socket
@@ -35,6 +36,8 @@ from flowctl.__main__ import main
 ROOT = Path(__file__).parent.parent
 OWN = ("LANG", "LC_ALL", "LC_CTYPE", "PYTHONIOENCODING", "PYTHONUTF8", "FLOWCTL_FAILPOINT")
 """Variables that are read when Python or flowctl is imported."""
+RUN_MODULE = "--run-module"
+"""As the first word: run the module of the next word in place of the command line."""
 CLIENT = r"""
 import os, signal, sys
 from _socket import AF_UNIX, SCM_RIGHTS, SOCK_SEQPACKET, SOL_SOCKET, socket
@@ -210,7 +213,7 @@ def _become(
     sys.argv = ["flowctl", *map(os.fsdecode, words)]
 
 
-def leave(run: Callable[[], None]) -> NoReturn:
+def leave(run: Callable[[], object]) -> NoReturn:
     """End this process as Python does after `run`, but do not take apart all that was imported."""
     status: object = 0
     try:
@@ -286,4 +289,6 @@ def serve(name: str) -> None:
 
 if __name__ == "__main__":
     serve(sys.argv[1])
+    if sys.argv[1:2] == [RUN_MODULE]:
+        leave(functools.partial(runpy.run_module, sys.argv[2], run_name="__main__"))
     leave(main)

@@ -19,6 +19,7 @@ from tests.network_driver import stage
 from tests.payload_markers import (
     Names,
     Places,
+    command_line,
     leaks,
     log_files,
     read_all,
@@ -26,7 +27,6 @@ from tests.payload_markers import (
     readable_columns,
     revealing,
     route_paths,
-    run_command,
     try_commands,
 )
 from tests.planted_network import Vault, plant
@@ -170,7 +170,8 @@ def test_an_account_finds_only_the_marks_of_its_role(
 ) -> None:
     with account(vault, tmp_path, f"guarded-{role}", ROLES[role][0]) as person:
         columns = readable_columns(load(person.environment).state)
-        outputs = read_all(lambda line: run_command(person.environment, line).text, commands)
+        with command_line(person.environment) as run:
+            outputs = read_all(lambda line: run(line).text, commands)
     assert leaks(columns | outputs, forbidden(vault, role)) == []
     if role in ("viewer", "approver"):
         assert marks_in(vault, outputs) >= OF_READERS - {"key"}
@@ -211,8 +212,9 @@ def test_an_account_with_hidden_payloads_operates(vault: Vault, tmp_path: Path) 
         for command in ("ls calls", "errors ls --full"):
             assert vault.marks["error"] in hidden.ok(*command.split(), "-o", "json").out
         assert "inputs were not compared" in str(hidden("errors", "explain"))
-        for line in ("db json", "db dump", "report --payloads"):
-            assert vault.marks["payload"] not in run_command(hidden.environment, line).text
+        with command_line(hidden.environment) as run:
+            for line in ("db json", "db dump", "report --payloads"):
+                assert vault.marks["payload"] not in run(line).text
         canvas = "tasks.store | [tasks.store, tasks.store]"
         vault.stage.wait_for_end(hidden.ok("send", canvas, "{}").out.split())
         hidden.ok("queue", "purge", "idle.echo", "-y")
