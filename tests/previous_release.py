@@ -2,15 +2,19 @@
 
 from __future__ import annotations
 
+import atexit
 import json
 import os
+import shutil
 import subprocess
 import sys
 import sysconfig
+import tempfile
 import tomllib
 import venv
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
+from functools import cache
 from pathlib import Path
 from typing import Any
 
@@ -128,3 +132,11 @@ class PreviousRelease:
             env=self.env(os.environ), stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True,
         ) as process:  # fmt: skip
             yield process
+
+
+@cache
+def shared_release(release: Release) -> PreviousRelease:
+    """Return the environment that the tests of this process share, so that it is compiled once."""
+    folder = Path(tempfile.mkdtemp(prefix="flowctl-release-"))
+    atexit.register(shutil.rmtree, folder)
+    return PreviousRelease(folder, release)

@@ -18,7 +18,7 @@ from flowctl.model.ids import CallId
 from tests.cluster import Cluster, Daemon, until
 from tests.cluster_fixtures import prepare_cluster
 from tests.network_driver import STEPS, Stage, stage
-from tests.previous_release import PREVIOUS, PreviousRelease
+from tests.previous_release import PREVIOUS, PreviousRelease, shared_release
 from tests.stores import NOON
 
 pytestmark = pytest.mark.slow("releases")
@@ -37,8 +37,8 @@ def held(n):
 
 
 @pytest.fixture
-def previous(tmp_path: Path) -> PreviousRelease:
-    return PreviousRelease(tmp_path / "previous")
+def previous() -> PreviousRelease:
+    return shared_release(PREVIOUS)
 
 
 @pytest.fixture

@@ -12,7 +12,7 @@ import pytest
 
 from tests.cluster import Cluster, Daemon, until
 from tests.cluster_fixtures import prepare_cluster
-from tests.previous_release import PreviousRelease
+from tests.previous_release import PreviousRelease, shared_release
 from tests.released.table import RELEASES
 
 pytestmark = pytest.mark.slow("releases")
@@ -29,8 +29,8 @@ processors:
 
 
 @pytest.fixture
-def old(tmp_path: Path) -> PreviousRelease:
-    return PreviousRelease(tmp_path / "old", RELEASE["0.5.0"])
+def old() -> PreviousRelease:
+    return shared_release(RELEASE["0.5.0"])
 
 
 @pytest.fixture
@@ -73,9 +73,9 @@ def test_daemons_are_refused_until_they_have_stopped(
 
 
 def test_a_worker_that_outlived_the_upgrade_to_the_next_release_is_refused(
-    old: PreviousRelease, cluster: Cluster, tmp_path: Path
+    old: PreviousRelease, cluster: Cluster
 ) -> None:
-    following = PreviousRelease(tmp_path / "following", RELEASE["0.6.0"])
+    following = shared_release(RELEASE["0.6.0"])
     old.flowctl(cluster.env, "db", "migrate")
     start(old, cluster, "s1", "schedulerd")
     start(old, cluster, "a1", "agentd")

@@ -9,7 +9,7 @@ from flowctl.model.states import CallStatus
 from tests.cluster import Daemon, until
 from tests.cluster_fixtures import prepare_cluster
 from tests.network_driver import STEPS, stage
-from tests.previous_release import PREVIOUS, PreviousRelease
+from tests.previous_release import PREVIOUS, shared_release
 from tests.released.table import RELEASES
 
 pytestmark = pytest.mark.slow("releases")
@@ -52,7 +52,7 @@ PLUGS = [
 )
 def test_gathers_joins_and_streams_complete(request, tmp_path, version, restarted):
     (release,) = (release for release in RELEASES if release.version == version)
-    previous = PreviousRelease(tmp_path / "previous", release)
+    previous = shared_release(release)
     agent = ["agentd", "--cpus", "4"]
     if release != PREVIOUS:
         agent.append("--stop-workers")

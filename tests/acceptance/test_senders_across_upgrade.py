@@ -16,7 +16,7 @@ from flowctl.features.hosts.services.worker_replacement import replace_workers
 from tests.cluster import Daemon, until
 from tests.cluster_fixtures import BACKENDS, prepare_cluster
 from tests.network_driver import STEPS, Stage, stage
-from tests.previous_release import PREVIOUS, PreviousRelease
+from tests.previous_release import PREVIOUS, PreviousRelease, shared_release
 
 pytestmark = pytest.mark.slow("releases")
 
@@ -31,8 +31,8 @@ def cells(frame): return [repr(cell) for cell in frame["a"]]
 
 
 @pytest.fixture
-def previous(tmp_path: Path) -> PreviousRelease:
-    return PreviousRelease(tmp_path / "previous")
+def previous() -> PreviousRelease:
+    return shared_release(PREVIOUS)
 
 
 @pytest.fixture(params=BACKENDS)

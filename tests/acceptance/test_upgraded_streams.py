@@ -10,7 +10,7 @@ from flowctl.model.ids import CallId
 from tests.cluster import Daemon, until
 from tests.cluster_fixtures import prepare_cluster
 from tests.network_driver import STEPS, Stage
-from tests.previous_release import PreviousRelease
+from tests.previous_release import shared_release
 from tests.released.table import RELEASES
 
 pytestmark = pytest.mark.slow("releases")
@@ -28,7 +28,7 @@ def test_its_stream_continues_and_its_canvas_runs(
     request: pytest.FixtureRequest, tmp_path: Path
 ) -> None:
     (release,) = (release for release in RELEASES if release.version == "0.5.0")
-    old = PreviousRelease(tmp_path / "old", release)
+    old = shared_release(release)
     cluster = prepare_cluster(request, home=tmp_path / "home")
     old.flowctl(cluster.env, "db", "migrate")
     daemons = {"s": ["schedulerd"], "a": ["agentd", "--name", "old", "--stop-workers"]}

@@ -25,7 +25,7 @@ from flowctl.state.schema import Schema
 from flowctl.state.store import Store, open_store
 from tests import stores
 from tests.accounts import Team
-from tests.previous_release import PREVIOUS, PreviousRelease, PreviousStore
+from tests.previous_release import PREVIOUS, PreviousStore, shared_release
 from tests.servers.postgres import PostgresServer
 
 A, B, C = CallId("a"), CallId("b"), CallId("c")
@@ -36,8 +36,8 @@ PEEK = '{"act": "peek", "network": "shop", "queues": ["shop.parse.rows"]}'
 
 
 @pytest.fixture(scope="module")
-def interpreter(tmp_path_factory: pytest.TempPathFactory) -> Iterator[subprocess.Popen[str]]:
-    with PreviousRelease(tmp_path_factory.mktemp("previous")).interpreter() as process:
+def interpreter() -> Iterator[subprocess.Popen[str]]:
+    with shared_release(PREVIOUS).interpreter() as process:
         yield process
 
 
