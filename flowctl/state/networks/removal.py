@@ -59,6 +59,12 @@ def reopen_waits(database: Database, socket: QueueName) -> None:
 
     The values of a gather wait again only when its plug returns.
     """
+    # Most new sockets have no such rows, and the SQL below takes long to generate.
+    if not any(
+        select(database, [row.socket], row.socket == socket, limit=1)
+        for row in (SlotRow, HeldCallRow)
+    ):
+        return
     is_counted = (GatheringRow.socket == SlotRow.socket) & (GatheringRow.key == SlotRow.key)
     is_gathered = fn.EXISTS(GatheringRow.select(SQL("1")).where(is_counted))
     left = _value_ids(socket).where(SQL(IS_LEFT), ~is_gathered)
