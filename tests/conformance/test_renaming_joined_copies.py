@@ -78,6 +78,7 @@ def arguments(control: Control, socket: str) -> list[str]:
     return [plug.spec.source for plug in plugs if plug.spec.target == socket]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("address", ["lists/do", "lists/pair", "shop/stats", "mall/one"])
 def test_the_plugs_keep_their_queues(control: Control, address: str) -> None:
     flows, names = control.store.flows, ("lists", "shop", "mall")
@@ -162,6 +163,7 @@ def test_a_plug_that_gathers_the_values_of_a_copy_stays_as_declared(control: Con
     assert control.store.revision() == revision
 
 
+@pytest.mark.slow
 def test_draft_renames_an_embedded_network_processor(control: Control) -> None:
     """It also renames a processor that sends to it; a message waits in every queue."""
     plug = PlugSpec(source="ask.size", target="stats.many")

@@ -234,6 +234,7 @@ def test_secrets_stay_in_private_files_and_environments(
     assert worker_processes.folder.stat().st_mode & 0o077 == 0
 
 
+@pytest.mark.slow
 def test_thirty_workers_leave_no_descriptor_and_no_zombie(
     new: Callable[..., WorkerProcesses],
 ) -> None:

@@ -158,6 +158,7 @@ def trip(value: object) -> Any:
     return ValueReader(str).load(ValueWriter().dump(value))
 
 
+@pytest.mark.slow
 @settings(max_examples=60)
 @given(frames())
 def test_a_frame_arrives_as_it_was(frame: pd.DataFrame) -> None:

@@ -145,6 +145,7 @@ def test_no_memory_and_no_gpu_is_reserved_twice(snapshot):
             assert grown < 0 or not reservation.gpu or gpus[step.agent] <= offers[step.agent].gpus
 
 
+@pytest.mark.slow
 @given(fleets())
 def test_only_pinned_deployments_stay_where_they_do_not_fit(snapshot):
     after = apply_steps(snapshot, plan(snapshot).steps)
@@ -188,6 +189,7 @@ def test_all_demand_is_met_or_reported(snapshot):
         assert total + lack == max(target_concurrency(owner), pinned)
 
 
+@pytest.mark.slow
 @given(fleets())
 def test_concurrency_is_unmet_only_when_no_slots_are_free(snapshot):
     result = plan(snapshot)
@@ -226,6 +228,7 @@ def test_the_order_of_the_rows_does_not_matter(snapshot, luck: random.Random):
     assert first.unplaced == second.unplaced
 
 
+@pytest.mark.slow
 @given(fleets())
 def test_each_deployment_is_touched_once_and_pinned_ones_never(snapshot):
     steps = plan(snapshot).steps
@@ -238,6 +241,7 @@ def test_each_deployment_is_touched_once_and_pinned_ones_never(snapshot):
         assert claim is None or not claim.pinned
 
 
+@pytest.mark.slow
 @given(fleets())
 def test_no_more_workers_stop_than_necessary(snapshot):
     """On healthy agents a scale-in of n cpus ends at most as many workers as fit into n cpus."""

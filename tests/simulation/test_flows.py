@@ -1,4 +1,4 @@
-"""The first seeds of `make simulate`: about a minute."""
+"""The first seeds of `make simulate`."""
 
 import pytest
 
@@ -8,7 +8,13 @@ from tests.simulation.grammar import draw
 SEEDS_PER_TEST = 25
 
 
-@pytest.mark.parametrize("first", range(0, 250, SEEDS_PER_TEST))
+def first_seeds(count):
+    """Return the first seed of each test; only the first test is quick."""
+    later = range(SEEDS_PER_TEST, count, SEEDS_PER_TEST)
+    return [0, *(pytest.param(seed, marks=pytest.mark.slow) for seed in later)]
+
+
+@pytest.mark.parametrize("first", first_seeds(250))
 def test_generated_flows_keep_the_laws(first):
     outcomes = [local.simulate(draw(seed)) for seed in range(first, first + SEEDS_PER_TEST)]
     failed = [report.failure_text(outcome) for outcome in outcomes if outcome.violations]
@@ -16,7 +22,7 @@ def test_generated_flows_keep_the_laws(first):
     assert sum(bool(outcome.refusal) for outcome in outcomes) < SEEDS_PER_TEST / 3
 
 
-@pytest.mark.parametrize("first", range(0, 50, SEEDS_PER_TEST))
+@pytest.mark.parametrize("first", first_seeds(50))
 def test_operations_leave_the_results_unchanged(first):
     flows = [histories.with_operations(draw(seed)) for seed in range(first, first + SEEDS_PER_TEST)]
     outcomes = list(map(histories.simulate, flows))

@@ -61,6 +61,7 @@ def test_order_flow_fits_with_rates_and_triggers(home: Home, size: tuple[int, in
     home.play(play, size=size)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("size", [(80, 24), (120, 40)])
 def test_only_the_task_that_takes_the_time_is_marked(home: Home, size: tuple[int, int]) -> None:
     sample_applications.saas(home.control)
@@ -80,6 +81,7 @@ def test_only_the_task_that_takes_the_time_is_marked(home: Home, size: tuple[int
     home.play(play, size=size)
 
 
+@pytest.mark.slow
 def test_keys_on_a_task_show_its_failure_and_scale_its_processor(home: Home) -> None:
     sample_applications.saas(home.control)
 
@@ -118,6 +120,7 @@ def test_table_of_tasks_shows_all_figures_and_leads_to_the_failure(home: Home) -
     home.play(play, size=(80, 24))
 
 
+@pytest.mark.slow
 def test_panels_state_no_other_count_than_the_card(home: Home) -> None:
     sample_applications.saas(home.control)
     letters = f"saas.{FAILING}.dead"
