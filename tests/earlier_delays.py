@@ -9,7 +9,7 @@ from contextlib import closing
 
 import pika
 
-from flowctl.broker.embedded.wire import pack
+from flowctl.broker.embedded.file import pack
 from flowctl.broker.properties import to_properties
 from flowctl.broker.rabbit.arguments import delay_level
 from flowctl.model.calls.messages import Outgoing

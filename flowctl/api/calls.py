@@ -36,7 +36,7 @@ from flowctl.portable.formats.references import MARK
 from flowctl.render.basics.table import VERSION, builtin
 from flowctl.services.calls import calls, cancellations, http_bodies, queued
 from flowctl.services.calls.known_access import KnownAccess
-from flowctl.services.calls.missing_calls import MissingCall
+from flowctl.services.calls.outcomes import MissingCall
 from flowctl.services.calls.replies import PendingCall
 from flowctl.services.calls.results import RecordedCall
 from flowctl.services.calls.streams import StreamReader, is_stream

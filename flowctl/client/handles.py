@@ -35,7 +35,7 @@ from flowctl.services.calls import (
     approvals,
     calls,
     cancellations,
-    missing_calls,
+    outcomes,
     queued,
     results,
     streams,
@@ -297,7 +297,7 @@ class Handle(handles.Handle[T_co]):
             if calls.is_dropped(control, ids):
                 return CallStatus.CANCELLED.value
             is_foreign = isinstance(self._pending, results.RecordedCall)
-            if is_foreign and missing_calls.MissingCall(ids).is_unknown(control):
+            if is_foreign and outcomes.MissingCall(ids).is_unknown(control):
                 return UNKNOWN
             return QUEUED
 

@@ -16,7 +16,7 @@ from math import inf
 from msgspec.structs import replace
 
 from flowctl import failpoints
-from flowctl.errors import InvalidInput
+from flowctl.errors import BrokerUnavailable, InvalidInput, NotFound
 from flowctl.model.addresses import QueueName, socket_queue
 from flowctl.model.calls.messages import Message, Outgoing, SendOptions
 from flowctl.model.calls.values import Value
@@ -35,10 +35,12 @@ from flowctl.planning.schedule import (
     times_to_fire,
     zone_of,
 )
+from flowctl.services.calls import queued
+from flowctl.services.calls.run_progress import RunProgress
 from flowctl.services.control import Control
 from flowctl.services.leader.flow_cache import CachedFlows, FlowCache
+from flowctl.services.queues import queues, stored_calls
 from schedulerd.queues.outbox import publish
-from schedulerd.schedules.scheduled_runs import ScheduledRun
 
 log = logging.getLogger(__name__)
 
@@ -53,6 +55,9 @@ SET_BACK = timedelta(hours=3)
 
 Schedules continue from the new time.
 """
+_SHORTEST_PAUSE = 0.2
+_PAUSE_FACTOR = 20
+"""The pause after a check of a run, as a multiple of its duration: it reads all calls."""
 
 
 @dataclass(slots=True)
@@ -332,3 +337,40 @@ def _advance(watched: _ScheduleState, moments: Sequence[datetime], now: datetime
     # A long list of missed times is fired in parts.
     since = watched.after if len(moments) >= AT_ONCE else now
     watched.next_at = next_due(watched.schedule, watched.after, since=since)
+
+
+class ScheduledRun:
+    """A run that a schedule started, followed until it has ended."""
+
+    def __init__(self, control: Control, fire: Fire) -> None:
+        self._control = control
+        self.fire = fire
+        self._progress = RunProgress(control, fire.call_id, is_awaited=False)
+        self._queued_at = fire.sent_at or fire.due_at
+        """When the first call was last known to be queued."""
+        self.has_ended = False
+        self.check_at = 0.0
+        """The monotonic time of the next regular check."""
+
+    def check(self, now: datetime) -> None:
+        """Update `has_ended`."""
+        clock = self._control.clock
+        began = clock.monotonic()
+        try:
+            self.has_ended = self.has_ended or self._is_over(now)
+        except BrokerUnavailable:
+            self._queued_at = now  # other schedules must still be recorded
+        ended = clock.monotonic()
+        self.check_at = ended + min(max(_SHORTEST_PAUSE, (ended - began) * _PAUSE_FACTOR), 5.0)
+
+    def _is_over(self, now: datetime) -> bool:
+        try:
+            return self._progress.check().done
+        except NotFound:
+            pass
+        # No record: the call is queued or about to start, or it was purged or is not tracked.
+        unsent = stored_calls.unsent_owners(self._control, [self.fire.socket])
+        waiting = queues.count_waiting(self._control, [self.fire.socket], with_delayed=False)
+        if self.fire.call_id in unsent or waiting:
+            self._queued_at = now
+        return (now - self._queued_at).total_seconds() > queued.RECORDED_WITHIN

@@ -23,7 +23,7 @@ from flowctl.model.ids import CallId
 from flowctl.model.networks.flow import NetworkSpec, Socket
 from flowctl.model.states import CallStatus
 from flowctl.services.access import tokens
-from flowctl.services.calls import calls, missing_calls, queued
+from flowctl.services.calls import calls, outcomes, queued
 from flowctl.services.calls.replies import Requester
 from flowctl.services.calls.results import RecordedCall
 from flowctl.services.control import Control, open_control
@@ -137,12 +137,12 @@ def test_polling_over_http_ends_when_no_result_can_come(
     get_result: Callable[[str], int],
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(missing_calls, "SEARCH_INTERVAL", 0.0)
+    monkeypatch.setattr(outcomes, "SEARCH_INTERVAL", 0.0)
     (call_id,) = calls.send(control, socket, ONE)
     assert [get_result(call_id) for _ in range(3)] == [202] * 3
     control.broker.purge(socket.queue)
     assert get_result(call_id) == 202
-    monkeypatch.setattr(missing_calls, "SEARCH_INTERVAL", HOUR)
+    monkeypatch.setattr(outcomes, "SEARCH_INTERVAL", HOUR)
     for _ in range(2):
         with pytest.raises(NotFound, match="no result will come"):
             get_result(call_id)

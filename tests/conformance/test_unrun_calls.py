@@ -32,7 +32,7 @@ from flowctl.services.calls import (
     cancellations,
     canvases,
     celery_control,
-    missing_calls,
+    outcomes,
     run_progress,
 )
 from flowctl.services.calls.outcomes import on_record
@@ -74,7 +74,7 @@ def control(store: Store, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> It
     monkeypatch.setattr(unrun_calls, "COMMAND_PAUSE", 0.0)
     monkeypatch.setattr(unrun_calls, "CANCELLED_AFTER", 0.0)
     monkeypatch.setattr(unrun_calls, "_REST_FACTOR", 0)
-    monkeypatch.setattr(missing_calls, "SEARCH_INTERVAL", 0.0)
+    monkeypatch.setattr(outcomes, "SEARCH_INTERVAL", 0.0)
     settings = load({"FLOWCTL_HOME": str(tmp_path)})
     settings.paths.make()
     with open_control(settings, name="test") as opened:
@@ -339,7 +339,7 @@ def test_a_queue_is_read_again_if_another_reader_had_its_messages(
 def test_a_lost_call_is_noticed_while_a_message_waits_for_a_stopped_processor(
     shared_rabbit: RabbitServer, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(missing_calls, "SEARCH_INTERVAL", 0.0)
+    monkeypatch.setattr(outcomes, "SEARCH_INTERVAL", 0.0)
     with shared_rabbit.virtual_host():
         settings = load({"FLOWCTL_HOME": str(tmp_path), "FLOWCTL_BROKER": shared_rabbit.url})
         settings.paths.make()

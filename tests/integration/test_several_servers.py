@@ -75,7 +75,7 @@ def test_a_refusal_after_a_lost_connection_is_repeated_on_a_new_channel(
     rabbit_url: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A queue without a leader refuses as a full one does; only the latter needs no cluster."""
-    monkeypatch.setattr("flowctl.broker.rabbit.renewal.ELECTION", 600.0)
+    monkeypatch.setattr("flowctl.broker.rabbit.publish.ELECTION", 600.0)
     queue = f"test.{new_id()[:10]}"
     with (
         closing(Proxy(urlsplit(rabbit_url).port or 0)) as proxy,

@@ -18,9 +18,8 @@ from flowctl.broker.base import QueueSpec
 from flowctl.broker.embedded import queues as acts
 from flowctl.broker.embedded import rows as rows
 from flowctl.broker.embedded import sessions
-from flowctl.broker.embedded.file import open_file
+from flowctl.broker.embedded.file import open_file, pack, unpack
 from flowctl.broker.embedded.rows import NewMessage, Transaction
-from flowctl.broker.embedded.wire import pack, unpack
 from flowctl.errors import NotFound, PublishFailed
 from flowctl.model.calls.messages import Message, Outgoing
 from flowctl.model.ids import CallId, RunId

@@ -13,8 +13,7 @@ from msgspec import structs
 
 from agentd.worker.call.active_call import ActiveCall
 from agentd.worker.call.routing import CallOutput, call_event
-from agentd.worker.call.stream_plugs import StreamPlugs
-from agentd.worker.call.streams import Progress, Stream, StreamValue
+from agentd.worker.call.streams import Progress, Stream, StreamPlugs, StreamValue
 from agentd.worker.commit.batches import Commit, commit_of
 from agentd.worker.commit.value_checksums import stored_checksum
 from flowctl.errors import FlowError

@@ -29,6 +29,7 @@ from flowctl.broker.embedded import queues as acts
 from flowctl.broker.embedded import rows as rows
 from flowctl.broker.embedded import sessions
 from flowctl.broker.embedded.delivery_thread import DeliveryThread
+from flowctl.broker.embedded.file import pack
 from flowctl.broker.embedded.offer_sender import OfferSender
 from flowctl.broker.embedded.reader import (
     Reader,
@@ -41,7 +42,6 @@ from flowctl.broker.embedded.reader import (
 )
 from flowctl.broker.embedded.replies import ReplyListener, ReplySender
 from flowctl.broker.embedded.rows import NewMessage, Transaction
-from flowctl.broker.embedded.wire import pack
 from flowctl.broker.embedded.writer import TIMEOUT, Writer
 from flowctl.broker.properties import encode_all
 from flowctl.clock import Clock, SystemClock, is_patient, time_left

@@ -22,11 +22,10 @@ from msgspec import Struct
 from flowctl.broker.base import Broken, Delivery
 from flowctl.broker.embedded import queues, rows, sessions
 from flowctl.broker.embedded.consumers import Consumers, EmbeddedSubscription
-from flowctl.broker.embedded.file import translate_errors
+from flowctl.broker.embedded.file import translate_errors, unpack
 from flowctl.broker.embedded.offer_receiver import Offer, OfferReceiver
 from flowctl.broker.embedded.reader import Reader, read_queues
 from flowctl.broker.embedded.rows import Claimed
-from flowctl.broker.embedded.wire import unpack
 from flowctl.broker.embedded.writer import Writer
 from flowctl.clock import Clock
 from flowctl.errors import BrokerUnavailable, Malformed

@@ -1,6 +1,7 @@
-"""The file of the embedded broker: its tables, how it is opened, and its errors.
+"""The file of the embedded broker: its tables, how it is opened, its errors, and its messages.
 
-One SQLite file in WAL mode, used by any number of processes of one machine.
+One SQLite file in WAL mode, used by any number of processes of one machine. The properties of a
+message are stored as JSON beside its body.
 """
 
 from __future__ import annotations
@@ -11,9 +12,16 @@ import threading
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
+from typing import Any
 
-from flowctl.errors import BrokerUnavailable
+import msgspec
+from msgspec.structs import replace
+
+from flowctl import decoding
+from flowctl.broker.properties import from_properties, salvage, to_properties
+from flowctl.errors import BrokerUnavailable, FlowError, Malformed
 from flowctl.forking import FORK_TIMEOUT, Lock, ProcessBound
+from flowctl.model.calls.messages import Message
 
 VERSION = 1
 BUSY = 1.0
@@ -235,3 +243,45 @@ def _create(connection: sqlite3.Connection) -> None:
 
 def _version(connection: sqlite3.Connection) -> int:
     return int(connection.execute("PRAGMA user_version").fetchone()[0])
+
+
+def pack(message: Message) -> bytes:
+    """Encode the properties of a message.
+
+    Raises:
+        Malformed: an id or a header cannot be written.
+        TooLarge: the body or the headers are over their limit.
+    """
+    return msgspec.json.encode(to_properties(message))
+
+
+def unpack(kept: bytes, body: bytes) -> Message:
+    """Decode a stored message.
+
+    Raises:
+        Malformed: it was written by another program.
+    """
+    return from_properties(_decode_properties(kept), body)
+
+
+def show(kept: bytes, body: bytes) -> Message:
+    """Decode a stored message for display, even if it is malformed."""
+    try:
+        return salvage(_decode_properties(kept), body)
+    except Malformed as error:
+        return replace(salvage({}, body), reason=error.message)
+
+
+def mark(kept: bytes, body: bytes, *, reason: str, origin: str) -> bytes:
+    """Add a reason and an origin to stored properties; unreadable ones are left unchanged."""
+    try:
+        return pack(replace(unpack(kept, body), reason=reason, origin=origin))
+    except FlowError:
+        return kept
+
+
+def _decode_properties(kept: bytes) -> dict[str, Any]:
+    try:
+        return decoding.decode(kept, dict[str, Any])
+    except (msgspec.DecodeError, UnicodeDecodeError, RecursionError, TypeError) as error:
+        raise Malformed(f"unreadable properties: {error}") from error

@@ -26,8 +26,8 @@ from msgspec import Struct
 
 from flowctl import decoding
 from flowctl.broker.embedded import rows, sessions
+from flowctl.broker.embedded.file import pack, unpack
 from flowctl.broker.embedded.offer_sender import CONFIRMED, DECLINED, MAX_OFFERED, WRITING
-from flowctl.broker.embedded.wire import pack, unpack
 from flowctl.broker.embedded.writer import Writer
 from flowctl.clock import Clock
 from flowctl.errors import BrokerUnavailable, FlowError, Malformed

@@ -18,8 +18,8 @@ import msgspec
 
 from flowctl import decoding
 from flowctl.broker.embedded import sessions
+from flowctl.broker.embedded.file import pack, unpack
 from flowctl.broker.embedded.reader import Reader
-from flowctl.broker.embedded.wire import pack, unpack
 from flowctl.clock import Clock, until_deadline
 from flowctl.errors import FlowError
 from flowctl.model.addresses import QueueName

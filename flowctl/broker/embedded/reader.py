@@ -9,8 +9,7 @@ from typing import TypeVar
 import msgspec
 
 from flowctl.broker.base import Depth, QueuePosition
-from flowctl.broker.embedded.file import DELAYED, READY, FileUser, inode, translate_errors
-from flowctl.broker.embedded.wire import show
+from flowctl.broker.embedded.file import DELAYED, READY, FileUser, inode, show, translate_errors
 from flowctl.errors import NotFound
 from flowctl.model.addresses import QueueName
 from flowctl.model.calls.messages import Message, Outgoing

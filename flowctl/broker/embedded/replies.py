@@ -20,7 +20,7 @@ from pathlib import Path
 import msgspec
 
 from flowctl import decoding
-from flowctl.broker.embedded.wire import pack, unpack
+from flowctl.broker.embedded.file import pack, unpack
 from flowctl.errors import FlowError, Malformed
 from flowctl.model.calls.messages import Message, Outgoing
 from flowctl.model.ids import new_id

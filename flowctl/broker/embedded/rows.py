@@ -14,8 +14,7 @@ import msgspec
 from msgspec import Struct
 
 from flowctl.broker.base import QueueSpec
-from flowctl.broker.embedded.file import DELAYED, READY
-from flowctl.broker.embedded.wire import mark
+from flowctl.broker.embedded.file import DELAYED, READY, mark
 from flowctl.errors import NotFound
 from flowctl.model.addresses import QueueName
 

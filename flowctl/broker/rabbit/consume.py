@@ -21,13 +21,12 @@ from pika.exceptions import AMQPError
 from flowctl.broker.base import Broken, Delivery
 from flowctl.broker.rabbit.amqp.codec import Delivered, encode_acks
 from flowctl.broker.rabbit.arguments import refused_name
-from flowctl.broker.rabbit.channel_script import ScriptRunner
+from flowctl.broker.rabbit.channel_script import ScriptRunner, try_consuming
 from flowctl.broker.rabbit.connection import RabbitConnection, channel_loss, refusal_of
 from flowctl.broker.rabbit.loop import Loop
 from flowctl.broker.rabbit.prefetch import QueueConsumers, SubscriptionConsumers, cancel, shares
 from flowctl.broker.rabbit.read import parse_delivery
 from flowctl.broker.rabbit.received import TrackedDeliveries
-from flowctl.broker.rabbit.refused import RefusedQueues
 from flowctl.broker.rabbit.topology import Topology, ensure
 from flowctl.broker.rabbit.window import UnackedDeliveries
 from flowctl.errors import FlowError, NotFound
@@ -47,6 +46,8 @@ _Tags = Sequence[tuple[int, int]]
 _log = logging.getLogger(__name__)
 CLOSE_WITHIN = 3.0
 """Seconds after which the channel is closed although cancels were not confirmed."""
+REFUSED_PAUSE = 15.0
+"""Seconds between attempts to consume a queue that this user may not read."""
 
 
 class RabbitSubscription:
@@ -453,3 +454,52 @@ def close_channel(
     for tag in consumers.tags():
         cancel(channel, tag)
     loop.later(CLOSE_WITHIN if left else 0.0, close)
+
+
+class RefusedQueues:
+    """Retries the queues that this user may not read; used only in the loop's thread.
+
+    They are tried on a separate channel: a refusal closes the channel with all its deliveries.
+    """
+
+    def __init__(
+        self, loop: Loop, link: RabbitConnection, permitted: Callable[[QueueName], None]
+    ) -> None:
+        self._loop = loop
+        self._link = link
+        self._permitted = permitted
+        self._names: set[QueueName] = set()
+
+    def __contains__(self, queue: QueueName) -> bool:
+        return queue in self._names
+
+    def __bool__(self) -> bool:
+        return bool(self._names)
+
+    def add(self, queue: QueueName) -> None:
+        """Add a refused queue."""
+        if queue not in self._names:
+            self._names.add(queue)
+            self._loop.later(REFUSED_PAUSE, lambda: self._try(queue))
+
+    def close(self) -> None:
+        """Stop retrying."""
+        self._names.clear()
+
+    def _try(self, queue: QueueName) -> None:
+        if queue not in self._names:
+            return
+        connection = self._link.connection
+        if connection is None or not connection.is_open:
+            self._loop.later(REFUSED_PAUSE, lambda: self._try(queue))
+        else:
+            ScriptRunner(
+                connection, try_consuming(queue), lambda _, error: self._on_tried(queue, error)
+            )
+
+    def _on_tried(self, queue: QueueName, error: Exception | None) -> None:
+        if error is not None:
+            self._loop.later(REFUSED_PAUSE, lambda: self._try(queue))
+        elif queue in self._names:
+            self._names.remove(queue)
+            self._permitted(queue)

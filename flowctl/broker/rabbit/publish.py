@@ -14,7 +14,8 @@ import copy
 from collections import deque
 from collections.abc import Callable, Sequence
 from concurrent.futures import Future
-from typing import Any, NamedTuple
+from math import inf
+from typing import Any, Generic, NamedTuple, TypeVar
 
 from pika import BasicProperties
 
@@ -37,11 +38,10 @@ from flowctl.broker.rabbit.channel_script import ScriptRunner, ignore_delivery
 from flowctl.broker.rabbit.connection import RabbitConnection, is_missing, refusal_of
 from flowctl.broker.rabbit.loop import Loop
 from flowctl.broker.rabbit.probe import publish_probe
-from flowctl.broker.rabbit.renewal import ChannelRenewal
 from flowctl.broker.rabbit.replies import ADDRESS, NOWHERE, OnAnswers
 from flowctl.broker.rabbit.topology import Topology
 from flowctl.broker.rabbit.window import UnconfirmedPublishes
-from flowctl.clock import SystemClock, is_patient
+from flowctl.clock import Clock, SystemClock, is_patient
 from flowctl.errors import BrokerUnavailable, FlowError, PublishFailed
 from flowctl.model.addresses import QueueName
 from flowctl.model.calls.messages import Outgoing
@@ -60,6 +60,12 @@ _LAST_ATTEMPT = 0.5
 """Seconds for which an impatient batch waits for its attempt to connect."""
 _SLOWEST = 200_000
 """Bytes per second for which the time of an impatient batch is extended."""
+ELECTION = 15.0
+"""Seconds after a lost connection in which refused messages are repeated instead of reported."""
+RENEWAL_INTERVAL = 5.0
+"""Seconds between replacements of the channel at other times: the queue is probably just full."""
+
+T = TypeVar("T")
 
 
 class PublishBatch:
@@ -519,3 +525,47 @@ def _pending_message(outgoing: Outgoing) -> PendingMessage:
     message = outgoing.message
     check_short("queue", outgoing.queue)
     return PendingMessage(outgoing.queue, message.id, to_properties(message), message.body)
+
+
+class ChannelRenewal(Generic[T]):
+    """Decides when the channel is replaced because a node has died; for the loop's thread only.
+
+    A channel looks up the leader of a queue at its first message. If that node is dead and no other
+    is elected yet, RabbitMQ 3.10 refuses this message and all later ones of the channel, exactly as
+    for a full queue.
+    """
+
+    def __init__(self, clock: Clock) -> None:
+        self.working: set[QueueName] = set()
+        """Queues that have accepted a message of this channel."""
+        self.is_requested = False
+        self._clock = clock
+        self._held: list[T] = []
+        self._lost_at = -inf
+        self._refusing: dict[QueueName, float] = {}
+        """When each of the other queues first refused a message of this channel."""
+
+    def connection_lost(self) -> None:
+        """Record that a node may have died."""
+        self._lost_at = self._clock.monotonic()
+
+    def holds(self, queue: QueueName, message: T) -> bool:
+        """Record a refusal; return whether the message is kept for the next channel."""
+        if queue in self.working:
+            return False
+        now = self._clock.monotonic()
+        if now - self._lost_at < ELECTION:
+            self._held.append(message)
+            self.is_requested = True
+            return True
+        self.is_requested |= now - self._refusing.setdefault(queue, now) >= RENEWAL_INTERVAL
+        return False
+
+    def reset(self) -> list[T]:
+        """Forget the channel, and return the messages that were kept."""
+        held = self._held
+        self._held = []
+        self.working = set()
+        self._refusing = {}
+        self.is_requested = False
+        return held

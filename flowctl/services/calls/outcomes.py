@@ -1,18 +1,30 @@
-"""Reads the outcomes of calls from their records."""
+"""Reads the outcomes of calls from their records, or finds out that a call will never get one."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
+from contextlib import suppress
+from math import inf
 
 from msgspec.structs import replace
 
-from flowctl.errors import NotFound
+from flowctl.errors import NotFound, Unavailable
+from flowctl.model.addresses import NO_QUEUE, QueueName, SocketName
 from flowctl.model.calls.calls import Answer, Call
 from flowctl.model.calls.messages import Failure
-from flowctl.model.ids import CallId
-from flowctl.model.states import CallStatus
-from flowctl.services.calls import calls
+from flowctl.model.ids import CallId, is_id
+from flowctl.model.states import AgentStatus, CallStatus, WorkerStatus
+from flowctl.services.calls import calls, queued
 from flowctl.services.control import Control
+from flowctl.services.queues import queues
+from flowctl.system.backoff import Backoff
+
+CANCELLED_WITHIN = 5.0
+"""Seconds after which all started calls of a cancelled run are recorded."""
+SEARCH_INTERVAL = 10.0
+"""Seconds before the first search for a call's message, and between searches until it is found."""
+_SHORT_QUEUE = 1000
+_CANCELLED = Failure(type="cancelled", message="a user cancelled it while it was queued")
 
 
 def on_record(control: Control, ended: Call) -> Answer:
@@ -88,3 +100,128 @@ def outcomes(control: Control, ids: Sequence[CallId]) -> dict[CallId, Answer]:
     }
     later = outcomes(control, sorted(set(successors.values()))) if successors else {}
     return answers | {id_: later[other] for id_, other in successors.items() if other in later}
+
+
+class MissingCall:
+    """Follows calls with one outcome while none of them has a record."""
+
+    def __init__(
+        self, ids: Sequence[CallId], socket: str = "", queue: QueueName = NO_QUEUE
+    ) -> None:
+        self._ids = ids
+        self._socket = socket or "the call"
+        self._queue = queue
+        self._search_at: float | None = None
+        self._was_missing = False
+        self._times_found = 0
+        self._is_unknown: bool | None = None
+
+    def cancelled_outcome(self, control: Control, *, at_once: bool = False) -> Answer | None:
+        """Return the outcome if the calls were cancelled.
+
+        Unless `at_once` is set, that must be so long ago that they would be recorded if they had
+        run.
+        """
+        if not calls.is_dropped(control, self._ids, grace=0.0 if at_once else CANCELLED_WITHIN):
+            return None
+        return Answer(
+            id=self._ids[-1],
+            socket=SocketName(self._socket),
+            status=CallStatus.CANCELLED,
+            failure=_CANCELLED,
+        )
+
+    def outcome(self, control: Control) -> Answer | None:
+        """Return the outcome if the calls were cancelled in their queue, or are in the trash.
+
+        Raises:
+            NotFound: two searches in a row found neither a record nor a message.
+        """
+        if answer := self.cancelled_outcome(control):
+            return answer
+        now = control.clock.monotonic()
+        if self._search_at is None:
+            self._search_at = now + SEARCH_INTERVAL
+        if now < self._search_at or not is_id(self._ids[-1]):
+            return None
+        was_missing = self._was_missing
+        self._was_missing = False
+        answer = None
+        with suppress(Unavailable):
+            answer = self._search(control, was_missing=was_missing)
+        # Not after the error, so that asking again raises it again.
+        pause = Backoff(SEARCH_INTERVAL, inf).delay(
+            1 if self._was_missing else self._times_found + 1
+        )
+        self._search_at = control.clock.monotonic() + pause
+        return answer
+
+    def refuse_unknown(self, control: Control) -> None:
+        """Raise `NotFound` at once if the call is in no queue.
+
+        This searches only until it has found a message.
+        """
+        if self._is_unknown is not False:
+            self._is_unknown = self.is_unknown(control)
+        if self._is_unknown:
+            raise self._not_found()
+
+    def _not_found(self) -> NotFound:
+        return NotFound(
+            "call",
+            self._ids[-1],
+            message=f"call {self._ids[-1]} is neither queued nor on record, so no result will come",
+            remedy=(
+                "its record was deleted or never kept (`track`), or the broker dropped it: "
+                "flowctl doctor"
+            ),
+        )
+
+    def is_unknown(self, control: Control) -> bool:
+        """Return whether the call is certainly in no queue.
+
+        Returns False if a search would disturb consumers, or could miss the message.
+        """
+        try:
+            if not is_id(self._ids[-1]) or self._is_searchable(control):
+                queued.find(control, self._ids[-1])
+        except NotFound as error:
+            return error.remedy != queued.UNSEARCHED
+        except Unavailable:
+            pass
+        return False
+
+    def _search(self, control: Control, *, was_missing: bool) -> Answer | None:
+        """Search the queues once; return the outcome if the call was ended without running."""
+        if not self._is_searchable(control):
+            return None
+        try:
+            call = queued.find(control, self._ids[-1]).call
+        except NotFound as error:
+            self._was_missing = error.remedy != queued.UNSEARCHED
+            if not (was_missing and self._was_missing):
+                return None
+            raise self._not_found() from error
+        if not call.is_unrun:
+            self._times_found += 1
+            return None
+        return Answer(id=call.id, socket=call.socket, status=call.status, failure=call.failure)
+
+    def _is_searchable(self, control: Control) -> bool:
+        """Return whether a search is cheap, and would not miss a message that a worker holds."""
+        if self._queue and queues.count_waiting(control, [self._queue]):
+            return False
+        if not self._queue and not control.settings.broker.startswith("embedded:"):
+            # RabbitMQ is searched by reading its queues, which disturbs their consumers.
+            rows = [
+                row for row in queues.list_with_orphans(control) if row.ready and row.role != "dead"
+            ]
+            if any(row.consumers or row.total > _SHORT_QUEUE for row in rows):
+                return False
+        fleet = control.store.fleet
+        silent = {agent.name for agent in fleet.agents() if agent.status is AgentStatus.SUSPECT}
+        return not any(
+            worker.agent in silent
+            or worker.status in (WorkerStatus.STARTING, WorkerStatus.UNREACHABLE)
+            for worker in fleet.workers()
+        )

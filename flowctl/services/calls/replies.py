@@ -30,8 +30,7 @@ from flowctl.model.networks.embedding import EntrySocket
 from flowctl.model.networks.flow import Socket
 from flowctl.services import waiting
 from flowctl.services.calls import calls, canvases, publishing, queued
-from flowctl.services.calls.missing_calls import MissingCall
-from flowctl.services.calls.outcomes import on_record
+from flowctl.services.calls.outcomes import MissingCall, on_record
 from flowctl.services.cluster import health
 from flowctl.services.control import Control
 from flowctl.services.outages import needing_database, sending

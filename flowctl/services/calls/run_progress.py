@@ -33,7 +33,7 @@ from flowctl.model.networks.flow import Plug, PlugKind, Track
 from flowctl.model.networks.naming import target_place
 from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.services.calls import calls, queued
-from flowctl.services.calls.missing_calls import MissingCall
+from flowctl.services.calls.outcomes import MissingCall
 from flowctl.services.calls.stalled_calls import Places, StallWatch
 from flowctl.services.cluster import health
 from flowctl.services.control import Control

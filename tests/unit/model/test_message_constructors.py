@@ -9,7 +9,7 @@ from pathlib import Path
 from msgspec import structs
 
 from flowctl import decoding
-from flowctl.broker.embedded.wire import pack, unpack
+from flowctl.broker.embedded.file import pack, unpack
 from flowctl.model.calls.messages import Message, SendOptions
 from flowctl.model.calls.values import Value
 from flowctl.model.ids import CallId

@@ -9,7 +9,7 @@ from flowctl.errors import QueueMismatch
 from flowctl.model.addresses import aside_queue
 from flowctl.model.calls.messages import Message, Outgoing
 from flowctl.model.ids import CallId, RunId
-from schedulerd.queues.queue_replacement import (
+from schedulerd.queues.queues import (
     replace_queue,
     restore_messages,
     unfinished_replacements,

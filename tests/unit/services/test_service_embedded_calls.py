@@ -13,7 +13,7 @@ from flowctl.model.calls.messages import Failure, Payload
 from flowctl.model.calls.timing import CallTimes
 from flowctl.model.ids import CallId, RunId
 from flowctl.model.states import CallStatus
-from flowctl.services.calls import calls, cancellations, canvases, missing_calls, queued
+from flowctl.services.calls import calls, cancellations, canvases, outcomes, queued
 from flowctl.services.calls.replies import PendingCall, Requester
 from flowctl.services.calls.results import RecordedCall, recorded_outcome
 from flowctl.services.control import Control
@@ -183,7 +183,7 @@ def test_skipped_positions_are_not_failures(control: Control, error: str) -> Non
 def test_a_call_that_was_cancelled_in_its_queue_ends(
     control: Control, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(missing_calls, "CANCELLED_WITHIN", 0.0)
+    monkeypatch.setattr(outcomes, "CANCELLED_WITHIN", 0.0)
     pending = send_call(control)
     assert pending.poll(control) is None
     cancellations.cancel(control, pending.ids[0])

@@ -2,7 +2,7 @@
 
 from types import SimpleNamespace
 
-from flowctl.broker.rabbit.renewal import INTERVAL, ChannelRenewal
+from flowctl.broker.rabbit.publish import RENEWAL_INTERVAL, ChannelRenewal
 
 
 def test_only_a_queue_that_never_accepted_anything_replaces_the_channel() -> None:
@@ -10,7 +10,7 @@ def test_only_a_queue_that_never_accepted_anything_replaces_the_channel() -> Non
     renewal = ChannelRenewal(SimpleNamespace(monotonic=lambda: times[-1]))
     renewal.working.add("full")
     assert [renewal.holds(queue, "message") for queue in ("full", "leaderless")] == [False, False]
-    times.append(INTERVAL)
+    times.append(RENEWAL_INTERVAL)
     assert not renewal.holds("full", "message")
     assert not renewal.is_requested
     assert not renewal.holds("leaderless", "message")
