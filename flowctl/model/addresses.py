@@ -16,7 +16,7 @@ Names of networks, processors and sockets contain neither dots nor slashes.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, NewType, TypeAlias
+from typing import TYPE_CHECKING, NewType, TypeAlias, TypeGuard
 
 SocketName = NewType("SocketName", str)
 """`processor.socket`. The call of a pattern, such as a pipeline, has only the processor."""
@@ -128,7 +128,7 @@ def address_of(network: str, name: str) -> Address:
     return Address(f"{network}/{name}")
 
 
-def has_network(name: str) -> bool:
+def has_network(name: str) -> TypeGuard[Address]:
     """Return whether a name is an address."""
     return "/" in name
 
@@ -173,9 +173,14 @@ def place_of(network: str, socket: SocketReference) -> tuple[str, SocketName]:
     return other or network, SocketName(name)
 
 
-def address_prefix(network: str) -> str:
+def address_prefix(network: str) -> Address:
     """Return the start of all addresses in a network."""
-    return f"{network}/"
+    return Address(f"{network}/")
+
+
+def processor_address_prefix(network: str, processor: str) -> Address:
+    """Return the start of the addresses of all sockets of a processor."""
+    return Address(f"{network}/{processor}.")
 
 
 # Names of queues

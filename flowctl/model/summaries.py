@@ -178,7 +178,7 @@ class TaskLoad(Struct, frozen=True, kw_only=True):
     """A task with its recent calls and those that wait for it; numbers are None if unknown."""
 
     network: str
-    name: str
+    name: SocketName
     """`processor.socket`."""
     verdict: str
     concurrency: int
@@ -205,7 +205,7 @@ class JoinRow(Struct, frozen=True):
     """A join with waiting values."""
 
     network: str
-    socket: str
+    socket: SocketName
     """`processor.socket`."""
     rule: str
     """`zip`, `latest` or `gather`, and whether by run."""
@@ -233,7 +233,7 @@ class JoinRow(Struct, frozen=True):
 class ScheduleRow(Struct, frozen=True):
     """A socket with a schedule."""
 
-    name: str
+    name: SocketName
     network: str
     schedule: Schedule
     last: datetime | None
@@ -282,7 +282,7 @@ class FailureGroup(Struct, frozen=True):
     """The failures of one socket with one exception."""
 
     network: str
-    socket: str
+    socket: SocketName
     type: str
     """The exception; empty for dead letters without a call on record."""
     calls: int
@@ -339,7 +339,7 @@ class RunRow(Struct, frozen=True):
 
     id: str
     network: str
-    socket: str
+    socket: SocketName
     """The first socket."""
     calls: int
     failed: int
@@ -377,7 +377,7 @@ class DataRow(Struct, frozen=True):
     """An object and the socket that sends it, if any."""
 
     name: str
-    socket: str
+    socket: SocketName
 
 
 @dataclass(frozen=True, slots=True)

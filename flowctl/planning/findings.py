@@ -295,7 +295,9 @@ def incomplete_joins(joins: IncompleteJoins, now: datetime, runs: str) -> Findin
     )
 
 
-def failed_calls(last: Call, count: int, period: str = "", sockets: Sequence[str] = ()) -> Finding:
+def failed_calls(
+    last: Call, count: int, period: str = "", sockets: Sequence[SocketName] = ()
+) -> Finding:
     """Return the finding about `count` failed calls of one processor; `last` is the newest.
 
     `sockets` has the socket of each of them, if the processor has several.
@@ -305,7 +307,7 @@ def failed_calls(last: Call, count: int, period: str = "", sockets: Sequence[str
     name = tasks[0][0] if len(tasks) == 1 else processor
     text = f"{plural(count, 'call')} of {address_of(last.network, name)} failed {period}".rstrip()
     if len(tasks) > 1:
-        parts = [f"{short_name_of(SocketName(socket))}: {calls:,}" for socket, calls in tasks]
+        parts = [f"{short_name_of(socket)}: {calls:,}" for socket, calls in tasks]
         text += f" ({first_of(parts)})"
     if last.failure:
         text += f", the last with {last.failure.type}"

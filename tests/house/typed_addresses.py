@@ -58,4 +58,6 @@ def the_broker_takes_only_queues(broker: Broker, socket: Socket, row: QueueRow) 
 def repositories_take_their_kinds(store: Store, socket: Socket) -> None:
     store.timers.remove(socket.address)  # type: ignore[arg-type]
     store.traffic.joins.piles(socket=socket.name)  # type: ignore[arg-type]
+    store.call_samples.longest(socket.network, socket.queue)  # type: ignore[arg-type]
+    store.renaming.users(socket.queue)  # type: ignore[arg-type]
     store.scheduling.last_fire(socket.name)  # type: ignore[arg-type]

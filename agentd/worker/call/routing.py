@@ -28,7 +28,7 @@ from agentd.worker.call.sent_calls import (
     sent_calls,
 )
 from flowctl.errors import TooLarge
-from flowctl.model.addresses import QueueName, SocketName, dead_queue, processor_of
+from flowctl.model.addresses import QueueName, dead_queue, processor_of
 from flowctl.model.calls.call_columns import call_of
 from flowctl.model.calls.calls import Call, Event
 from flowctl.model.calls.commits import Finished
@@ -427,7 +427,7 @@ def accepts(plug: Plug, output: CallOutput, routes: list[str] | None) -> bool:
         plug.spec.route,
         plug.name,
         *targets,
-        *(processor_of(SocketName(name)) for name in targets),
+        *(processor_of(name) for name in targets),
     }
     if output.plug is not None:
         return output.plug in names

@@ -7,7 +7,7 @@ from collections.abc import Iterable
 from agentd.worker.call.active_call import ActiveCall
 from flowctl.broker.replies import TIMES
 from flowctl.clock import boot_id
-from flowctl.model.addresses import SocketName
+from flowctl.model.addresses import NO_SOCKET
 from flowctl.model.calls.calls import Answer, Call
 from flowctl.model.calls.commits import Finished
 from flowctl.model.calls.messages import Message
@@ -49,7 +49,7 @@ def replies_from_record(items: Iterable[ActiveCall]) -> list[tuple[Message, Answ
 def superseded_replies(messages: Iterable[Message]) -> list[tuple[Message, Answer]]:
     """Return replies that refer to the records, which name the calls that run instead."""
     return [
-        (sent, Answer(id=sent.id, socket=SocketName(""), status=CallStatus.FINISHED))
+        (sent, Answer(id=sent.id, socket=NO_SOCKET, status=CallStatus.FINISHED))
         for sent in messages
     ]
 

@@ -13,7 +13,7 @@ from flowctl.cli.frame.output import print_message, show_done, show_table
 from flowctl.cli.frame.parameters import NoPrompt, Wait
 from flowctl.cli.frame.session import Session, read_text, session_of
 from flowctl.errors import InvalidInput
-from flowctl.model.addresses import Address, network_in
+from flowctl.model.addresses import network_in
 from flowctl.render.networks.secret import secrets
 from flowctl.services.access import secret_values
 from flowctl.services.cluster import health
@@ -48,7 +48,7 @@ def set_(
         document = {"used_by": users}
         show_done(session.flags, "secret", secret, sentence, document)
         if wait and users:
-            network = network_in(Address(secret))
+            network = network_in(secret)
             outcome = health.await_processors(
                 control,
                 [(network, user) for user in users],

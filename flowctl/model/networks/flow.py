@@ -15,6 +15,7 @@ from msgspec import Struct, structs
 
 from flowctl.model.addresses import (
     NO_QUEUE,
+    NO_SOCKET,
     Address,
     QueueName,
     SocketName,
@@ -250,7 +251,7 @@ class PlugSpec(Struct, frozen=True, kw_only=True):
         CommandOption(
             "Collect all results of one call of this generator into a list.", metavar="SOCKET"
         ),
-    ] = SocketName("")
+    ] = NO_SOCKET
     """A generator; the list is in the order of its values."""
     on_failure: Annotated[
         OnFailure | None,

@@ -10,9 +10,10 @@ from collections.abc import Iterable
 from msgspec import structs
 
 from flowctl.model.addresses import (
-    Address,
     QueueName,
     SocketName,
+    SocketReference,
+    address_of,
     has_network,
     named_queue,
     place_of,
@@ -73,7 +74,7 @@ def target_place(network: str, plug: PlugSpec) -> tuple[str, SocketName]:
     return place_of(network, plug.target)
 
 
-def named_target(plug: PlugSpec) -> str:
+def named_target(plug: PlugSpec) -> SocketReference:
     """Return the target in the name of a plug; if the target was renamed, its former name.
 
     >>> plug = PlugSpec(source="parse.rows", target="cost.total", name="parse.rows-price.total")
@@ -97,7 +98,9 @@ def named_target(plug: PlugSpec) -> str:
     if not dot or has_network(plug.source) or not rest.startswith(start):
         return plug.target
     names = rest.removeprefix(start).split(".")
-    return f"{names[0]}/{'.'.join(names[1:3])}" if leaves_network(plug) else ".".join(names[:2])
+    if leaves_network(plug):
+        return address_of(names[0], ".".join(names[1:3]))
+    return SocketName(".".join(names[:2]))
 
 
 def kept_name(plug: PlugSpec, renamed: PlugSpec, *, is_argument: bool = False) -> str:
@@ -126,8 +129,8 @@ def plug_queue(network: str, plug: PlugSpec) -> QueueName:
     >>> plug_queue("shop", PlugSpec(source="parse.rows", target="billing/price.total"))
     'billing.price.total'
     """
-    if leaves_network(plug):
-        return queue_at(Address(plug.target))
+    if has_network(plug.target):
+        return queue_at(plug.target)
     return named_queue(network, plug_name(plug))
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator
 
-from flowctl.model.addresses import SocketName, processor_of, reference_to
+from flowctl.model.addresses import processor_of, reference_to
 from flowctl.model.cluster.rollouts import CODE_FIELDS
 from flowctl.model.networks.flow import PlugSpec, ProcessorSpec, Track
 from flowctl.model.networks.nodes import ProcessorType
@@ -48,7 +48,7 @@ def disturbed(changes: Changes) -> set[str]:
     """Return the existing processors that could not keep two sides after these changes."""
     added = {change.name for change in changes.of("processor", "add")}
     return {
-        processor_of(SocketName(change.name))
+        change.owner
         for change in changes.changes
         if _is_shared(change) or (change.kind == "processor" and _has_new_code(change))
     } - added
@@ -98,8 +98,7 @@ def immediate(changes: Changes, names: Collection[str]) -> Iterator[str]:
             if fields or (change.edited and change.name not in names):
                 yield _describe(change, fields)
         elif change.kind in ("processor", "plug") or (
-            change.kind == "socket"
-            and processor_of(SocketName(change.name)) not in added_or_removed
+            change.kind == "socket" and change.owner not in added_or_removed
         ):
             yield _describe(change, change.fields)
 

@@ -8,7 +8,6 @@ from typing import Any
 import msgspec
 
 from flowctl import decoding
-from flowctl.model.addresses import SocketName, processor_of
 from flowctl.model.cluster.journal import Difference
 from flowctl.model.networks.locks import Lock
 from flowctl.model.synonyms import current_of
@@ -122,7 +121,7 @@ def summary(changes: Changes, *, applied: bool = False) -> str:
         if change.kind != "network" or change.action == "update"
     ]
     counts = {action: sum(change.action == action for change in counted) for action in SIGNS}
-    restarts = sorted({_owner(change) for change in changes.changes if replaces_executors(change)})
+    restarts = sorted({change.owner for change in changes.changes if replaces_executors(change)})
     labels = ("added", "changed", "removed") if applied else ("to add", "to change", "to remove")
     parts = [f"{counts[action]} {label}" for action, label in zip(SIGNS, labels, strict=True)]
     renamed = renamed_text(changes.names) if applied else f"{len(changes.names)} to rename"
@@ -138,10 +137,6 @@ def renamed_text(names: Mapping[str, str]) -> str:
     'store renamed to depot'
     """
     return ", ".join(f"{old} renamed to {new}" for old, new in names.items())
-
-
-def _owner(change: Change) -> str:
-    return processor_of(SocketName(change.name))
 
 
 def replaces_executors(change: Change) -> bool:

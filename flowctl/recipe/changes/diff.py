@@ -77,6 +77,11 @@ class Change(Struct, frozen=True, kw_only=True):
     edited: tuple[str, ...] = ()
     """Code files of a processor that changed on its hosts since they were loaded."""
 
+    @property
+    def owner(self) -> str:
+        """The name of the processor, if this is a change of one or of its socket."""
+        return processor_of(SocketName(self.name))
+
 
 class Changes(Struct, frozen=True, kw_only=True):
     """All differences between two versions of a network."""

@@ -7,7 +7,7 @@ from collections.abc import Mapping
 
 from msgspec import structs
 
-from flowctl.model.addresses import SocketName, processor_of, socket_name
+from flowctl.model.addresses import socket_name
 from flowctl.model.networks.flow import NetworkSpec, PlugSpec, ProcessorSpec, SocketSpec
 from flowctl.model.networks.naming import leaves_network, plug_name
 from flowctl.model.networks.nodes import SOURCELESS
@@ -84,7 +84,7 @@ def _sockets(changes: Changes, action: Action) -> defaultdict[tuple[object, ...]
     names_by_code = defaultdict[tuple[object, ...], list[str]](list)
     for change in changes.of("socket", action):
         socket = change.before or change.after
-        owner = owners.get(processor_of(SocketName(change.name)))
+        owner = owners.get(change.owner)
         if not (isinstance(socket, SocketSpec) and isinstance(owner, ProcessorSpec)):
             continue
         if owner.type not in SOURCELESS and socket.name != OTHER_TASKS:

@@ -300,8 +300,7 @@ def _count_by_kind(changes: Changes, action: Action, participle: str) -> str:
     counts = Counter[str](
         change.kind
         for change in changes.changes
-        if change.action == action
-        and not (change.kind == "socket" and processor_of(SocketName(change.name)) in whole)
+        if change.action == action and not (change.kind == "socket" and change.owner in whole)
     )
     kinds = [plural(counts[kind], kind) for kind in TYPES if counts[kind]]
     return f"{', '.join(kinds)} {participle}" if kinds else ""

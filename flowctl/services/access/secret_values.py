@@ -10,7 +10,7 @@ from msgspec import structs
 
 from flowctl.config import encryption
 from flowctl.errors import InvalidInput, NotFound, Refused
-from flowctl.model.addresses import address_of
+from flowctl.model.addresses import Address, address_of
 from flowctl.model.cluster.access import Right
 from flowctl.model.cluster.journal import Entry
 from flowctl.model.networks.flow import NetworkSpec
@@ -38,7 +38,7 @@ _OF_VARIABLE = "variable"
 
 def set_value(
     control: Control, address: str, value: str, fingerprint: str = ""
-) -> tuple[str, list[str]]:
+) -> tuple[Address, list[str]]:
     """Set the value of a secret; return its full name, and the processors that use it.
 
     They get new executors with the new value, while running calls end with the old one.
@@ -137,7 +137,7 @@ def list_secrets(control: Control, network: str = "") -> list[ListedSecret]:
     return listed
 
 
-def missing_secrets(control: Control, network: str) -> list[str]:
+def missing_secrets(control: Control, network: str) -> list[Address]:
     """Return the full names of the secrets that a network's processors use and that are not set."""
     return [
         address_of(secret.network, secret.name)

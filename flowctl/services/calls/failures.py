@@ -37,7 +37,7 @@ _MOST_SAMPLE_BYTES = 32 << 20
 """The same for a sample that has few calls."""
 _CHUNK = 100
 
-ErrorKind = tuple[str, str, str]
+ErrorKind = tuple[str, SocketName, str]
 """Network, socket and exception."""
 
 
@@ -75,10 +75,10 @@ def _by_kind(control: Control, which: replays.Choice) -> dict[ErrorKind, list[Ca
 
 def _group(
     network: str,
-    socket: str,
+    socket: SocketName,
     kind: str,
     calls: list[Call],
-    letters: Mapping[tuple[str, str], int] | None,
+    letters: Mapping[tuple[str, SocketName], int] | None,
 ) -> FailureGroup:
     newest = calls[0]
     held = None if letters is None else letters.get((network, socket), 0)
@@ -87,7 +87,7 @@ def _group(
     )
 
 
-def _letters(control: Control, network: str) -> dict[tuple[str, str], int] | None:
+def _letters(control: Control, network: str) -> dict[tuple[str, SocketName], int] | None:
     """Return the number of dead letters by network and socket; None without the broker."""
     sockets: dict[QueueName, Socket] = {
         dead_queue(socket.queue): socket for socket in control.store.flows.sockets(network)
@@ -159,7 +159,7 @@ def explain_kind(control: Control, kind: ErrorKind, error: str, within: CallFilt
     Both match `within`.
     """
     network, socket, exception = kind
-    processor = processor_of(SocketName(socket))
+    processor = processor_of(socket)
     which = replace(within, network=network, processor=processor, socket=socket, ran_by=())
     draw = control.store.call_samples.draw
     failed = draw(replace(which, status=(CallStatus.FAILED,)), _FAILED_SAMPLE, exception)

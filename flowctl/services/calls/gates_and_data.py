@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from flowctl.errors import InvalidInput, NotFound
-from flowctl.model.addresses import QueueName, socket_name, socket_prefix
+from flowctl.model.addresses import NO_SOCKET, QueueName, socket_name, socket_prefix
 from flowctl.model.calls.messages import Payload
 from flowctl.model.cluster.access import Right
 from flowctl.model.ids import CallId
@@ -94,7 +94,9 @@ def objects(control: Control, address: str) -> list[DataRow]:
     taken = {socket.spec.task for socket in sockets}
     rows = [DataRow(_object_of(socket), socket.name) for socket in sockets]
     return rows + [
-        DataRow(name, "") for name in _assigned_names(control, processor) if name not in taken
+        DataRow(name, NO_SOCKET)
+        for name in _assigned_names(control, processor)
+        if name not in taken
     ]
 
 

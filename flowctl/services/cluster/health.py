@@ -10,12 +10,13 @@ from msgspec import Struct, structs
 
 from flowctl.errors import Refused, StateDenied
 from flowctl.model.addresses import (
-    Address,
+    NO_SOCKET,
     QueueName,
     SocketName,
+    SocketReference,
     has_network,
+    place_of,
     processor_of,
-    split_address,
 )
 from flowctl.model.cluster.findings import Finding
 from flowctl.model.cluster.fleet import Deployment, Worker
@@ -306,8 +307,8 @@ def _with_old_plugs(control: Control, current: Sequence[Processor]) -> list[str]
         names[processor.network].add(processor.name)
     for plug in [plug for network in names for plug in control.store.flows.plugs(network)]:
         if has_network(plug.spec.source):
-            network, socket = split_address(Address(plug.spec.source))
-            names[network].add(processor_of(SocketName(socket)))
+            network, socket = place_of(plug.network, plug.spec.source)
+            names[network].add(processor_of(socket))
     reports = control.store.worker_reports
     return [name for network in names for name in reports.with_old_plugs(network, names[network])]
 
@@ -368,10 +369,10 @@ def unserved_reason(control: Control, network: str, name: str) -> str:
 def consumer_of(control: Control, queue: QueueName) -> tuple[str, str]:
     """Return the network and name of the processor that consumes a queue; empty if none does."""
     network, socket = _target_of(control, queue)
-    return network, processor_of(SocketName(socket))
+    return network, processor_of(socket)
 
 
-def _target_of(control: Control, queue: QueueName) -> tuple[str, str]:
+def _target_of(control: Control, queue: QueueName) -> tuple[str, SocketReference]:
     """Return the network and name of the socket that a queue leads to; empty if there is none."""
     flows = control.store.flows
     for socket in flows.sockets():
@@ -380,7 +381,7 @@ def _target_of(control: Control, queue: QueueName) -> tuple[str, str]:
     for plug in flows.plugs():
         if plug.queue == queue:
             return plug.network, plug.spec.target
-    return "", ""
+    return "", NO_SOCKET
 
 
 def unserved_queue(control: Control, queue: QueueName) -> str:

@@ -8,7 +8,7 @@ from __future__ import annotations
 from msgspec import Struct, structs
 
 from flowctl.errors import Conflict
-from flowctl.model.addresses import Address, address_of, has_network, socket_name, split_address
+from flowctl.model.addresses import address_of, has_network, socket_name, split_address
 from flowctl.model.cluster.access import Right
 from flowctl.model.networks.flow import NetworkSpec, ProcessorSpec
 from flowctl.model.networks.naming import links_networks, plug_name
@@ -107,7 +107,7 @@ def _copy_report(
         from flowctl.services.access import secret_values  # loads `cryptography`
 
         known = secret_values.missing_secrets(control, network)
-        missing = [secret for secret in known if split_address(Address(secret))[1] in secrets]
+        missing = [secret for secret in known if split_address(secret)[1] in secrets]
     return Copied(
         network=network,
         name=name,

@@ -74,7 +74,7 @@ class SampleWriter:
         control: Control,
         homes: Sequence[Control],
         applied: NetworkSpec,
-        socket: str,
+        socket: SocketName,
         seconds: float,
     ) -> None:
         self._control = control
@@ -86,7 +86,7 @@ class SampleWriter:
             for processor in applied.processors
             for spec in processor.sockets
         }
-        self._is_stream = specs[SocketName(socket)].stream
+        self._is_stream = specs[socket].stream
         self._has_schedules = any(spec.schedule for spec in specs.values())
         self._bytes = 0
         self._copied: set[str] = set()
@@ -110,7 +110,7 @@ class SampleWriter:
                         continue
                     untried.append(
                         CallFinding(
-                            socket=SocketName(self._socket),
+                            socket=self._socket,
                             call=call.id,
                             input="",
                             effect=Effect.UNTRIED,

@@ -15,7 +15,7 @@ from msgspec.structs import replace
 
 from flowctl.clock import within
 from flowctl.errors import Denied
-from flowctl.model.addresses import Address, has_network, network_in
+from flowctl.model.addresses import has_network, network_in
 from flowctl.model.cluster.rollouts import Rollout, RolloutState
 from flowctl.model.networks.flow import NetworkSpec, PlugSpec, ProcessorSpec
 from flowctl.model.networks.naming import plug_queue
@@ -287,4 +287,4 @@ def _other_networks(spec: object) -> set[str]:
     if isinstance(spec, ProcessorSpec):
         return {spec.network} - {""}
     ends = (spec.source, spec.target) if isinstance(spec, PlugSpec) else ()
-    return {network_in(Address(end)) for end in ends if has_network(end)}
+    return {network_in(end) for end in ends if has_network(end)}

@@ -23,7 +23,7 @@ from flowctl.errors import (
     Refused,
     TooLarge,
 )
-from flowctl.model.addresses import Address, QueueName, has_network, network_in
+from flowctl.model.addresses import QueueName, has_network, network_in
 from flowctl.model.cluster.access import Right
 from flowctl.model.cluster.rollouts import PlannedRollout
 from flowctl.model.networks.flow import Network, NetworkSpec, PlugSpec, Source
@@ -527,7 +527,7 @@ def check_links(control: Control, changes: Changes) -> None:
             ends = (Right.SEND, change.after.target), (Right.DEVELOP, change.after.source)
             for right, end in ends:
                 if has_network(end):
-                    control.may_write(right, network_in(Address(end)))
+                    control.may_write(right, network_in(end))
 
 
 def save(plans: Sequence[Plan]) -> bytes:

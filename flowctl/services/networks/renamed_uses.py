@@ -9,7 +9,13 @@ from collections.abc import Callable, Sequence
 
 from msgspec import structs
 
-from flowctl.model.addresses import address_of, socket_prefix
+from flowctl.model.addresses import (
+    Address,
+    address_of,
+    address_prefix,
+    processor_address_prefix,
+    socket_prefix,
+)
 from flowctl.model.cluster.access import Right
 from flowctl.model.cluster.journal import FOLLOW
 from flowctl.model.networks.secret import Secret
@@ -33,7 +39,8 @@ def rename_processor(control: Control, network: str, old: str, new: str) -> None
                 socket_prefix(address_of(network, old)), socket_prefix(address_of(network, new))
             )
 
-    _follow(control, address_of(network, old), address_of(network, new), ".", rename)
+    prefix = processor_address_prefix(network, old)
+    _follow(control, address_of(network, old), address_of(network, new), prefix, rename)
 
 
 def rename_network(control: Control, old: str, new: str, secrets: Sequence[Secret]) -> None:
@@ -41,11 +48,12 @@ def rename_network(control: Control, old: str, new: str, secrets: Sequence[Secre
 
     Raises as `rename_processor` does.
     """
-    _follow(control, old, new, "/", lambda: control.store.renaming.network(old, new, secrets))
+    prefix = address_prefix(old)
+    _follow(control, old, new, prefix, lambda: control.store.renaming.network(old, new, secrets))
 
 
 def _follow(
-    control: Control, old: str, new: str, separator: str, rename: Callable[[], None]
+    control: Control, old: str, new: str, prefix: Address, rename: Callable[[], None]
 ) -> None:
     """Call `rename`, and write an entry for each network that uses the old name."""
     store = control.store
@@ -54,8 +62,7 @@ def _follow(
         return {processor.name for processor in store.flows.processors(network)}
 
     before = {
-        name: (store.flows.spec(name), processors(name))
-        for name in store.renaming.users(f"{old}{separator}")
+        name: (store.flows.spec(name), processors(name)) for name in store.renaming.users(prefix)
     }
     if before:
         control.may_write(Right.DEVELOP, *before)

@@ -10,7 +10,6 @@ from collections.abc import Mapping, Sequence
 from msgspec.structs import replace
 
 from flowctl.errors import Denied, NotFound, Refused
-from flowctl.model.addresses import SocketName, processor_of
 from flowctl.model.cluster.rollouts import Rollout, RolloutState, with_code_of
 from flowctl.model.networks.flow import ProcessorSpec
 from flowctl.planning.rollout_reports import BY_HAND, sentence
@@ -90,9 +89,5 @@ def _repeats_failure(planned: Plan, rollout: Rollout) -> bool:
     names = rollout.previous.keys()
     if planned.canary and names <= set(planned.canary.processors):
         return False
-    of_canary = tuple(
-        change
-        for change in planned.changes.changes
-        if processor_of(SocketName(change.name)) in names
-    )
+    of_canary = tuple(change for change in planned.changes.changes if change.owner in names)
     return not any(canary_changes.immediate(replace(planned.changes, changes=of_canary), names))

@@ -41,7 +41,7 @@ class CallSamples(Repository):
     """Draws calls at random; the same records give the same sample."""
 
     @reading
-    def longest(self, network: str, socket: str) -> float | None:
+    def longest(self, network: str, socket: SocketName) -> float | None:
         """Return the seconds of the longest successful call of `processor.socket`.
 
         Return 0 if none took over 10 seconds.
@@ -52,7 +52,7 @@ class CallSamples(Repository):
         if seconds := self.database.rows(long)[0][0]:
             return float(seconds)
         latest = CallRow.select(CallRow.network, CallRow.socket, CallRow.status).where(
-            CallRow.processor == processor_of(SocketName(socket))
+            CallRow.processor == processor_of(socket)
         )
         latest = latest.order_by(CallRow.at.desc()).limit(_LATEST)
         is_short = (latest.c.network == network) & (latest.c.socket == socket)

@@ -157,7 +157,7 @@ class _Due(NamedTuple):
     seq: int
     reason: str
     socket: QueueName
-    limit_name: str
+    limit_name: QueueName
     limit_partition: str
     next_start: int
     due_at: int
@@ -401,7 +401,7 @@ def _due_rows(database: Database, sockets: Sockets, now: int) -> list[_Due]:
     due = {}
     query = f"{_SELECT_DUE}{_SHARED_DUE} LIMIT {MOST_DUE}"
     for row in map(_Due._make, look_up(database, query, [(name, now) for name in shared])):
-        due[row.seq] = row._replace(socket=shared[QueueName(row.limit_name)])
+        due[row.seq] = row._replace(socket=shared[row.limit_name])
     query = f"{_SELECT_DUE}{_OWN_DUE} LIMIT {MOST_DUE}"
     for row in map(_Due._make, look_up(database, query, [(socket, now) for socket in sockets])):
         due[row.seq] = row

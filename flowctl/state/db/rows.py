@@ -14,7 +14,7 @@ from msgspec import Struct
 from peewee import SQL, BigIntegerField, Expression, Field, FieldAlias, Node, TextField, Value, fn
 
 from flowctl.errors import Conflict, InvalidInput, NotFound
-from flowctl.model.addresses import Address, has_network, split_address
+from flowctl.model.addresses import has_network, split_address
 from flowctl.model.calls.calls import Event
 from flowctl.model.ids import new_id
 from flowctl.model.networks.naming import nearest
@@ -120,7 +120,7 @@ def find(
         InvalidInput: several networks have one.
     """
     if has_network(name) and hasattr(table, "network"):
-        network, name = split_address(Address(name))
+        network, name = split_address(name)
     # Danger: an empty name matches any object, so a single existing object would be found
     if not name:
         raise NotFound(kind, name)

@@ -14,7 +14,7 @@ from collections.abc import Collection, Iterable
 from datetime import timedelta
 from typing import Any
 
-from flowctl.model.addresses import SocketName, processor_of
+from flowctl.model.addresses import processor_of
 from flowctl.model.cluster.reports import Confirmation, process_name
 from flowctl.model.networks.flow import Plug
 from flowctl.model.states import ALIVE, WorkerStatus
@@ -132,7 +132,7 @@ class WorkerReports(Repository):
             outbound[processor_of(plug.spec.source)].append(plug)
         paused: dict[str, list[str]] = defaultdict(list)
         for socket in socket_pauses.paused_names(self.database, network):
-            paused[processor_of(SocketName(socket))].append(socket)
+            paused[processor_of(socket)].append(socket)
         workers = select(
             self.database,
             (WorkerRow.processor, WorkerRow.name, WorkerRow.pid),

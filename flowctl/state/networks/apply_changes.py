@@ -9,10 +9,8 @@ from msgspec import structs
 
 from flowctl.errors import Conflict
 from flowctl.model.addresses import (
-    SocketName,
     has_network,
     named_queue,
-    processor_of,
     queue_prefix,
     socket_queue,
 )
@@ -244,7 +242,7 @@ def _followers(database: Database, network: str, user: str) -> list[str]:
 
 
 def _socket(database: Database, network: str, change: Change) -> None:
-    processor = processor_of(SocketName(change.name))
+    processor = change.owner
     if change.action == "remove":
         end_waits(database, named_queue(network, change.name))
         _delete(database, SocketRow, network, change.name)

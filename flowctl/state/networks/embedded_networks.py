@@ -176,14 +176,14 @@ def _visible(database: Database, users: Sequence[str]) -> list[str]:
 
 
 def follow_renaming(
-    database: Database, old: str, new: str, plugs: Mapping[str, str] = MappingProxyType({})
+    database: Database, old: Address, new: Address, plugs: Mapping[str, str] = MappingProxyType({})
 ) -> None:
     """Replace the start of addresses in the declared plugs of processors that are networks.
 
     `old` and `new` are such as `shop/` or `shop/price.`. `plugs` are the new names of plugs of that
     network.
     """
-    home = network_in(Address(old))
+    home = network_in(old)
     fields = (ProcessorRow.network, ProcessorRow.name, ProcessorRow.spec)
     for network, name, spec in select(database, fields, _SPEC.contains('"wiring":[{')):
         # Within its own network, an address does not contain the network.

@@ -103,7 +103,7 @@ def _identify(database: Database, network: str, added: set[str], as_of: datetime
 
 
 def _record_others(
-    database: Database, changes: Changes, moved: dict[str, str], paused: set[str]
+    database: Database, changes: Changes, moved: dict[str, str], paused: set[SocketName]
 ) -> None:
     """Record the new names of plugs, and of sockets that merge into another, with their pause."""
     network = changes.network

@@ -20,6 +20,7 @@ from flowctl.model.addresses import (
     address_prefix,
     has_network,
     network_in,
+    place_of,
     processor_of,
     socket_name,
     socket_prefix,
@@ -92,8 +93,8 @@ def _check_changed_ends(database: Database, changes: Changes) -> None:
     if not changed:
         return
     for plug in links(database):
-        network, socket = split_address(_outer_end(plug.spec))
-        if network == changes.network and changed & {socket, processor_of(SocketName(socket))}:
+        network, socket = place_of(plug.network, _outer_end(plug.spec))
+        if network == changes.network and changed & {socket, processor_of(socket)}:
             try:
                 _check_plug(database, plug.spec)
             except Refused as error:
@@ -196,13 +197,13 @@ def _check_target(address: Address, owner: ProcessorSpec, socket: SocketSpec) ->
         )
 
 
-def _check_source(address: str, owner: ProcessorSpec, spec: PlugSpec) -> None:
+def _check_source(address: Address, owner: ProcessorSpec, spec: PlugSpec) -> None:
     """Refuse a plug that would get no message; `spec` is written as in its source's network."""
     from flowctl.recipe.load.nodes import check_ends
     from flowctl.recipe.syntax.diagnostics import Notes  # only now: daemons do not need them
 
     if owner.type in CANVASES and spec.source == socket_name(owner.name, START):
-        end = socket_name(processor_of(SocketName(address)), COMPLETE)
+        end = socket_name(processor_of(address), COMPLETE)
         raise Refused(f"{address} has no output", remedy=f"lead the plug from {end}")
     notes = Notes()
     check_ends("plug", spec, {owner.name: owner}, notes)

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from peewee import SQL, NodeList, fn
 
+from flowctl.model.addresses import SocketName
 from flowctl.state.db.bulk_sql import insert_new
 from flowctl.state.db.database import Database
 from flowctl.state.db.rows import delete, exactly, record, select
@@ -31,7 +32,7 @@ class _PauseColumn(NodeList):
 IS_PAUSED = _PauseColumn()
 
 
-def paused_names(database: Database, network: str) -> set[str]:
+def paused_names(database: Database, network: str) -> set[SocketName]:
     """Return the paused sockets of a network, as `processor.socket`."""
     rows = select(database, [SocketRow.name, IS_PAUSED], SocketRow.network == network)
     return {name for name, is_paused in rows if is_paused}

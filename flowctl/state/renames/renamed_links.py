@@ -31,14 +31,14 @@ def users(database: Database, address: Address) -> list[str]:
     return sorted(name for name in networks if is_visible(database, name))
 
 
-def rename(database: Database, old: str, new: str) -> None:
+def rename(database: Database, old: Address, new: Address) -> None:
     """Replace the beginning of the addresses of sockets in other networks.
 
     Raises:
         Refused: the user cannot see one of these networks.
     """
     plugs = _plugs(database, old)
-    callers = _callers(database, Address(old))
+    callers = _callers(database, old)
     for plug in plugs:
         if not is_visible(database, plug.network):
             raise _hidden_refusal(f"a plug that you cannot see connects {_end(plug, old)}")

@@ -20,10 +20,10 @@ from flowctl.model.addresses import (
     address_prefix,
     named_queue,
     network_of,
+    processor_address_prefix,
     processor_queue_prefix,
     queue_prefix,
     socket_name,
-    socket_prefix,
     socket_queue,
 )
 from flowctl.model.calls.joining import Slot
@@ -86,10 +86,10 @@ class Renaming(Repository):
         return name_changes.history(self.database)
 
     @reading
-    def users(self, address: str) -> list[str]:
+    def users(self, address: Address) -> list[str]:
         """Return the other networks that use a network (`shop/`) or a processor (`shop/price.`)."""
-        linked = renamed_links.users(self.database, Address(address))
-        return sorted({*linked, *renamed_copies.users(self.database, Address(address))})
+        linked = renamed_links.users(self.database, address)
+        return sorted({*linked, *renamed_copies.users(self.database, address)})
 
     @writing
     def processor(self, network: str, old: str, new: str) -> None:
@@ -117,8 +117,8 @@ class Renaming(Repository):
         _check_names(known, "processor", address_of(network, old), address_of(network, new))
         renamed_links.rename(
             self.database,
-            socket_prefix(address_of(network, old)),
-            socket_prefix(address_of(network, new)),
+            processor_address_prefix(network, old),
+            processor_address_prefix(network, new),
         )
         plugs = flow_queries.plugs(self.database, PlugRow.network == network)
         for processor in processors:
@@ -142,8 +142,8 @@ class Renaming(Repository):
             names[plug.name] = plug_name(changed_plug)
         embedded_networks.follow_renaming(
             self.database,
-            socket_prefix(address_of(network, old)),
-            socket_prefix(address_of(network, new)),
+            processor_address_prefix(network, old),
+            processor_address_prefix(network, new),
             names,
         )
         self._follow_in_recipe(network, old, new, names)

@@ -6,7 +6,6 @@ from collections.abc import Iterable
 from dataclasses import dataclass, replace
 from typing import Any
 
-from flowctl.model.addresses import SocketName, processor_of
 from flowctl.render.basics.lines import Span
 from flowctl.render.basics.tones import Tone
 from flowctl.services.cluster.processors import MAX_CONCURRENCY
@@ -101,7 +100,7 @@ def scaled_by(target: Target) -> Target:
     """Return the processor of a socket; any other object itself."""
     if target.kind != "socket":
         return target
-    return replace(target, kind="processor", name=processor_of(SocketName(target.name)))
+    return replace(target, kind="processor", name=target.processor)
 
 
 def concurrency_of(target: Target) -> int | None:

@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
-from flowctl.model.addresses import address_of
+from flowctl.model.addresses import SocketName, address_of, processor_of
 
 
 @dataclass(frozen=True)
@@ -32,6 +32,11 @@ class Target:
         if self.network and self.kind in SCOPED:
             return address_of(self.network, self.name)
         return self.name
+
+    @property
+    def processor(self) -> str:
+        """The name of the processor, if this is one or an object that is named after its socket."""
+        return processor_of(SocketName(self.name))
 
 
 SCOPED = frozenset({"processor", "socket", "plug", "deployment", "schedule"})

@@ -118,7 +118,7 @@ CHANGES = (
 
 def _error_kind(row: Row) -> failures.ErrorKind:
     socket, _, exception = row.name.partition(" ")
-    return row.network, socket, exception
+    return row.network, SocketName(socket), exception
 
 
 class Failures(ListView):

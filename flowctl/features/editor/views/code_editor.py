@@ -14,7 +14,7 @@ from flowctl.errors import Refused
 from flowctl.features.editor.services import code_files
 from flowctl.features.editor.views.network_editor import NetworkEditor
 from flowctl.features.editor.views.processor_editor import ProcessorEditor, code_problem
-from flowctl.model.addresses import SocketName, processor_of
+from flowctl.model.addresses import processor_of
 from flowctl.model.calls.calls import Call
 from flowctl.model.networks.flow import ProcessorSpec, Socket, SourceKind
 from flowctl.recipe.editing.draft_edits import with_processor
@@ -84,7 +84,7 @@ class CodeEditor:
         if target.kind in _WITHOUT_CODE:
             self._recipes.edit(target)
         elif editor.is_in_graph and target.kind in ("processor", "socket"):
-            name = processor_of(SocketName(target.name))
+            name = target.processor
             editor.attempt(partial(self._open, target, editor.network, name))
         else:
             editor.read_network(partial(_processor_of, target), partial(self._open, target))
@@ -94,7 +94,7 @@ class CodeEditor:
         editor = self._network_editor
         target = self._screen.view.target()
         assert target is not None, "the action needs one"
-        name = processor_of(SocketName(target.name))
+        name = target.processor
         editor.attempt(partial(self._open, target, editor.network, name, in_draft=True))
 
     def _open(self, target: Target, network: str, name: str, *, in_draft: bool = False) -> None:
@@ -342,7 +342,7 @@ def _no_code(name: str, spec: ProcessorSpec | None) -> Refused:
 def _processor_of(target: Target, control: Control) -> tuple[str, str]:
     """Return the network and the name of the processor that an object belongs to."""
     if target.kind == "failure":
-        return target.network, processor_of(SocketName(target.name))
+        return target.network, target.processor
     return editing.place_of(control, target.kind, target.address)
 
 

@@ -7,7 +7,6 @@ from functools import partial
 
 from flowctl.errors import FlowError, Refused
 from flowctl.features.editor.rules.plug_ends import PlugEnds
-from flowctl.model.addresses import SocketName, processor_of
 from flowctl.model.networks.flow import NetworkSpec
 from flowctl.recipe.editing.draft_edits import sockets_of
 from flowctl.render.basics.lines import line
@@ -36,7 +35,7 @@ def choose_socket(
     """
     target = screen.view.target()
     assert target is not None, "the action needs one"
-    user = processor_of(SocketName(target.name))
+    user = target.processor
     if any(processor.name == user and processor.network for processor in spec.processors):
         _choose_entry(screen, spec, user, title, act)
         return

@@ -131,13 +131,13 @@ class DraftedView(GraphView):
     def do_mark_card(self) -> None:
         """Mark the processor of the selected card, or unmark it."""
         if target := self.target():
-            self.marked ^= {processor_of(SocketName(target.name))}
+            self.marked ^= {target.processor}
             self.staged_changed()
 
     def selected_processors(self) -> list[str]:
         """Return the marked processors, or else the one of the selected card."""
         target = self.target()
-        here = [processor_of(SocketName(target.name))] if target and target.kind in _CARDS else []
+        here = [target.processor] if target and target.kind in _CARDS else []
         return sorted(self.marked) or here
 
     def do_undo(self) -> None:

@@ -20,7 +20,6 @@ from flowctl.features.monitoring.rules.live import Overlay
 from flowctl.features.monitoring.services.card_numbers import CardMeter
 from flowctl.features.monitoring.services.flow_graphs import Reading, with_sends
 from flowctl.model.addresses import (
-    Address,
     SocketName,
     has_network,
     has_short_name,
@@ -195,7 +194,7 @@ class Graph(PanelledView):
             return Target("plug", item.name, network, document)
         # Another network, or a socket in it, which this graph cannot edit.
         if has_network(item.name):
-            return Target("network", network_in(Address(item.name)))
+            return Target("network", network_in(item.name))
         return snapshot.processor(item.name) or snapshot.socket(item.name)
 
     @property

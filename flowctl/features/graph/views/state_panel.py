@@ -14,7 +14,7 @@ from flowctl.features.monitoring.rules.bottleneck import Limit
 from flowctl.features.monitoring.rules.build import DELAY
 from flowctl.features.monitoring.rules.live import SILENT, STALLED, PlugLive, ProcessorLive
 from flowctl.features.monitoring.services.flow_graphs import SPAN, Reading
-from flowctl.model.addresses import SocketName, processor_of
+from flowctl.model.addresses import processor_of
 from flowctl.model.calls.held_calls import HoldReason
 from flowctl.model.calls.waits import Wait
 from flowctl.model.cluster.evidence import Side, Sides
@@ -79,7 +79,7 @@ class Selected:
         """Return the notes, wrapped, and then the facts."""
         name = self.target.name
         plug = next((plug for plug in self.topology.plugs if plug.name == name), None)
-        owner = processor_of(SocketName(name))
+        owner = self.target.processor
         processor = next(
             (record for record in self.topology.processors if record.name == owner), None
         )
@@ -140,7 +140,7 @@ class Selected:
         name = self.target.name
         if limit.socket:
             return name in (limit.processor, limit.socket)
-        return processor_of(SocketName(name)) == limit.processor
+        return self.target.processor == limit.processor
 
     def _wait(self, wait: Wait) -> Note:
         text = wait.sentence(self.now, with_socket=self.target.name != wait.socket)

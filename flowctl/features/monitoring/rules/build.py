@@ -16,7 +16,6 @@ from types import MappingProxyType
 from msgspec import Struct, structs
 
 from flowctl.model.addresses import (
-    Address,
     SocketName,
     SocketReference,
     address_prefix,
@@ -248,7 +247,7 @@ def _card(socket: str) -> str:
     ('price', 'billing/')
     """
     if has_network(socket):
-        return address_prefix(network_in(Address(socket)))
+        return address_prefix(network_in(socket))
     return processor_of(SocketName(socket))
 
 

@@ -31,7 +31,7 @@ from flowctl.features.monitoring.rules.live import Overlay, PlugLive, ProcessorL
 from flowctl.features.monitoring.rules.tasks import as_tasks
 from flowctl.model.addresses import (
     QueueName,
-    SocketName,
+    SocketReference,
     address_prefix,
     processor_of,
     queue_prefix,
@@ -257,7 +257,9 @@ class FlowMeter:
         leaving = self._rate(self._direct.get(socket.name, ())) if counted else None
         return self._live(socket.queue, socket.name, leaving, socket.spec.queue.max_length)
 
-    def _live(self, queue: QueueName, socket: str, leaving: float | None, limit: int) -> PlugLive:
+    def _live(
+        self, queue: QueueName, socket: SocketReference, leaving: float | None, limit: int
+    ) -> PlugLive:
         depth = self.depth(queue)
         change = self._change(queue)
         taken = self.depths[queue].unacked if self.depths and depth else 0
@@ -267,7 +269,7 @@ class FlowMeter:
             out_rate=leaving,
             trend=rates.trend(leaving or 0.0, change),
             limit=limit,
-            in_progress=min(taken, self._concurrency.get(processor_of(SocketName(socket)), taken)),
+            in_progress=min(taken, self._concurrency.get(processor_of(socket), taken)),
         )
 
     @cached_property
@@ -277,9 +279,9 @@ class FlowMeter:
         seconds = (self.now - min(begun)).total_seconds() if begun else SPAN
         return min(SPAN, max(1.0, seconds))
 
-    def _is_counted(self, socket: str) -> bool:
+    def _is_counted(self, socket: SocketReference) -> bool:
         """Return whether every call of a socket is recorded."""
-        return self.has_calls and processor_of(SocketName(socket)) in self._tracked
+        return self.has_calls and processor_of(socket) in self._tracked
 
     @cached_property
     def _tracked(self) -> frozenset[str]:

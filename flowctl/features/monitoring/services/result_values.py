@@ -10,7 +10,7 @@ from datetime import datetime, timedelta
 from flowctl import decoding
 from flowctl.errors import StateDenied
 from flowctl.features.monitoring.services.metrics import POINTS, RECENT, Steps, TimedValue, resample
-from flowctl.model.addresses import SocketName, short_name_of, socket_prefix
+from flowctl.model.addresses import NO_SOCKET, SocketName, short_name_of, socket_prefix
 from flowctl.model.cluster.charts import Chart, Series, Unit
 from flowctl.portable.formats.unset_marks import without_marks
 from flowctl.services.cluster import processors
@@ -40,7 +40,7 @@ def charts(
         processor = processors.find(control, address)
         network = processor.network
         name = processor.name
-        only = SocketName("")
+        only = NO_SOCKET
     else:
         return {}
     end = control.clock.now()
