@@ -50,7 +50,8 @@ def rows(control: Control, network: str, known: Collection[QueueName]) -> list[Q
         row = _row(name)
         if not is_trash(name) and network in ("", row.network):
             by_name.setdefault(name, row)
-    return [row for name, row in by_name.items() if replaced_queue(name) not in known]
+    unknown = (row for name, row in by_name.items() if name not in known)
+    return [row for row in unknown if replaced_queue(row.name) not in known]
 
 
 def record(control: Control, queues: Iterable[QueueName]) -> None:

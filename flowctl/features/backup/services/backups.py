@@ -184,11 +184,17 @@ def _copy(
     control: Control, names: Collection[QueueName], messages: MessageSpool, report: Progress
 ) -> None:
     count = 0
+    own = queues.model_queue_names(control)  # that of a task may end like one that is put aside
+
+    def with_home(copy: Outgoing) -> Outgoing:
+        # The scheduler moves messages aside while it replaces a queue, and then returns them.
+        if copy.queue in own:
+            return copy
+        return structs.replace(copy, queue=replaced_queue(copy.queue))
 
     def take(batch: list[Outgoing]) -> None:
         nonlocal count
-        # The scheduler moves messages aside while it replaces a queue, and then returns them.
-        messages.take([structs.replace(copy, queue=replaced_queue(copy.queue)) for copy in batch])
+        messages.take(list(map(with_home, batch)))
         count += len(batch)
         report(f"reading queues: {plural(count, 'message')}")
 

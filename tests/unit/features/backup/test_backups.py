@@ -10,15 +10,18 @@ from typing import cast
 
 import pytest
 
-from flowctl.broker.base import Broker, Depth
+from flowctl.broker.base import Broker, Depth, QueueSpec
 from flowctl.config.settings import load
 from flowctl.features.backup.services import backups
+from flowctl.model.addresses import aside_queue
 from flowctl.model.calls.commits import Claim
 from flowctl.model.calls.messages import Outgoing
 from flowctl.model.cluster.placement import Create
 from flowctl.model.cluster.reports import WorkerBeat
+from flowctl.model.networks.flow import NetworkSpec
 from flowctl.model.states import CallStatus, WorkerStatus
 from flowctl.services.control import Control, LazyBroker, open_control
+from flowctl.services.queues import queues
 from flowctl.state.requests.message_spool import MessageSpool
 from tests import stores
 
@@ -95,3 +98,27 @@ def test_messages_of_workers_without_consumers_are_in_the_backup(
         backups._read_queues(control, messages, report)
         assert messages.contains("returned")
     assert any(step.startswith("waiting for 1 running call") for step in steps)
+
+
+def test_the_queue_of_a_task_named_moving_is_no_temporary_one(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    queue = "shop.stock.moving"
+    settings = load({"FLOWCTL_HOME": str(tmp_path)})
+    settings.paths.make()
+    copies: list[Outgoing] = []
+    with open_control(settings) as control, closing(MessageSpool(control.clock.now())) as messages:
+        stores.migrate(control.store)
+        spec = NetworkSpec(name="shop", processors=(stores.processor("stock", "moving"),))
+        stores.apply(control.store, spec)
+        queues.ensure(control, [queue])
+        control.broker.declare([QueueSpec(name=aside_queue(queue))])
+        sent = [stores.outgoing("ready", queue), stores.outgoing("aside", aside_queue(queue))]
+        control.broker.publish(sent)
+        monkeypatch.setattr(messages, "take", copies.extend)
+        backups._read_queues(control, messages, lambda _step: None)
+        roles = [row.role for row in queues.list_queues(control) if row.name == queue]
+    assert ({copy.message.id: copy.queue for copy in copies}, roles) == (
+        {"ready": queue, "aside": queue},
+        ["socket"],
+    )
