@@ -1,4 +1,10 @@
-"""The workers of a local run: they take turns in one thread, and the clock skips idle time."""
+"""The workers of a local run: they take turns in one thread, and the clock skips idle time.
+
+A local run has no daemons. `LocalQueue` takes the part of all workers, with their admission rules
+and the same database: it delivers a message, runs its call to the end, commits the outcome, and
+publishes the outputs. When nothing is due, it moves the clock to the next due time instead of
+waiting, so a retry in an hour runs at once.
+"""
 
 from __future__ import annotations
 
@@ -118,7 +124,7 @@ class LocalQueue:
 
         Schedules fire only if there is such an end.
         """
-        while not self._limit():
+        while not self._reached_limit():
             self._read_cancellations()
             if self._work():
                 continue
@@ -140,21 +146,21 @@ class LocalQueue:
         self.scheduler.run()
         # The time limit may have interrupted the last call.
         is_cut = self.next_due < inf or SystemClock.monotonic() >= self._end
-        stopped = self._limit() if is_cut else ""
+        stopped = self._reached_limit() if is_cut else ""
         dead = self._broker.depth(name for name in self._broker.queues() if is_dead(name))
         return Ending(
             dead=sum(depth.ready for depth in dead.values()),
             waited=self._clock.skipped,
             stopped=stopped,
-            is_late=stopped == _late(self._order),
+            is_late=stopped == _time_limit_text(self._order),
         )
 
-    def _limit(self) -> str:
+    def _reached_limit(self) -> str:
         """Return which limit of the run was reached, or an empty text."""
         if 0 < self._order.calls <= self._calls:
             return f"stopped after {plural(self._calls, 'call')}, the limit of a run"
         if SystemClock.monotonic() >= self._end:
-            return _late(self._order)
+            return _time_limit_text(self._order)
         return ""
 
     def _read_cancellations(self) -> None:
@@ -379,5 +385,5 @@ class LocalQueue:
             self._broker.publish_in_turn(due)
 
 
-def _late(order: LocalRunOrder) -> str:
+def _time_limit_text(order: LocalRunOrder) -> str:
     return f"stopped after {order.seconds:g} s, the time limit"

@@ -1,4 +1,7 @@
-"""Maintains the status file of the worker."""
+"""Writes the status file of the worker, from which its agent learns its state and its troubles.
+
+The file is written when the status changes, and otherwise every `REPEAT` seconds as a heartbeat.
+"""
 
 from __future__ import annotations
 
@@ -76,13 +79,21 @@ def snapshot(
         is_draining=is_draining,
         is_paused=is_paused(assignment),
         waits_for_gpus=pool.is_waiting,
-        blocked_at=next((e.process.blocked_at for e in pool if now < e.process.blocked_until), ""),
+        blocked_at=_blocking_line(pool, now),
         long_calls=_long_calls(running, now),
         is_assigned=assignment is not None,
         generation=assignment.processor.generation if assignment else 0,
         restarts=assignment.processor.restarts if assignment else 0,
         at=now,
     )
+
+
+def _blocking_line(pool: Pool, now: float) -> str:
+    """Return the line that has recently blocked the event loop of an executor; empty if none."""
+    for executor in pool:
+        if now < executor.process.blocked_until:
+            return executor.process.blocked_at
+    return ""
 
 
 def _long_calls(running: Iterable[ActiveCall], now: float) -> tuple[LongCall, ...]:
@@ -105,6 +116,7 @@ def _long_calls(running: Iterable[ActiveCall], now: float) -> tuple[LongCall, ..
 
 
 def _moved_at(call: ActiveCall, now: float) -> float:
+    """Return when a call last made progress: its start, or for a stream its last value."""
     if call.stream is None:
         return call.started
     # The consumers that a stream waits for are judged themselves.
@@ -122,7 +134,7 @@ class StatusReporter:
     def __init__(self, path: str) -> None:
         self._path = path
         self._last_report: WorkerReport | None = None
-        self._at = 0.0
+        self._written_at = 0.0
         self._calls = 0
         self._failed = 0
         self.reason = ""
@@ -131,10 +143,10 @@ class StatusReporter:
         self.project_generation = -1
         self.outage = ""
         """Why state or broker are unavailable; empty if they are available."""
-        self._troubles: dict[str, str] = {}
-        self._full = ""
+        self._outages: dict[str, str] = {}
+        self._full_queue = ""
         """The full queue that outputs wait for; empty if there is none."""
-        self._long = ""
+        self._long_queue = ""
         """The long queue that streams wait for; empty if there is none."""
         self._store_trouble = ""
         """Why large values cannot be stored or fetched."""
@@ -155,22 +167,22 @@ class StatusReporter:
 
     def set_outage(self, source: str, why: str) -> bool:
         """Set why `source` is unavailable, empty if it is not; return whether `outage` changed."""
-        self._troubles[source] = why
+        self._outages[source] = why
         before = self.outage
-        self.outage = next(filter(None, self._troubles.values()), "")
+        self.outage = next(filter(None, self._outages.values()), "")
         if self.outage != before:
             log.warning("%s", self.outage or "state and broker are available again")
         return self.outage != before
 
     def wait_for(self, queue: QueueName) -> None:
         """Set the full queue that outputs wait for; empty if there is none."""
-        if queue != self._full:
-            self._full = queue
+        if queue != self._full_queue:
+            self._full_queue = queue
             log.info("%s", self._wait_reason() or "all queues accept messages again")
 
     def hold_streams(self, queue: QueueName) -> None:
         """Set the long queue that streams wait for; empty if there is none."""
-        self._long = queue
+        self._long_queue = queue
 
     def wait_for_store(self, why: str) -> None:
         """Set why calls wait for the store of large values; empty if they do not."""
@@ -178,39 +190,39 @@ class StatusReporter:
             self._store_trouble = why
             log.warning("%s", why or "the value store is available again")
 
-    def write(self, view: WorkerSnapshot, canary: tuple[str, str] = ("", "")) -> None:
+    def write(self, current: WorkerSnapshot, canary: tuple[str, str] = ("", "")) -> None:
         """Write the file; `canary` is the rollout that it reports on, and its error."""
-        self._put(
+        self._write_report(
             WorkerReport(
                 pid=os.getpid(),
-                status=self._state(view),
-                executors=view.serving,
-                busy=view.busy,
-                reason=self.reason or self.outage or self._warning or self._wait_reason(view),
-                generation=view.generation,
-                restarts=view.restarts,
+                status=self._status_of(current),
+                executors=current.serving,
+                busy=current.busy,
+                reason=self.reason or self.outage or self._warning or self._wait_reason(current),
+                generation=current.generation,
+                restarts=current.restarts,
                 executor_generation=self.executor_generation,
                 project_generation=self.project_generation,
                 calls=self._calls,
                 failed=self._failed,
-                at=view.at,
-                executor_pids=view.pids,
-                starting_pids=view.starting_pids,
+                at=current.at,
+                executor_pids=current.pids,
+                starting_pids=current.starting_pids,
                 canary=canary[0],
                 canary_error=canary[1],
                 is_idle=self.is_idle,
                 call_report=CallReport(
                     ended=self._calls,
-                    long_calls=view.long_calls,
-                    waits_for_queue=bool(self._full or self._long),
-                    queue_waits=view.queue_waits,
+                    long_calls=current.long_calls,
+                    waits_for_queue=bool(self._full_queue or self._long_queue),
+                    queue_waits=current.queue_waits,
                 ),
             ),
         )
 
     def end(self, at: float) -> None:
         """Report that the worker stopped normally."""
-        self._put(
+        self._write_report(
             WorkerReport(
                 pid=os.getpid(),
                 status=WorkerStatus.STOPPED,
@@ -220,13 +232,13 @@ class StatusReporter:
             )
         )
 
-    def _put(self, status: WorkerReport) -> None:
+    def _write_report(self, status: WorkerReport) -> None:
         comparable = msgspec.structs.replace(status, at=0.0)
-        if comparable == self._last_report and status.at - self._at < REPEAT:
+        if comparable == self._last_report and status.at - self._written_at < REPEAT:
             return
         is_news = self._last_report is None or comparable.is_news_after(self._last_report)
         self._last_report = comparable
-        self._at = status.at
+        self._written_at = status.at
         try:
             write_atomically(Path(self._path), msgspec.json.encode(status), is_durable=False)
             if is_news:
@@ -235,24 +247,28 @@ class StatusReporter:
             # A full disk must not abort running calls.
             log.warning("%s cannot be written: %s", self._path, error.strerror)
 
-    def _wait_reason(self, view: WorkerSnapshot | None = None) -> str:
+    def _wait_reason(self, current: WorkerSnapshot | None = None) -> str:
         if self._store_trouble:
             return self._store_trouble
-        if self._full:
-            return f"queue {self._full} is full: calls wait for it"
-        if view and view.blocked_at:
-            return BLOCKED_LOOP + view.blocked_at
-        if self._long:
-            return f"a stream waits until queue {self._long} is shorter"
-        return WAITS_FOR_GPUS if view and view.waits_for_gpus else ""
+        if self._full_queue:
+            return f"queue {self._full_queue} is full: calls wait for it"
+        if current and current.blocked_at:
+            return BLOCKED_LOOP + current.blocked_at
+        if self._long_queue:
+            return f"a stream waits until queue {self._long_queue} is shorter"
+        return WAITS_FOR_GPUS if current and current.waits_for_gpus else ""
 
-    def _state(self, view: WorkerSnapshot) -> WorkerStatus:
-        if view.is_draining:
+    def _status_of(self, current: WorkerSnapshot) -> WorkerStatus:
+        if current.is_draining:
             return WorkerStatus.DRAINING
         if self.reason:
             return WorkerStatus.FAILED
         if self.outage:
             return WorkerStatus.UNREACHABLE
-        if view.is_paused:
+        if current.is_paused:
             return WorkerStatus.PAUSED
-        return WorkerStatus.RUNNING if view.serving and view.is_assigned else WorkerStatus.STARTING
+        return (
+            WorkerStatus.RUNNING
+            if current.serving and current.is_assigned
+            else WorkerStatus.STARTING
+        )

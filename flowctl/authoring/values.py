@@ -1,4 +1,8 @@
-"""The recipe of decorated classes, which `flowctl export --from` writes."""
+"""Builds the recipe of decorated classes as plain values, which `flowctl export --from` writes.
+
+The decorators leave a `Mark` on each class and function. The marks of a processor are collected in
+a `Member`, and `network_values` turns the members into a recipe. An `App` shares that last step.
+"""
 
 from __future__ import annotations
 
@@ -45,14 +49,16 @@ def recipe_of(cls: type) -> Values:
     Raises:
         InvalidInput: the class is not decorated, or its declarations are invalid.
     """
-    network = _mark(cls, NETWORK)
-    alone = _mark(cls, PROCESSOR)
+    network = _mark_of(cls, NETWORK)
+    alone = _mark_of(cls, PROCESSOR)
     mark = network or alone
     if not mark:
         remedy = "decorate it with @network or @processor of flowctl.authoring"
-        raise InvalidInput(f"{_title(cls)} is neither a network nor a processor", remedy=remedy)
+        raise InvalidInput(
+            f"{_class_name(cls)} is neither a network nor a processor", remedy=remedy
+        )
     name = mark.name or snake(cls.__name__)
-    members = list(_members(cls)) if network else [_member(name, cls, mark)]
+    members = list(_members_of(cls)) if network else [_member_of(name, cls, mark)]
     _refuse_repeats(cls, [member.name for member in members])
     return network_values(name, network.options if network else {}, members)
 
@@ -71,16 +77,16 @@ def network_values(
         "version": 1,
         "network": name,
         **options,
-        "processors": {member.name: _processor(member, members) for member in members},
-        "plugs": [_plug(*edge, members) for edge in (*_edges(members), *plugs)],
+        "processors": {member.name: _processor_values(member, members) for member in members},
+        "plugs": [_plug_values(*edge, members) for edge in (*_declared_edges(members), *plugs)],
     }
-    return {key: _plain(value) for key, value in values.items()}
+    return {key: _plain_value(value) for key, value in values.items()}
 
 
-def _plain(value: object) -> object:
+def _plain_value(value: object) -> object:
     """Return options with a `timedelta` as seconds, a `datetime` as text, exceptions by name.
 
-    >>> _plain({"retry": {"cap": timedelta(minutes=2)}})
+    >>> _plain_value({"retry": {"cap": timedelta(minutes=2)}})
     {'retry': {'cap': 120.0}}
     """
     if isinstance(value, timedelta):
@@ -90,14 +96,14 @@ def _plain(value: object) -> object:
     if isinstance(value, type) and issubclass(value, BaseException):
         return f"{value.__module__}.{value.__qualname__}".removeprefix("builtins.")
     if isinstance(value, Mapping):
-        return {key: _plain(item) for key, item in value.items()}
-    return [_plain(item) for item in value] if isinstance(value, list | tuple) else value
+        return {key: _plain_value(item) for key, item in value.items()}
+    return [_plain_value(item) for item in value] if isinstance(value, list | tuple) else value
 
 
 def _refuse_repeats(cls: type, names: list[str]) -> None:
     for index, name in enumerate(names):
         if name in names[:index]:
-            raise InvalidInput(f'{_title(cls)} has two objects named "{name}"')
+            raise InvalidInput(f'{_class_name(cls)} has two objects named "{name}"')
 
 
 def snake(name: str) -> str:
@@ -115,10 +121,10 @@ def place_of(cls: type) -> tuple[str, str]:
     Raises:
         InvalidInput: other processes cannot import it.
     """
-    folder, module = import_place(cls.__module__, _title(cls))
+    folder, module = import_place(cls.__module__, _class_name(cls))
     if "." in cls.__qualname__:
         raise InvalidInput(
-            f"{_title(cls)} is not at the top level of its module", remedy="move it there"
+            f"{_class_name(cls)} is not at the top level of its module", remedy="move it there"
         )
     return folder, f"{module}:{cls.__name__}"
 
@@ -154,7 +160,7 @@ def _is_package(file: str) -> bool:
     return posixpath.basename(file) == "__init__.py"
 
 
-def _mark(cls: type, key: str) -> Mark | None:
+def _mark_of(cls: type, key: str) -> Mark | None:
     """Return the mark of a class; marks are not inherited."""
     if not isinstance(cls, type):
         raise InvalidInput(f"{cls!r} is not a class")
@@ -162,29 +168,29 @@ def _mark(cls: type, key: str) -> Mark | None:
     return mark if isinstance(mark, Mark) else None
 
 
-def _members(cls: type) -> Iterator[Member]:
+def _members_of(cls: type) -> Iterator[Member]:
     """Yield the processors of a network, named after its attributes."""
-    for attribute, value in _attributes(cls).items():
-        if isinstance(value, type) and (mark := _mark(value, PROCESSOR)):
-            yield _member(mark.name or attribute, value, mark)
+    for attribute, value in _attributes_with_inherited(cls).items():
+        if isinstance(value, type) and (mark := _mark_of(value, PROCESSOR)):
+            yield _member_of(mark.name or attribute, value, mark)
 
 
-def _member(name: str, cls: type, mark: Mark) -> Member:
-    entries = tuple(_entries(cls))
+def _member_of(name: str, cls: type, mark: Mark) -> Member:
+    entries = tuple(_decorated_functions(cls))
     _refuse_repeats(cls, [entry.name for entry in entries])
     options = {"description": _first_line(cls), **mark.options}
-    return Member(name, options, entries, partial(_source, cls))
+    return Member(name, options, entries, partial(_source_values, cls))
 
 
-def _attributes(cls: type) -> dict[str, Any]:
+def _attributes_with_inherited(cls: type) -> dict[str, Any]:
     attributes: dict[str, Any] = {}
     for parent in reversed(cls.__mro__):
         attributes.update(vars(parent))
     return attributes
 
 
-def _entries(cls: type) -> Iterator[DecoratedFunction]:
-    for attribute, value in _attributes(cls).items():
+def _decorated_functions(cls: type) -> Iterator[DecoratedFunction]:
+    for attribute, value in _attributes_with_inherited(cls).items():
         function = getattr(value, "__func__", value)
         mark = getattr(value, SOCKET, None) or getattr(function, SOCKET, None)
         edges = getattr(value, PLUGS, ()) or getattr(function, PLUGS, ())
@@ -192,20 +198,21 @@ def _entries(cls: type) -> Iterator[DecoratedFunction]:
             continue
         if not isinstance(mark, Mark):
             raise InvalidInput(
-                f"{_title(cls)}.{attribute} has a plug but is not a socket", remedy="add @socket"
+                f"{_class_name(cls)}.{attribute} has a plug but is not a socket",
+                remedy="add @socket",
             )
         yield DecoratedFunction(
             mark.name or attribute, attribute, function, mark.options, tuple(edges)
         )
 
 
-def _processor(member: Member, members: list[Member]) -> Values:
+def _processor_values(member: Member, members: list[Member]) -> Values:
     options = dict(member.options)
     description = options.pop("description", "")
     is_canvas = options.get("type") in CANVASES
     is_network = "network" in options
     for key in options.keys() & {"steps", "final"}:
-        options[key] = _step(f"{member.name}.{key}", options[key], members)
+        options[key] = _step_value(f"{member.name}.{key}", options[key], members)
     declared_source = options.pop("source", None)
     # A canvas has no code, and its sockets are implicit; so are those of a network.
     sockets = dict(options.pop("sockets", {})) | {
@@ -221,11 +228,11 @@ def _processor(member: Member, members: list[Member]) -> Values:
     }
 
 
-def _step(where: str, declaration: object, members: list[Member]) -> object:
+def _step_value(where: str, declaration: object, members: list[Member]) -> object:
     """Return a step, or a list of steps, as in a recipe."""
     if isinstance(declaration, list | tuple):
-        return [_step(where, part, members) for part in declaration]
-    return _address(f"{where} has a step to", declaration, members)
+        return [_step_value(where, part, members) for part in declaration]
+    return _socket_of_function(f"{where} has a step to", declaration, members)
 
 
 def _first_line(cls: type) -> str:
@@ -233,7 +240,7 @@ def _first_line(cls: type) -> str:
     return lines[0].strip() if lines else ""
 
 
-def _source(cls: type, declaration: Mapping[str, Any] | None) -> Values:
+def _source_values(cls: type, declaration: Mapping[str, Any] | None) -> Values:
     if declaration is None:
         folder, module = place_of(cls)
         return {"path": folder, "module": module}
@@ -244,23 +251,23 @@ def _source(cls: type, declaration: Mapping[str, Any] | None) -> Values:
     return {**declaration, "module": place_of(cls)[1]}
 
 
-def _edges(members: list[Member]) -> Iterator[tuple[str, Edge]]:
+def _declared_edges(members: list[Member]) -> Iterator[tuple[str, Edge]]:
     for member in members:
         for entry in member.entries:
             for edge in entry.edges:
                 yield socket_name(member.name, entry.name), edge
 
 
-def _plug(source: object, edge: Edge, members: list[Member]) -> Values:
-    start = _address("a plug leads from", source, members)
-    end = _address(f"{start} has a plug to", edge.target, members)
+def _plug_values(source: object, edge: Edge, members: list[Member]) -> Values:
+    start = _socket_of_function("a plug leads from", source, members)
+    end = _socket_of_function(f"{start} has a plug to", edge.target, members)
     values = {"from": start, "to": end, **edge.options}
     if callable(generator := values.get("gather")):
-        values["gather"] = _address(f"a plug from {start} gathers", generator, members)
+        values["gather"] = _socket_of_function(f"a plug from {start} gathers", generator, members)
     return values
 
 
-def _address(complaint: str, target: object, members: list[Member]) -> str:
+def _socket_of_function(complaint: str, target: object, members: list[Member]) -> str:
     """Return the socket of the function that a plug or a step refers to.
 
     Raises:
@@ -285,5 +292,5 @@ def _address(complaint: str, target: object, members: list[Member]) -> str:
     )
 
 
-def _title(cls: type) -> str:
+def _class_name(cls: type) -> str:
     return cls.__qualname__

@@ -15,8 +15,10 @@ from flowctl.model.cluster.requests import RequestKind
 from flowctl.services.daemon_requests import OpenRequest
 from flowctl.state.store import Store
 
-ACCEPTED, ANSWERED = 15.0, 600.0
-"""Seconds until a scheduler has accepted a request, and until it has answered it."""
+ACCEPTED = 15.0
+"""Seconds within which a scheduler must accept a request."""
+ANSWERED = 600.0
+"""Seconds within which it must answer."""
 SILENT = 60.0
 """Seconds without any leading scheduler after which an accepted request has failed."""
 PAGE = 500

@@ -49,14 +49,14 @@ class QueueSync:
         self._declared: dict[QueueName, QueueSpec] = {}
         self._priorities: Mapping[QueueName, tuple[str, ...]] = {}
         self._revision = -1
-        self._full_at = float("-inf")
-        self._stuck: dict[QueueSpec, float] = {}
+        self._all_declared_at = float("-inf")
+        self._outdated: dict[QueueSpec, float] = {}
         """The queues that exist with other arguments, and the time of the next attempt."""
         self._may_have_outdated = True
         """Whether events may show a queue as outdated; an earlier leader may have written them."""
-        self._aside: set[QueueName] | None = None
-        self._was_renamed = self._has_late = False
-        self._is_new = True
+        self._moved_aside: set[QueueName] | None = None
+        self._was_renamed = self._has_late_messages = False
+        self._is_first_run = True
         """Whether this is the first run; no scheduler may have led since a renaming."""
 
     def run(self) -> int:
@@ -69,43 +69,43 @@ class QueueSync:
         """
         model = self._flow_cache.fresh()
         now = self._control.clock.monotonic()
-        if now - self._full_at >= self._every:
+        if now - self._all_declared_at >= self._every:
             quiet = self._quiet.names
             kept = quiet.difference(self._turns.take(quiet))
             self._declared = {name: spec for name, spec in self._declared.items() if name in kept}
-            self._full_at = now
+            self._all_declared_at = now
             self._revision = -1
         desired = self._declared
-        fresh: list[QueueSpec] = []
+        undeclared: list[QueueSpec] = []
         if model.revision != self._revision:
             self._was_renamed = renamed_queues.are_recent(self._control)
             desired = {spec.name: spec for spec in model.queues}
             divided = {name for name, _ in model.priorities.items() - self._priorities.items()}
-            fresh = [
+            undeclared = [
                 spec
                 for name, spec in desired.items()
                 if name in divided or self._declared.get(name) != spec
             ]
-        self._declare(fresh, now)
+        self._declare(undeclared, now)
         # Canvases that were started before a renaming send their steps to the former names.
-        is_due = bool(fresh) or self._was_renamed
-        self._has_late = (
-            is_due and renamed_queues.follow(self._control, is_complete=self._is_new) > 0
+        is_due = bool(undeclared) or self._was_renamed
+        self._has_late_messages = (
+            is_due and renamed_queues.follow(self._control, is_complete=self._is_first_run) > 0
         )
-        self._is_new = False
+        self._is_first_run = False
         self._declared = desired
         self._revision = model.revision
         self._priorities = model.priorities
         self._finish_moves(desired)
-        self._retry(model, desired, now)
+        self._replace_outdated(model, desired, now)
         self._correct_events()
-        if self._stuck:
-            raise in_use(next(iter(self._stuck)).name)
-        return len(fresh)
+        if self._outdated:
+            raise in_use(next(iter(self._outdated)).name)
+        return len(undeclared)
 
     def rest(self) -> float:
         """Return the seconds until the next `run` if nothing changes."""
-        is_busy = self._aside or self._has_late or self._stuck
+        is_busy = self._moved_aside or self._has_late_messages or self._outdated
         return SOON if is_busy else min(self._every, LONGEST)
 
     def _declare(self, specs: Sequence[QueueSpec], now: float) -> None:
@@ -118,7 +118,7 @@ class QueueSync:
                 self._declare_one(spec, now)
         else:
             for spec in specs:  # a user may have deleted the old queue
-                self._stuck.pop(spec, None)
+                self._outdated.pop(spec, None)
 
     def _declare_one(self, spec: QueueSpec, now: float) -> None:
         try:
@@ -126,61 +126,61 @@ class QueueSync:
         except ForeignQueue as error:
             log.warning("%s", error.message)  # the workers of its processor report it, too
         except QueueMismatch as error:
-            if spec not in self._stuck:
-                self._stuck[spec] = now
+            if spec not in self._outdated:
+                self._outdated[spec] = now
                 self._may_have_outdated = True
-                self._record(spec.name, OUTDATED, error.message)
+                self._record_event(spec.name, OUTDATED, error.message)
         else:
-            self._stuck.pop(spec, None)
+            self._outdated.pop(spec, None)
 
-    def _retry(
+    def _replace_outdated(
         self, model: CachedFlows, desired: Mapping[QueueName, QueueSpec], now: float
     ) -> None:
         """Replace queues that exist with other arguments, each one periodically."""
-        self._stuck = {
-            spec: due for spec, due in self._stuck.items() if desired.get(spec.name) == spec
+        self._outdated = {
+            spec: due for spec, due in self._outdated.items() if desired.get(spec.name) == spec
         }
-        for spec, due in list(self._stuck.items()):
+        for spec, due in list(self._outdated.items()):
             if due > now or self._is_held(model, spec.name):
                 continue
             try:
-                self._change(spec)
-                del self._stuck[spec]
+                self._change_arguments(spec)
+                del self._outdated[spec]
             except QueueMismatch:
-                self._stuck[spec] = now + RETRY_DELAY
+                self._outdated[spec] = now + RETRY_DELAY
         self._finish_moves(desired)
 
-    def _change(self, spec: QueueSpec) -> None:
+    def _change_arguments(self, spec: QueueSpec) -> None:
         """Give a queue its arguments, in place if possible; raise QueueMismatch if it is in use."""
         broker = self._control.broker
         broker.set_max_length(spec.name, spec.max_length)
         try:
             broker.declare([spec])
         except QueueMismatch:
-            self._aside = (self._aside or set()) | {spec.name}
-            replace_queue(broker, spec, atomic=self._atomic, locks=self.locks)
+            self._moved_aside = (self._moved_aside or set()) | {spec.name}
+            replace_queue(broker, spec, atomic=self._is_embedded, locks=self.locks)
 
     def _correct_events(self) -> None:
         """Let the events show exactly the queues that are outdated; old events expire."""
         if not self._may_have_outdated:
             return
         recorded = outdated_queues.names(self._control)
-        outdated = {spec.name for spec in self._stuck}
+        outdated = {spec.name for spec in self._outdated}
         for queue in sorted(recorded - outdated):
-            self._record(queue, REPLACED, "it has the desired arguments")
+            self._record_event(queue, REPLACED, "it has the desired arguments")
         for queue in sorted(outdated - recorded):
-            self._record(queue, OUTDATED, in_use(queue).message)
+            self._record_event(queue, OUTDATED, in_use(queue).message)
         self._may_have_outdated = bool(outdated)
 
     def _finish_moves(self, desired: Mapping[QueueName, QueueSpec]) -> None:
         """Move messages back from temporary queues, including those of earlier leaders."""
-        if self._aside is None:
-            self._aside = unfinished_replacements(self._control.broker, desired)
-        for name in list(self._aside):
+        if self._moved_aside is None:
+            self._moved_aside = unfinished_replacements(self._control.broker, desired)
+        for name in list(self._moved_aside):
             if restore_messages(self._control.broker, name):
-                self._aside.discard(name)
+                self._moved_aside.discard(name)
 
-    def _record(self, queue: QueueName, action: str, note: str) -> None:
+    def _record_event(self, queue: QueueName, action: str, note: str) -> None:
         log.info("queue %s %s: %s", queue, action, note)
         event = Event(
             id=0,
@@ -194,12 +194,12 @@ class QueueSync:
         self._control.store.events.add([event])
 
     @property
-    def _atomic(self) -> bool:
+    def _is_embedded(self) -> bool:
         return self._control.settings.broker.startswith("embedded:")
 
     def _is_held(self, model: CachedFlows, queue: QueueName) -> bool:
         """Return whether a worker may still hold messages of a queue, or keeps offering it some."""
-        if self._atomic or queue not in model.consumers:
+        if self._is_embedded or queue not in model.consumers:
             return False
         fleet = self._control.store.fleet
         if fleet.workers(*model.consumers[queue]):

@@ -1,6 +1,8 @@
 """Takes held calls from the database while the worker has room for them.
 
-It is used in the committer's thread.
+Sockets with `limit`, `fair` or `debounce` have *partitions*. Their calls are first stored in the
+database (*held*), and are taken from there when their turn has come. The worker's main thread
+states in a `Demand` how many it has room for; `HeldCallFeed` runs in the committer's thread.
 
 One worker of a processor at a time consumes the queues of its sockets with partitions, and stores
 their calls: two would store neighbouring messages in any order. This is the *intake*, which has a
@@ -44,7 +46,10 @@ HANDOVER = 0.25
 
 
 class HeldCallFeed:
-    """Only `is_needed` may be read by another thread."""
+    """Stores and takes the held calls of a worker.
+
+    Only `is_needed` may be read by another thread.
+    """
 
     def __init__(
         self,
@@ -66,7 +71,7 @@ class HeldCallFeed:
         self._assignment: Assignment | None = None
         self._sockets: dict[QueueName, SocketSpec] = {}
         """Those with partitions, and those that still have calls from a removed limit."""
-        self._former: set[QueueName] = set()
+        self._former_sockets: set[QueueName] = set()
         """The sockets that are paused, and those that it had before.
 
         Calls may have been stored and taken under a former name.
@@ -76,12 +81,12 @@ class HeldCallFeed:
         self._taken: dict[int, Place] = {}
         self._has_returns = False
         """Whether calls that are not in `_taken` may run under the lease."""
-        self._checked = self._renewed = -inf
+        self._leases_checked_at = self._lease_renewed_at = -inf
         self._lapsed: dict[tuple[str, int | None], float] = {}
         """Since when each lease of another worker is seen with this expiry."""
         self._intake = _Intake(control, worker)
-        self._consumed: frozenset[QueueName] = frozenset()
-        self._lengths: dict[QueueName, int] = {}
+        self._consumed_queues: frozenset[QueueName] = frozenset()
+        self._max_lengths: dict[QueueName, int] = {}
         self._unread = _Unread(count_unread)
 
     def set_demand(self, demands: Sequence[Demand]) -> None:
@@ -102,7 +107,7 @@ class HeldCallFeed:
             assignment is not None and assignment.workers > 1 and not self._intake.is_open
         )
         # A queue at its `max_length` is read only after lower calls have made room.
-        filled = [queue for queue in counts[-1] if whole_queue(queue) not in self._lengths]
+        filled = [queue for queue in counts[-1] if whole_queue(queue) not in self._max_lengths]
         self._unread.report(filled, now, is_elsewhere=is_elsewhere)
         self.due = 0.0
 
@@ -117,7 +122,7 @@ class HeldCallFeed:
             sockets, [held for _, held in holds], repeats, paused=paused
         )
         self._sockets = {
-            name: sockets[name] for name in sockets.keys() - self._former
+            name: sockets[name] for name in sockets.keys() - self._former_sockets
         } | self._sockets
         self.is_needed = bool(self._sockets)
         self.due = 0.0
@@ -157,15 +162,15 @@ class HeldCallFeed:
             self._assign(demand.assignment)
         self._intake.update(demand, now, is_storing=is_storing)
         self.due = min(self._intake.due, self._unread.count(now), self._follow_intake(now))
-        if self._has_returns and (names := {*self._sockets, *self._former}):
+        if self._has_returns and (names := {*self._sockets, *self._former_sockets}):
             self._control.store.traffic.partitions.give_back(names, self._lease, self._taken)
             self._has_returns = False
         # The running call of a paused socket needs its lease.
         if not (self._sockets or self._taken):
             return []
-        if now - self._checked >= CHECK_INTERVAL:
+        if now - self._leases_checked_at >= CHECK_INTERVAL:
             self._check_leases(now)
-        self.due = min(self.due, self._checked + CHECK_INTERVAL)
+        self.due = min(self.due, self._leases_checked_at + CHECK_INTERVAL)
         return self._take(demand, now) if demand.accepts and self._sockets else []
 
     def _follow_intake(self, now: float) -> float:
@@ -175,21 +180,22 @@ class HeldCallFeed:
         """
         queues = self._intake.queues if self._intake.is_open else frozenset()
         full: set[QueueName] = set()
-        if queues and self._lengths:
-            full = self._control.store.traffic.partitions.full_queues(self._lengths)
+        if queues and self._max_lengths:
+            full = self._control.store.traffic.partitions.full_queues(self._max_lengths)
             queues = frozenset(queue for queue in queues if whole_queue(queue) not in full)
-        if queues != self._consumed:
-            self._consumed = queues
+        if queues != self._consumed_queues:
+            self._consumed_queues = queues
             self._set_intake(queues)
         return now + BUSY_POLL if full else inf
 
     def close(self) -> None:
         """End the leases."""
         self._intake.release()
-        if self._renewed > -inf:
+        if self._lease_renewed_at > -inf:
             self._control.store.traffic.owners.release(self._worker, [self._lease])
 
     def _assign(self, assignment: Assignment) -> None:
+        """Follow a new assignment: choose the sockets whose held calls this worker takes."""
         partitions = self._control.store.traffic.partitions
         specs = {socket.queue: socket.spec for socket in assignment.served_sockets}
         used = partitions.backlog(specs)
@@ -199,11 +205,11 @@ class HeldCallFeed:
         if used and sockets != self._sockets:
             partitions.apply_changes(used)
         paused = {socket.queue for socket in assignment.sockets if socket.paused}
-        self._former = (self._former | self._sockets.keys() | paused) - specs.keys()
+        self._former_sockets = (self._former_sockets | self._sockets.keys() | paused) - specs.keys()
         self._assignment = assignment
         self._sockets = sockets
-        self._lengths = held_lengths(assignment)
-        self._has_returns = self._renewed > -inf  # under a new name, perhaps
+        self._max_lengths = held_lengths(assignment)
+        self._has_returns = self._lease_renewed_at > -inf  # under a new name, perhaps
         self.is_needed = bool(sockets)
         if sockets:
             sys.setswitchinterval(SWITCH_INTERVAL)
@@ -211,9 +217,9 @@ class HeldCallFeed:
     def _check_leases(self, now: float) -> None:
         """Renew this lease, and recover the calls of workers that lost theirs or are paused."""
         traffic = self._control.store.traffic
-        if now - self._renewed >= LEASE / 4:
+        if now - self._lease_renewed_at >= LEASE / 4:
             traffic.owners.lease(self._worker, [self._lease], LEASE)
-            self._renewed = now
+            self._lease_renewed_at = now
         paused = traffic.partitions.paused_partners(self._sockets)
         lapsed = traffic.partitions.lapsed_leases(sockets := [*self._sockets, *paused])
         self._lapsed = {key: self._lapsed.get(key, now) for key in lapsed.items()}
@@ -225,9 +231,10 @@ class HeldCallFeed:
         ]:
             traffic.partitions.recover(sockets, over)
         if not (paused and traffic.partitions.free_places_of(paused, self._sockets)):
-            self._checked = now
+            self._leases_checked_at = now
 
     def _take(self, demand: Demand, now: float) -> list[Message]:
+        """Take calls that are ready, and set when to look again; return superseded messages."""
         partitions = self._control.store.traffic.partitions
         sockets = self._sockets
         rooms = self._rooms(demand)
@@ -335,7 +342,7 @@ class _Intake:
         self.queues: frozenset[QueueName] = frozenset()
         self._since = 0.0
         """When it got the lease, or stopped consuming."""
-        self._opens = inf
+        self._opens_at = inf
 
     def update(self, demand: Demand, now: float, *, is_storing: bool) -> None:
         """Get, keep or release the lease."""
@@ -345,7 +352,7 @@ class _Intake:
             self.queues = queues
             self.is_open = False
             self._since = now
-            self._opens = inf
+            self._opens_at = inf
         if now < self.due:
             return
         if queues and demand.assignment:
@@ -357,19 +364,20 @@ class _Intake:
             self.release()
 
     def _acquire(self, assignment: Assignment, now: float) -> None:
+        """Get or renew the lease, and open the intake once its former holder has finished."""
         name = CallId(f"intake-{assignment.processor.id}")
         if not self._control.store.traffic.owners.lease(self._worker, [name], LEASE):
             self.is_open = False
             self._id = CallId("")
-            self._opens = inf
+            self._opens_at = inf
             self.due = now + CHECK_INTERVAL
             return
         if not self._id:
             self._id = name
             self._since = now
-        if self._opens == inf and (self._is_alone() or now - self._since >= LEASE):
-            self._opens = now + (HANDOVER if assignment.workers > 1 else 0.0)
-        self.is_open = now >= self._opens
+        if self._opens_at == inf and (self._is_alone() or now - self._since >= LEASE):
+            self._opens_at = now + (HANDOVER if assignment.workers > 1 else 0.0)
+        self.is_open = now >= self._opens_at
         self.due = now + (LEASE / 4 if self.is_open else BUSY_POLL)
 
     def _is_alone(self) -> bool:

@@ -1,11 +1,16 @@
-"""A worker's subscriptions, called lanes: for calls, for values of gathers, and for some sockets.
+"""A worker's subscriptions to its queues, called *lanes*.
 
-A value for a gather is only stored, and thousands of them lead to one call. With the prefetch of
-long calls, a worker would receive them one at a time. The calls that wait for the rate of their
-socket would fill a shared prefetch, and keep those of other sockets out. Batches need a multiple of
-the prefetch. Calls that wait for room in a full queue would fill it, too, so their socket then
-moves to a separate lane. Each lane has further ones for high and low priorities, with the same
-prefetch.
+The *prefetch* (or *window*) of a lane is how many unacknowledged messages the broker delivers to
+it. Most queues share the lane `CALLS`. Others get a separate lane, because they need another
+prefetch, or would fill the shared one and keep the calls of other sockets out:
+
+- Values for gathers are only stored, and thousands of them lead to one call. With the prefetch of
+  long calls, a worker would receive them one at a time.
+- The calls of a socket with a rate wait in the worker.
+- Batches need a multiple of the prefetch.
+- A socket whose calls wait for room in a full queue moves to a separate lane meanwhile.
+
+Each lane has further ones for high and low priorities, with the same prefetch.
 """
 
 from __future__ import annotations
@@ -27,6 +32,7 @@ CALLS = "calls"
 GATHERS = "gathers"
 """The shared lanes; others have the name of their socket. `LANE:…` has the prefetch of `LANE`."""
 _LANES = 1 << 16
+"""More than the number of any lane; see `_in_lane`."""
 MAX_GATHERED = 256
 """Values for gathers that a worker holds at once; one transaction stores them."""
 ACK_DELAY = 0.02
@@ -37,6 +43,7 @@ _DELAYED_SHARE = 4
 """Delayed acknowledgements use at most a quarter of the prefetch of a queue."""
 
 Tag = tuple[int, int]
+"""Identifies a delivery for its acknowledgement: an era, and a serial number within it."""
 Receive = Callable[[Sequence[Delivery | Broken]], None]
 
 
@@ -123,7 +130,8 @@ class Consumer:
         before = [self._prefetch_of(lane) for lane in lanes]
         self._windows = windows
         self._left_behind.clear()
-        for (queue, number), count in Counter((q, _lane_number(tag)) for q, tag in moved).items():
+        deliveries = Counter((queue, _lane_number(tag)) for queue, tag in moved)
+        for (queue, number), count in deliveries.items():
             if queue not in map(whole_queue, self._queues[lanes[number]]):
                 self._left_behind[lanes[number]] += count
         for number, subscription in self._subscriptions.items():
@@ -197,6 +205,10 @@ def _lane_number(tag: Tag) -> int:
 
 
 def _in_lane(tag: Tag, number: int) -> Tag:
+    """Return a subscription's tag as one that is unique among all lanes.
+
+    The tag `(1, 5)` of lane 2 becomes `(-1, -(5 * _LANES + 2))`; `_tags_of` reverses this.
+    """
     return -tag[0], -(tag[1] * _LANES + number)
 
 

@@ -1,7 +1,12 @@
 """The consumers of one embedded broker object: what each holds, and which tags are void.
 
-The writer claims messages for them at the end of its transactions. The delivery thread
-then passes the messages to their callbacks.
+At the end of each transaction, the writer *claims* messages for the subscriptions with room: it
+marks their rows as held by this object's *session*. The delivery thread then passes the messages to
+their callbacks. An *offer* is a message that a sender hands over directly; it has no row.
+
+The *tag* of a delivery is the present `generation` and the number of the message. When the session
+is lost, others may get its messages, so the generation rises: earlier tags are *void*, and their
+acknowledgements are ignored.
 """
 
 from __future__ import annotations

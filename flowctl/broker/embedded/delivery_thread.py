@@ -46,7 +46,7 @@ class FileState(Struct, frozen=True, kw_only=True):
 
     sessions: list[sessions.KnownSession]
     lost_queues: list[int]
-    found: list[QueueName]
+    appeared: list[QueueName]
     """Queues that were missing and exist now."""
     work: bool
     moment: float | None
@@ -226,7 +226,7 @@ class DeliveryThread:
         missing = self.consumers.missing_queues().keys()
         return FileState(
             sessions=sessions.sessions(connection),
-            found=sorted(missing & set(read_queues(connection))) if missing else [],
+            appeared=sorted(missing & set(read_queues(connection))) if missing else [],
             lost_queues=sessions.lost_queues(connection, session),
             work=sessions.has_work(connection, session),
             moment=rows.next_due_time(connection),
@@ -242,7 +242,7 @@ class DeliveryThread:
             self._lose(f"deleted and declared again: {names}")
             return
         for name, subscription in self.consumers.missing_queues().items():
-            if name in state.found:
+            if name in state.appeared:
                 subscription.add([name])
         if state.work:
             self.consumers.check_all_queues()

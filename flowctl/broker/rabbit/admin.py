@@ -30,14 +30,18 @@ from flowctl.model.calls.messages import Message
 
 CHUNK = 200
 """Messages in the first fetch, when their size is unknown."""
-MAX_MOVED, MOVED_BYTES = 2000, 16_000_000
-"""Maximum messages, and approximate bytes, that are moved between two confirms."""
+MAX_MOVED = 2000
+"""Maximum messages that are moved between two confirms."""
+MOVED_BYTES = 16_000_000
+"""Approximate bytes that are moved between two confirms."""
 MAX_RUN = 32
 """Maximum messages that a quorum queue returns in order for one nack."""
 MAX_NACKS = 16
 """Maximum nacks that a channel forwards singly; the broker merges more, which loses the order."""
-BACK_TRIES, BACK_PAUSE = 50, 0.02
-"""Number of checks, and seconds between them, whether returned messages are ready again."""
+BACK_TRIES = 50
+"""Number of checks whether returned messages are ready again."""
+BACK_PAUSE = 0.02
+"""Seconds between those checks."""
 MAX_FETCHED = 5000
 """Maximum messages fetched by one consumer."""
 

@@ -44,11 +44,15 @@ It saves names (`names.dets`) half a second after the last change. If it crashes
 starts the queue again without the messages that it had confirmed, so a declaration returns only
 after this time.
 """
-APPEARANCE_CHECKS, APPEARANCE_PAUSE = 50, 0.1
-"""Number of checks for an object that the scheduler declares, and seconds between them."""
+APPEARANCE_CHECKS = 50
+"""Number of checks for an object that the scheduler declares."""
+APPEARANCE_PAUSE = 0.1
+"""Seconds between those checks."""
 _DOTS_OF_SOCKETS = 2
-DELETION_CHECKS, DELETION_PAUSE = 10, 0.1
-"""Number of checks, and seconds between them, for a queue's deletion after consumers' cancels."""
+DELETION_CHECKS = 10
+"""Number of checks whether a queue was deleted, after its consumers were cancelled."""
+DELETION_PAUSE = 0.1
+"""Seconds between those checks."""
 
 
 class Topology:

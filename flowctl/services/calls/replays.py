@@ -315,18 +315,24 @@ def retry(
         repeats.extend(_retry(control, calls, edited, once=once))
     finally:
         if repeats:
-            # The command line may contain the new input, which not every reader of the history may
-            # see.
-            author = control.author and structs.replace(control.author, command="")
-            call_changes.record(
-                replace(control, author=author) if edited else control,
-                "retry",
-                "flowctl errors retry",
-                [repeat.old for repeat in repeats],
-                "",
-                f"{plural(len(repeats), 'call')} sent again",
-            )
+            _record_retries(control, repeats, is_edited=bool(edited))
     return repeats
+
+
+def _record_retries(control: Control, repeats: Sequence[Repeat], *, is_edited: bool) -> None:
+    """Add the entry for retried calls to the history."""
+    if is_edited:
+        # The command line may contain the new input, which not every reader of the history may see.
+        author = control.author and structs.replace(control.author, command="")
+        control = replace(control, author=author)
+    call_changes.record(
+        control,
+        "retry",
+        "flowctl errors retry",
+        [repeat.old for repeat in repeats],
+        "",
+        f"{plural(len(repeats), 'call')} sent again",
+    )
 
 
 def _retry(

@@ -126,12 +126,7 @@ class Renaming(Repository):
             self._processor(network, processor.spec, changed)
         sockets = next(processor.spec.sockets for processor in processors if processor.name == old)
         for socket in sockets:
-            values = {
-                "name": socket_name(new, socket.name),
-                "queue": socket_queue(network, new, socket.name),
-            }
-            place = exactly(SocketRow, network=network, name=socket_name(old, socket.name))
-            update(self.database, SocketRow, place, **values, **write_stamp(self.database))
+            self._move_socket(network, socket.name, old, new)
         joins = wait_all_sockets(processor.spec for processor in processors)
         names = {}
         for plug in plugs:
@@ -159,6 +154,15 @@ class Renaming(Repository):
         name_changes.confirm_names(self.database, network)
         record(self.database, "processor", new, "renamed", f"formerly {old}", network)
         bump_revision(self.database, network)
+
+    def _move_socket(self, network: str, short_name: str, old: str, new: str) -> None:
+        """Give a socket and its queue the new name of their processor."""
+        values = {
+            "name": socket_name(new, short_name),
+            "queue": socket_queue(network, new, short_name),
+        }
+        place = exactly(SocketRow, network=network, name=socket_name(old, short_name))
+        update(self.database, SocketRow, place, **values, **write_stamp(self.database))
 
     def _follow_in_recipe(self, network: str, old: str, new: str, plugs: Mapping[str, str]) -> None:
         where = exactly(NetworkRow, name=network)
@@ -235,18 +239,22 @@ class Renaming(Repository):
         name_changes.confirm_names(self.database, new)
         self._move_entries(old, new, follows_deleted=follows_deleted)
         tags.rename_network(self.database, old, new)
-        for secret in secrets:
-            place = exactly(SecretRow, network=new, name=secret.name)
-            place.append(SecretRow.version == secret.version)
-            values = {"key_id": secret.key_id, "encrypted": secret.encrypted}
-            if not update(self.database, SecretRow, place, **values):
-                raise Conflict(f"secret {secret.name} was changed meanwhile", remedy="try again")
-        if count(self.database, SecretRow, SecretRow.network == new) != len(secrets):
-            raise Conflict("a secret was added meanwhile", remedy="try again")
+        self._replace_secrets(new, secrets)
         follow_network(self.database, old, new)
         ProjectFiles(self.database).rename(old, new)
         record(self.database, "network", new, "renamed", f"formerly {old}", new)
         bump_revision(self.database, new)
+
+    def _replace_secrets(self, network: str, secrets: Sequence[Secret]) -> None:
+        """Store all secrets of a network with a new encryption, unless one changed meanwhile."""
+        for secret in secrets:
+            place = exactly(SecretRow, network=network, name=secret.name)
+            place.append(SecretRow.version == secret.version)
+            values = {"key_id": secret.key_id, "encrypted": secret.encrypted}
+            if not update(self.database, SecretRow, place, **values):
+                raise Conflict(f"secret {secret.name} was changed meanwhile", remedy="try again")
+        if count(self.database, SecretRow, SecretRow.network == network) != len(secrets):
+            raise Conflict("a secret was added meanwhile", remedy="try again")
 
     def _move_entries(self, old: str, new: str, *, follows_deleted: bool) -> None:
         delete(self.database, TaskEntryRow, TaskEntryRow.network == new)  # of a deleted network

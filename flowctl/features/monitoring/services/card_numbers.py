@@ -179,21 +179,7 @@ def _overlay(meter: FlowMeter, reading: Reading, stored: _Stored, canaries: list
         name: structs.replace(numbers, sides=sides[name]) if name in sides else numbers
         for name, numbers in known.processors.items()
     }
-    for name, workers in group_by(meter.workers, lambda worker: worker.processor).items():
-        # Their last report may be long out of date.
-        if name in processors and all(worker.agent in stored.silent for worker in workers):
-            why = stored.silent[workers[0].agent]
-            processors[name] = structs.replace(
-                processors[name],
-                status=SILENT,
-                running=None,
-                utilisation=None,
-                finding=f"{why.text}; {why.remedy}",
-            )
-    for name in stored.stalls.keys() & processors:
-        processors[name] = structs.replace(
-            processors[name], status=STALLED, finding=stored.stalls[name]
-        )
+    _mark_silent_and_stalled(processors, meter, stored)
     inbound = group_by(topology.plugs, lambda plug: plug.spec.target)
     sockets: dict[str, ProcessorLive] = {
         socket.name: _socket(
@@ -222,6 +208,27 @@ def _overlay(meter: FlowMeter, reading: Reading, stored: _Stored, canaries: list
         processors=processors | totals(topology, processors),
         sockets=sockets,
     )
+
+
+def _mark_silent_and_stalled(
+    processors: dict[str, ProcessorLive], meter: FlowMeter, stored: _Stored
+) -> None:
+    """Replace the status of processors whose agents have no heartbeat, or that have stalled."""
+    for name, workers in group_by(meter.workers, lambda worker: worker.processor).items():
+        # Their last report may be long out of date.
+        if name in processors and all(worker.agent in stored.silent for worker in workers):
+            why = stored.silent[workers[0].agent]
+            processors[name] = structs.replace(
+                processors[name],
+                status=SILENT,
+                running=None,
+                utilisation=None,
+                finding=f"{why.text}; {why.remedy}",
+            )
+    for name in stored.stalls.keys() & processors:
+        processors[name] = structs.replace(
+            processors[name], status=STALLED, finding=stored.stalls[name]
+        )
 
 
 def _plugs(
