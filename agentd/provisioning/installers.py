@@ -24,6 +24,7 @@ from flowctl.clock import Clock
 from flowctl.errors import BuildFailed
 from flowctl.recipe.dependencies.pyproject import allows
 from flowctl.recipe.dependencies.tool_versions import SUPPORTED
+from flowctl.system.programs import find_uv
 
 INSTALLING = "installing the requirements"
 _PIP_INSTALL = ("install", "--no-input", "--progress-bar=off", "--disable-pip-version-check")
@@ -241,15 +242,6 @@ class Installers:
             variables = settings.for_pip()
             command = [*self._pip_for(python), *_PIP_INSTALL]
         self._site.run([*command, requirement], f"installing {requirement}", variables, Path("/"))
-
-
-def find_uv() -> str:
-    """Return the uv beside flowctl or in the PATH; empty if there is none."""
-    if importlib.util.find_spec("uv") is not None:
-        beside = Path(sys.executable).with_name("uv")
-        if beside.exists():
-            return str(beside)
-    return shutil.which("uv") or ""
 
 
 def _poetry_interpreters() -> Iterator[str]:

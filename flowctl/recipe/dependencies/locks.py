@@ -20,9 +20,7 @@ from typing import Any
 
 from packaging.utils import canonicalize_name
 
-from flowctl.errors import InvalidInput
 from flowctl.recipe.dependencies import outdated, pyproject
-from flowctl.recipe.dependencies.changes import poetry, uv
 from flowctl.recipe.dependencies.collected import (
     OWN_NAMES,
     Dependencies,
@@ -54,11 +52,6 @@ def inspect_uv(
             if kind in _UV_PATHS:
                 _add_path(dependencies, package["name"], path)
     dependencies.outdated = outdated.of_uv(dependencies, entries, project, needs, groups)
-    _warn_of_changes(
-        dependencies,
-        uv.of_settings(dependencies, lock),
-        uv.of_sources(dependencies, lock, entries, needs, groups),
-    )
 
 
 def inspect_poetry(
@@ -80,11 +73,6 @@ def inspect_poetry(
             if is_local and _poetry_selects(dependencies, table, package, extras):
                 _add_path(dependencies, need.name, source["url"])
     dependencies.outdated = outdated.of_poetry(dependencies, table, requirements, entries)
-    _warn_of_changes(
-        dependencies,
-        poetry.of_project(dependencies, lock, entries, requirements),
-        poetry.of_local_packages(dependencies, entries),
-    )
 
 
 def inspect_pylock(
@@ -114,27 +102,6 @@ def _open(dependencies: Dependencies, tool: Tool) -> Table:
     dependencies.is_locked = True
     dependencies.settings[dependencies.file] = dependencies.read(dependencies.file)
     return dependencies.table(dependencies.file)
-
-
-def _warn_of_changes(dependencies: Dependencies, *comparisons: Iterator[str]) -> None:
-    """Warn of the settings that have changed since locking; hosts can still use the lock file."""
-    if dependencies.outdated:  # it has the same remedy
-        return
-    tool = dependencies.tool
-    try:
-        changes = dict.fromkeys(change for comparison in comparisons for change in comparison)
-    except (InvalidInput, ValueError, LookupError, TypeError, AttributeError):
-        # The error is left out, because it may quote a URL with a login.
-        dependencies.warnings.append(
-            f"{dependencies.file}: a setting of {tool} cannot be compared with it, and hosts "
-            f"install what is locked; run `{tool} lock` to check the settings"
-        )
-        return
-    if changes:
-        dependencies.warnings.append(
-            f"{dependencies.file}: hosts install what is locked, without the changes to "
-            f"{' and '.join(changes)}; run `{tool} lock`"
-        )
 
 
 def _entries_by_name(packages: Iterable[Table]) -> Entries:

@@ -1,9 +1,10 @@
 """Detect an outdated lock file: one that does not meet a requirement of pyproject.toml.
 
 Hosts install a lock file as it is, so only this check keeps tasks from starting without a package
-that they need. It reports the first difference. Other edits only cause a warning; see `changes`.
+that they need. It reports the first difference.
 
-`uv lock --check` and `poetry check --lock` cannot replace it:
+`uv lock --check` and `poetry check --lock` cause only a warning (see `lock_checks`), and cannot
+replace this check:
 
 - They fail whenever locking would change the file: after a wider range, or an edit of a group that
   hosts do not install. Hosts can use such a lock file.

@@ -37,7 +37,7 @@ def tool_of(dependencies: Dependencies, folder: str) -> Tool:
         is_moved = dig(table, "tool", "uv") and dig(table, "project", "dependencies")
         return Tool.UV if is_moved else Tool.POETRY
     has_settings = dig(table, "tool", "uv") or dependencies.exists(f"{folder}/uv.toml")
-    if "project" in table and (has_settings or workspace_of(dependencies, folder) != folder):
+    if "project" in table and (has_settings or _workspace(dependencies, folder) != folder):
         return Tool.UV
     if (
         has_settings
@@ -51,7 +51,7 @@ def tool_of(dependencies: Dependencies, folder: str) -> Tool:
 def inspect(dependencies: Dependencies, extras: Sequence[str], groups: Sequence[str]) -> None:
     """Add what the project of `dependencies` names."""
     if dependencies.tool is Tool.UV:
-        dependencies.top = workspace_of(dependencies, dependencies.project)
+        dependencies.top = _workspace(dependencies, dependencies.project)
         dependencies.addresses += addresses(
             dependencies.table(posixpath.normpath(f"{dependencies.top}/uv.toml"))
         )
@@ -82,7 +82,7 @@ def add_sources(
 
 def _sources(dependencies: Dependencies, folder: str) -> Iterator[tuple[str, str, Table]]:
     """Yield the name, the folder and the keys of each source of a package and of its workspace."""
-    for place in dict.fromkeys((workspace_of(dependencies, folder), folder)):
+    for place in dict.fromkeys((_workspace(dependencies, folder), folder)):
         for name, keys in pyproject.sources_of(dependencies.table(pyproject.file_in(place))):
             yield name, place, keys
 
@@ -115,7 +115,7 @@ def _add_named(
 ) -> None:
     """Add the packages and addresses that one pyproject.toml names."""
     table = dependencies.table(pyproject.file_in(folder))
-    top = dependencies.table(pyproject.file_in(workspace_of(dependencies, folder)))
+    top = dependencies.table(pyproject.file_in(_workspace(dependencies, folder)))
     dependencies.addresses += addresses([dig(top, "tool", "uv"), dig(table, "tool", "uv")])
     dependencies.addresses += addresses(
         [pyproject.standard_lists(table), pyproject.poetry_lists(table)]
@@ -147,7 +147,7 @@ def local_path(requirement: str) -> str:
     return local.path if local else ""
 
 
-def workspace_of(dependencies: Dependencies, folder: str) -> str:
+def _workspace(dependencies: Dependencies, folder: str) -> str:
     """Return the top of the workspace of which a folder is a member; else the folder."""
     for top in map(str, PurePosixPath(folder).parents):
         member = str(PurePosixPath(folder).relative_to(top))

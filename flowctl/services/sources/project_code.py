@@ -46,6 +46,8 @@ class ProjectCode:
         self._spec = spec
         self.blobs = dict(blobs or {})
         self.warnings: list[str] = []
+        self._local_projects: set[tuple[str, str]] = set()
+        """The directories of this machine that were uploaded, with their snapshots."""
         self._directory = cache(self._read_directory)
         self.entries = cache(self._entries)
 
@@ -79,11 +81,15 @@ class ProjectCode:
             if source.module:
                 self._check_module(fixed)
                 self._check_imports(replace(source, snapshot=snapshot), spec.env_file)
-            self._check_dependencies(fixed, is_new=present is None)
+            listed = self._check_dependencies(fixed, is_new=present is None)
+            self._check_lock(listed, source.project, snapshot)
         return fixed
 
-    def _check_dependencies(self, spec: ProcessorSpec, *, is_new: bool) -> None:
-        """Refuse files that agents could not read; their interpreter may select other packages."""
+    def _check_dependencies(self, spec: ProcessorSpec, *, is_new: bool) -> Dependencies:
+        """Return the dependencies, and refuse files that agents could not read.
+
+        The interpreter of an agent may select other packages.
+        """
         from flowctl.recipe.dependencies import detect, pyproject  # loads `packaging`
 
         def read(path: str) -> str | None:
@@ -114,6 +120,14 @@ class ProjectCode:
             )
             raise Refused(message, remedy="change `python`, or remove it")
         self._warn([*listed.warnings, *_version_warnings(spec, listed, is_new=is_new)])
+        return listed
+
+    def _check_lock(self, listed: Dependencies, project: str, snapshot: str) -> None:
+        """Ask the tool of a project about its lock file, if the directory is on this machine."""
+        from flowctl.services.sources import lock_checks  # loads `packaging`
+
+        if (project, snapshot) in self._local_projects:
+            self._warn(list(lock_checks.warnings(listed, project, snapshot)))
 
     def _warn(self, warnings: list[str]) -> None:
         self.warnings += [text for text in dict.fromkeys(warnings) if text not in self.warnings]
@@ -201,6 +215,7 @@ class ProjectCode:
 
     def _upload(self, source: Source) -> str:
         upload = self._directory(source.project, source.exclude)
+        self._local_projects.add((source.project, upload.snapshot))
         if upload.snapshot not in self.blobs:
             self.blobs |= upload.blobs
             self.warnings += upload.warnings

@@ -16,11 +16,11 @@ from typing import Any
 import pytest
 
 from agentd.environments import build
-from agentd.provisioning.installers import find_uv
 from flowctl.errors import BuildFailed, Refused
 from flowctl.services.access import secret_values
 from flowctl.services.control import Control
 from flowctl.services.editing import copies
+from flowctl.system.programs import find_uv
 from tests.needs import need_program
 from tests.package_index import PASSWORD, USER, Indexes, digest, serving
 from tests.projects import write
@@ -141,7 +141,8 @@ def test_a_lock_file_that_meets_an_edit_is_installed_although_uv_would_change_it
     write(project, {"pyproject.toml": edited})
     with pytest.raises(subprocess.CalledProcessError):
         uv_lock(project, indexes, UV_LOCKED="1")
-    assert not apply(control, project).warnings
+    (warning,) = apply(control, project).warnings
+    assert "hosts install the locked versions; run `uv lock`" in warning
     assert origins(control) == {"base": "1.0 public"}
 
 

@@ -1,1 +1,0 @@
-"""The settings that have changed since a lock file was written, and that hosts do not apply."""
