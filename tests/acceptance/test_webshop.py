@@ -58,6 +58,14 @@ def test_the_lock_file_names_only_pypi() -> None:
     assert hosts == {"https://pypi.org", "https://files.pythonhosted.org"}
 
 
+@pytest.mark.quick
+def test_the_lock_file_is_current() -> None:
+    """It records the dependencies of flowctl. After a change of those, run `uv lock` in the shop."""
+    uv = Path(sys.executable).with_name("uv")
+    options = ("--python", sys.executable, "--default-index", "https://pypi.org/simple")
+    run(uv, "lock", "--check", "--offline", "--no-cache", *options)
+
+
 def test_its_tests_pass(packages: dict[str, str]) -> None:
     plugins = ("-p", "flowctl.pytest_plugin", "-p", "no:cacheprovider")
     assert "8 passed" in run(sys.executable, "-m", "pytest", *plugins, env=os.environ | packages)
