@@ -90,8 +90,13 @@ class LastingLoop(EventLoop):
         """
         if not tasks:
             return
-        kept = background_tasks([sys.modules], hidden)
-        kept &= asyncio.all_tasks(self.loop)
+        running = asyncio.all_tasks(self.loop)
+        kept: set[Any] = set()
+        for found in background_tasks([sys.modules], hidden):
+            if found in running:
+                kept.add(found)
+                if all(kept.intersection(_lineage(task)) for task in tasks):
+                    return  # to search all objects of a test process takes seconds
 
         def find() -> set[Any]:
             lineages = map(_lineage, asyncio.all_tasks(self.loop))

@@ -167,7 +167,7 @@ class EventLoop:
         failed = self._failed
         self._failed = set()
         tasks = [task for task in self._parents if not task.done() and self.origin(task) in failed]
-        kept = background_tasks([self._owner, sys.modules]) - failed if tasks else set()
+        kept = set(background_tasks([self._owner, sys.modules])) - failed if tasks else set()
         for task in tasks:
             if not self._descends(task, kept):
                 task.cancel()
@@ -202,7 +202,7 @@ class EventLoop:
         tasks = {task for task in self._new_tasks() if not self._descends(task, self._earlier)}
         if tasks <= {self._main}:
             return tasks
-        kept = background_tasks([self._owner, sys.modules]) - {self._main}
+        kept = set(background_tasks([self._owner, sys.modules])) - {self._main}
         return {task for task in tasks if not self._descends(task, kept)}
 
     def _descends(self, task: Any, background: set[Any]) -> bool:
@@ -252,20 +252,18 @@ def _is_unread(task: Any) -> bool:
     return bool(getattr(task, "_log_traceback", False))  # asyncio has no public name for it
 
 
-def background_tasks(roots: list[Any], hidden: Iterable[Any] = ()) -> set[Any]:
-    """Return the tasks that these objects refer to, except through `hidden` ones.
+def background_tasks(roots: list[Any], hidden: Iterable[Any] = ()) -> Iterator[Any]:
+    """Yield the tasks that these objects refer to, except through `hidden` ones; nearest first.
 
     Libraries also refer to tasks that use a connection or hold a lock. So those of a `gather` count
     only if the `gather` itself is kept.
     """
-    tasks = set()
     for future in _futures(roots, hidden):
         callbacks = getattr(future, "_callbacks", None) or ()
         if not any("gather." in _name(callback) for callback, _ in callbacks):
-            tasks.add(future)
+            yield future
         if not future.done():
-            tasks.update(getattr(future, "_children", ()))
-    return tasks
+            yield from getattr(future, "_children", ())
 
 
 def _name(callback: Any) -> str:

@@ -3,12 +3,15 @@
 import importlib
 import socket
 import sys
+import weakref
 from collections.abc import Iterator
 from pathlib import Path
 from types import ModuleType
+from typing import Any
 
 import pytest
 
+from agentd.runtime.event_loop import background_tasks
 from flowctl import Flow, LocalFlow
 
 SHOP = """
@@ -104,6 +107,7 @@ def test_client_with_a_background_task_serves_all_flows_and_processors(shop: Mod
     assert shop.ended == ["left", "left"]
 
 
+@pytest.mark.slow
 def test_task_of_on_start_runs_once_at_a_time(shop: ModuleType) -> None:
     shop.app.on_start(shop.start)
     with LocalFlow():
@@ -112,6 +116,24 @@ def test_task_of_on_start_runs_once_at_a_time(shop: ModuleType) -> None:
     with LocalFlow():
         shop.ask.call()
         assert len(shop.ended) > before
+
+
+def test_search_ends_when_all_tasks_are_found(
+    shop: ModuleType, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    searches = []
+
+    def search(roots: list[Any], hidden: list[Any]) -> Iterator[Any]:
+        searches.append("begun")
+        yield from background_tasks(roots, hidden)
+        searches.append("exhausted")
+
+    monkeypatch.setattr("agentd.local.lasting_loop._survivors", weakref.WeakSet())
+    monkeypatch.setattr("agentd.local.lasting_loop.background_tasks", search)
+    with LocalFlow():
+        shop.ask.call()
+    assert searches == ["begun"]
+    assert not shop.state["server"].done()
 
 
 def test_connection_that_ends_between_flows_is_noticed(shop: ModuleType) -> None:
@@ -123,6 +145,7 @@ def test_connection_that_ends_between_flows_is_noticed(shop: ModuleType) -> None
             assert shop.is_closed.call(0) is True
 
 
+@pytest.mark.slow
 def test_tasks_of_code_that_each_flow_loads_end_with_the_flow(tmp_path: Path) -> None:
     (tmp_path / "recipe.yaml").write_text(RECIPE)
     Flow.run_local(tmp_path / "recipe.yaml", {"p.start": [str(tmp_path / "ended")]}).check()
