@@ -71,6 +71,7 @@ def test_a_deep_nesting_is_refused(innermost, wrap):
         reduce(lambda inner, _: wrap(inner), range(3000), innermost)
 
 
+@pytest.mark.slow
 def test_the_deepest_nesting_runs_and_a_long_chain_is_not_nested():
     deepest = reduce(lambda inner, _: parallel(inner), range(200), same)
     with LocalFlow():

@@ -184,6 +184,7 @@ def test_a_start_that_hangs_is_given_up():
     assert world.staying == [("p0.deploy1", "cannot start on h2: not ready after 15m")]
 
 
+@pytest.mark.slow
 def test_a_host_without_a_broker_gets_no_work_and_few_attempts():
     world = crowded(30, slots=32)
     world.unreachable = {"h2"}

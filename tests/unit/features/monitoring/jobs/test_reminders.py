@@ -58,6 +58,7 @@ def test_a_failure_is_reported_although_earlier_ones_were_removed(leader: Leader
     assert [leader.turn(5), leader.turn(5, failures=1)] == [0, 1]
 
 
+@pytest.mark.slow
 def test_steady_failures_are_reported_ever_more_rarely_and_none_is_left_out(leader: Leader) -> None:
     minutes = [minute for minute in range(1, 131) if leader.turn(60, failures=1)]
     assert minutes == [1, 2, 4, 8, 16, 32, 64, 124]
