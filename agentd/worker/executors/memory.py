@@ -1,24 +1,18 @@
-"""Limits the memory of an executor and all its child processes.
+"""Memory usage of an executor and all its child processes.
 
-The kernel enforces the limit where it lets the worker create a control group (cgroup v2) for each
-executor. For that, the unit of the agent needs `Delegate=` and `DelegateSubgroup=`: then systemd
-runs the agent and its workers in a subgroup, and they may create groups beside it.
-
-Elsewhere the worker measures: counted are private memory and the proportional part of shared
-memory. Reserved address space and cached files do not count, since the kernel can reclaim them.
+The kernel limits it where it lets the worker create control groups. Elsewhere the worker measures:
+counted are private memory and the proportional part of shared memory. Reserved address space and
+cached files do not count, since the kernel can reclaim them.
 """
 
 from __future__ import annotations
 
-import logging
-import os
 import time
-from contextlib import suppress
-from pathlib import Path
 from typing import Protocol
 
 from agentd.worker.call.active_call import ActiveCall
 from agentd.worker.call.routing import CallEnd
+from agentd.worker.executors.cgroups import limit_memory
 from agentd.worker.executors.outcomes import from_crash
 from flowctl.clock import Clock
 from flowctl.model.calls.messages import Failure
@@ -33,10 +27,6 @@ _CPU_SHARE = 0.02
 """Share of one core that measuring may use."""
 _REFUSED = 0.05
 """Part of the limit that a call is assumed to have needed beyond it when the kernel ended it."""
-log = logging.getLogger(__name__)
-
-_ROOT = "/sys/fs/cgroup"
-_PREFIX = "executor-"
 
 
 class Process(Protocol):
@@ -136,77 +126,3 @@ def tree_usage(pid: int, limit: int) -> int:
     if used > limit:
         used = sum(procfs.memory(member, is_proportional=True) for member in family) or used
     return used
-
-
-class MemoryGroup:
-    """The control group of one executor and its descendants."""
-
-    def __init__(self, parent: Path, pid: int, limit: int) -> None:
-        """Create the group and move the process into it.
-
-        Raises:
-            OSError: the kernel refuses it, or has no memory controller for `parent`.
-        """
-        remove_unused(parent)
-        (parent / "cgroup.subtree_control").write_text("+memory")
-        self._parent = parent
-        self._folder = parent / f"{_PREFIX}{pid}"
-        self._folder.mkdir()
-        settings = {
-            "memory.max": limit,
-            "memory.swap.max": 0,
-            "memory.oom.group": 1,
-            "cgroup.procs": pid,
-        }
-        for name, value in settings.items():
-            (self._folder / name).write_text(str(value))
-
-    def used_bytes(self) -> int:
-        """Return the bytes in use, without cached files."""
-        counters = self._read("memory.stat")
-        return counters.get("anon", 0) + counters.get("shmem", 0)
-
-    def has_exceeded(self) -> bool:
-        """Return whether the kernel ended the processes because they reached the limit.
-
-        `oom_kill` alone also counts those that it ended because the whole host had no memory left.
-        """
-        counters = self._read("memory.events")
-        return bool(counters.get("oom") and counters.get("oom_kill"))
-
-    def remove(self) -> None:
-        """Remove the group of an executor that has ended."""
-        remove_unused(self._parent)
-
-    def _read(self, file: str) -> dict[str, int]:
-        with suppress(OSError):
-            lines = (self._folder / file).read_text().splitlines()
-            return {name: int(value) for name, value in map(str.split, lines)}
-        return {}
-
-
-def limit_memory(pid: int, limit: int) -> MemoryGroup | None:
-    """Limit the memory of a process and its future descendants; None if this process may not."""
-    parent = _delegated_group()
-    try:
-        return MemoryGroup(parent, pid, limit) if parent else None
-    except OSError as error:
-        log.info("memory is limited without a control group: %s", error)
-        return None
-
-
-def remove_unused(parent: Path) -> None:
-    """Remove the groups of executors that have ended, also those left by killed workers."""
-    for folder in parent.glob(f"{_PREFIX}*"):
-        if not procfs.exists(folder.name.removeprefix(_PREFIX)):
-            with suppress(OSError):  # a descendant still runs, or another worker removed it
-                folder.rmdir()
-
-
-def _delegated_group() -> Path | None:
-    """Return the group in which systemd lets this process create others."""
-    with suppress(OSError):
-        parent = Path(_ROOT + procfs.control_groups().get("", "")).parent
-        if os.getxattr(parent, "user.delegate") == b"1":
-            return parent
-    return None

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from agentd.machine.exit_reasons import describe_signal
-from agentd.worker.executors import memory
+from agentd.worker.executors import cgroups
 from tests import executor_harness
 from tests.flows import item, route
 
@@ -35,7 +35,7 @@ def _end_by_kernel(parent: Path, pid: int, events: str) -> None:
 def parent(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     folder = tmp_path / "unit"
     folder.mkdir()
-    monkeypatch.setattr(memory, "_delegated_group", lambda: folder)
+    monkeypatch.setattr(cgroups, "_delegated_group", lambda: folder)
     return folder
 
 
@@ -79,7 +79,7 @@ os.kill(os.getpid(), {int(signal.SIGKILL)})
 
 
 def test_a_group_has_the_limit_and_the_process(tmp_path: Path) -> None:
-    group = memory.MemoryGroup(tmp_path, os.getpid(), 200 * MIB)
+    group = cgroups.MemoryGroup(tmp_path, os.getpid(), 200 * MIB)
     folder = tmp_path / f"executor-{os.getpid()}"
     assert (tmp_path / "cgroup.subtree_control").read_text() == "+memory"
     assert {file.name: file.read_text() for file in folder.iterdir()} == {
@@ -98,10 +98,10 @@ def test_groups_are_removed_when_their_executors_have_ended(tmp_path: Path) -> N
     kept = {"agent", f"executor-{os.getpid()}"}
     for name in (*kept, f"executor-{ended.pid}"):
         (tmp_path / name).mkdir()
-    memory.remove_unused(tmp_path)
+    cgroups.remove_unused(tmp_path)
     assert {folder.name for folder in tmp_path.iterdir()} == kept
 
 
 def test_where_systemd_delegates_no_group_there_is_none(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(memory, "_ROOT", "/nowhere")
-    assert memory.limit_memory(os.getpid(), MIB) is None
+    monkeypatch.setattr(cgroups, "_ROOT", "/nowhere")
+    assert cgroups.limit_memory(os.getpid(), MIB) is None
