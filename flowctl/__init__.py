@@ -7,8 +7,6 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from flowctl import portable
-
 if TYPE_CHECKING:
     from flowctl.authoring import Route
     from flowctl.client import Flow, LocalFlow, funnel, parallel, pipeline, segment
@@ -88,6 +86,9 @@ def _load_cluster_dispatcher() -> Dispatcher:
 
     return CLUSTER
 
+
+# Last, because an executor that supplies `portable` corrects `_PLACES` during this import.
+from flowctl import portable  # noqa: E402
 
 # An assignment, not a call: in an executor, `portable` may be that of an older release.
 portable.load_cluster_dispatcher = _load_cluster_dispatcher

@@ -14,7 +14,7 @@ from flowctl.model.cluster.access import Account, Right, Role
 from flowctl.model.ids import new_id
 
 OWN, OTHER = "shop.price.total", "orders.price.total"
-TRASH = f"{OWN}{addresses.TRASH}{new_id()[-8:]}"
+TRASH = addresses.trash_queue(addresses.QueueName(OWN), new_id()[-8:])
 FOREIGN = ("celery", "amq.topic", "amq.gen-x.y", "amq.default.x")
 """Names that flowctl gives to nothing."""
 NAMES = (
