@@ -10,7 +10,7 @@ import signal
 import sys
 import tempfile
 import time
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import ExitStack, closing
 from functools import partial
 from pathlib import Path
@@ -18,16 +18,18 @@ from pathlib import Path
 from tests.chaos.pairs import PAIRS
 from tests.servers.postgres import PostgresServer
 from tests.servers.rabbitmq import RabbitServer
-from tests.simulation import daemons, histories, operations, report
+from tests.simulation import daemons, histories, known_faults, operations, report
 from tests.simulation.course import Outcome
 from tests.simulation.grammar import draw
+from tests.simulation.graph import Flow
+from tests.simulation.series import SERIES
 
 _MOST_SECONDS = 60
 """CPU time after which a flow counts as endless."""
 
 
 def main() -> int:
-    """Run; exit with 1 if a flow breaks a law."""
+    """Run; exit with 1 if a flow breaks a law, also by a known fault."""
     parser = argparse.ArgumentParser(prog="python -m tests.simulation")
     parser.add_argument("--flows", type=int, default=1000, help="flows to run locally")
     parser.add_argument(
@@ -44,22 +46,34 @@ def main() -> int:
     parser.add_argument("--keep-going", action="store_true", help="continue after a failure")
     parser.add_argument("--shrink", type=int, default=3, help="failures to shrink for each law")
     options = parser.parse_args()
-    has_failed = options.flows > 0 and _run_locally("local", options.flows, (), options)
-    if options.histories and (options.keep_going or not has_failed):
+    has_violations = False
+    for outcomes in _run_parts(options):
+        has_violations |= any(outcome.violations for outcome in outcomes)
+        if report.failed(outcomes) and not options.keep_going:
+            break
+    return int(has_violations)
+
+
+def _run_parts(options: argparse.Namespace) -> Iterator[list[Outcome]]:
+    if options.flows:
+        yield _run_locally("local", options.flows, SERIES["flows"], options)
+    if options.histories:
         names = tuple(options.operation or operations.NAMES)
-        has_failed |= _run_locally("histories", options.histories, names, options)
-    for name in PAIRS if options.daemons else ():
-        if options.keep_going or not has_failed:
-            has_failed |= _run_on_daemons(name, options)
-    return int(has_failed)
+        yield _run_locally("histories", options.histories, partial(_history, names), options)
+    if options.daemons:
+        for name in PAIRS:
+            yield _run_on_daemons(name, options)
 
 
-def _simulate(names: tuple[str, ...], seed: int) -> Outcome:
+def _history(names: tuple[str, ...], seed: int) -> Flow:
+    return histories.with_operations(draw(seed), names)
+
+
+def _simulate(flow_of: Callable[[int], Flow], seed: int) -> Outcome:
     signal.signal(signal.SIGPROF, _interrupt)
     signal.setitimer(signal.ITIMER_PROF, _MOST_SECONDS, 1.0)
     try:
-        flow = draw(seed)
-        return report.simulate(histories.with_operations(flow, names) if names else flow)
+        return report.simulate(flow_of(seed))
     finally:
         signal.setitimer(signal.ITIMER_PROF, 0)
 
@@ -73,7 +87,7 @@ def _collect(title: str, outcomes: Iterable[Outcome], *, keep_going: bool) -> li
     found = []
     for outcome in outcomes:
         found.append(outcome)
-        if outcome.violations and not keep_going:
+        if known_faults.unexplained(outcome) and not keep_going:
             break
         if len(found) % 1000 == 0:
             print(f"{title}: {len(found)} flows ...", file=sys.stderr, flush=True)
@@ -83,23 +97,22 @@ def _collect(title: str, outcomes: Iterable[Outcome], *, keep_going: bool) -> li
 
 
 def _run_locally(
-    title: str, count: int, names: tuple[str, ...], options: argparse.Namespace
-) -> bool:
-    """Run flows, with operations of these names if there are any; return whether one failed."""
+    title: str, count: int, flow_of: Callable[[int], Flow], options: argparse.Namespace
+) -> list[Outcome]:
     seeds = range(options.first, options.first + count)
     processes = multiprocessing.get_context("fork")
     # The modules of finished flows stay in a process, so it is replaced after some hundred.
     with processes.Pool(options.jobs, maxtasksperchild=50) as pool:
-        outcomes = pool.imap(partial(_simulate, names), seeds, chunksize=10)
+        outcomes = pool.imap(partial(_simulate, flow_of), seeds, chunksize=10)
         found = _collect(title, outcomes, keep_going=options.keep_going)
     with processes.Pool(options.jobs) as pool:
         small = pool.map(report.shrunk, report.to_shrink(found, options.shrink), chunksize=1)
     for text in report.groups(small):
         print(text, flush=True)
-    return any(outcome.violations for outcome in found)
+    return found
 
 
-def _run_on_daemons(name: str, options: argparse.Namespace) -> bool:
+def _run_on_daemons(name: str, options: argparse.Namespace) -> list[Outcome]:
     seeds = range(options.first, options.first + -(-options.daemons // len(PAIRS)))
     home = Path(tempfile.mkdtemp(prefix="simulation-"))
     print(f"{name}: logs and ledgers are in {home}, and stay if a flow fails", flush=True)
@@ -116,10 +129,9 @@ def _run_on_daemons(name: str, options: argparse.Namespace) -> bool:
         found = _collect(name, outcomes, keep_going=options.keep_going)
     for text in report.groups(report.to_shrink(found, options.shrink), is_local=False):
         print(text, flush=True)
-    has_failed = any(outcome.violations for outcome in found)
-    if not has_failed:
+    if not report.failed(found):
         shutil.rmtree(home)
-    return has_failed
+    return found
 
 
 if __name__ == "__main__":

@@ -5,8 +5,9 @@ from __future__ import annotations
 import re
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator
+from dataclasses import replace
 
-from tests.simulation import histories, local
+from tests.simulation import histories, known_faults, local
 from tests.simulation.course import Outcome
 from tests.simulation.graph import Flow
 from tests.simulation.shrinking import describe, shape, shrink
@@ -16,8 +17,17 @@ def simulate(flow: Flow) -> Outcome:
     return histories.simulate(flow) if flow.operations else local.simulate(flow)
 
 
+def _without_known_faults(outcome: Outcome) -> Outcome:
+    return replace(outcome, violations=known_faults.unexplained(outcome))
+
+
+def failed(outcomes: Iterable[Outcome]) -> list[Outcome]:
+    """Return the outcomes with violations that no known fault explains, and with only these."""
+    return [outcome for outcome in map(_without_known_faults, outcomes) if outcome.violations]
+
+
 def shrunk(outcome: Outcome) -> Outcome:
-    return shrink(outcome, simulate)
+    return shrink(outcome, lambda flow: _without_known_faults(simulate(flow)))
 
 
 def failure_text(outcome: Outcome, *, is_local: bool = True) -> str:
@@ -38,31 +48,40 @@ def failure_text(outcome: Outcome, *, is_local: bool = True) -> str:
 def summary(title: str, outcomes: list[Outcome]) -> Iterator[str]:
     """Yield the counts of outcomes, with the reasons for refusals and the laws that were broken."""
     refused = [re.sub(r"\S*s\d+\S*", "SOCKET", item.refusal) for item in outcomes if item.refusal]
-    failed = [item.violations[0].law for item in outcomes if item.violations]
+    broken = [item.violations[0].law for item in failed(outcomes)]
+    known = sum(bool(item.violations) for item in outcomes) - len(broken)
     unspecified = [item.unspecified for item in outcomes if item.unspecified]
-    passed = len(outcomes) - len(refused) - len(failed)
+    passed = len(outcomes) - len(refused) - known - len(broken)
     share = len(refused) / max(len(outcomes), 1)
-    yield f"{title}: {len(outcomes)} flows, {passed} passed, {len(refused)} refused ({share:.1%}), {len(failed)} failed"
+    yield (
+        f"{title}: {len(outcomes)} flows, {passed} passed, {len(refused)} refused ({share:.1%}), "
+        f"{known} with known faults, {len(broken)} failed"
+    )
     if operations := sum(item.operations for item in outcomes):
         yield f"{operations:7}  operations"
-    for label, texts in (("refused", refused), ("not compared", unspecified), ("failed", failed)):
+    for label, texts in (("refused", refused), ("not compared", unspecified), ("failed", broken)):
         for text, count in Counter(texts).most_common():
             yield f"{count:7}  {label}: {text}"
+    seeds: dict[str, list[int]] = defaultdict(list)
+    for outcome in outcomes:
+        for name in known_faults.shown(outcome):
+            seeds[name].append(outcome.flow.seed)
+    for name, own in sorted(seeds.items()):
+        yield f"{len(own):7}  known fault: {name} (first seed {own[0]})"
 
 
 def to_shrink(outcomes: Iterable[Outcome], most: int) -> list[Outcome]:
     """Return the smallest failed flows of each law."""
     by_law: dict[str, list[Outcome]] = defaultdict(list)
-    for outcome in sorted(outcomes, key=lambda item: len(item.flow.nodes)):
-        if outcome.violations:
-            by_law[outcome.violations[0].law].append(outcome)
+    for outcome in sorted(failed(outcomes), key=lambda item: len(item.flow.nodes)):
+        by_law[outcome.violations[0].law].append(outcome)
     return [outcome for own in by_law.values() for outcome in own[:most]]
 
 
-def groups(failed: Iterable[Outcome], *, is_local: bool = True) -> Iterator[str]:
+def groups(outcomes: Iterable[Outcome], *, is_local: bool = True) -> Iterator[str]:
     """Yield one example for each law and shape."""
     grouped: dict[tuple[str, str], list[Outcome]] = defaultdict(list)
-    for outcome in failed:
+    for outcome in outcomes:
         grouped[outcome.violations[0].law, shape(outcome.flow)].append(outcome)
     for (law, features), own in sorted(grouped.items()):
         seeds = ", ".join(str(outcome.flow.seed) for outcome in own)

@@ -1,0 +1,14 @@
+"""The ways in which a seed becomes a flow, by the name of the option that runs them."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from tests.simulation import histories
+from tests.simulation.grammar import draw
+from tests.simulation.graph import Flow
+
+SERIES: dict[str, Callable[[int], Flow]] = {
+    "flows": draw,
+    "histories": lambda seed: histories.with_operations(draw(seed)),
+}
