@@ -1,17 +1,20 @@
-"""The first seeds of `make simulate`."""
+"""The seeds of `seeds.py` keep the laws."""
 
 import pytest
 
-from tests.simulation import histories, local, operations, report
-from tests.simulation.grammar import draw
+from tests.simulation import report
+from tests.simulation.seeds import TESTED
 
 SEEDS_PER_TEST = 25
 
 
-def first_seeds(count):
-    """Return the first seed of each test; only the first test is quick."""
-    later = range(SEEDS_PER_TEST, count, SEEDS_PER_TEST)
-    return [0, *(pytest.param(seed, marks=pytest.mark.slow) for seed in later)]
+def groups():
+    """Yield the parameters of each test."""
+    for tested in TESTED:
+        for seeds, marks in ((tested.quick, ()), (tested.slow, pytest.mark.slow)):
+            for start in range(0, len(seeds), SEEDS_PER_TEST):
+                group = seeds[start : start + SEEDS_PER_TEST]
+                yield pytest.param(tested, group, marks=marks, id=f"{tested.name}-{group[0]}")
 
 
 def assert_only_known_faults(outcomes):
@@ -19,31 +22,9 @@ def assert_only_known_faults(outcomes):
     assert not failed, "\n\n".join(failed)
 
 
-@pytest.mark.parametrize("first", first_seeds(250))
-def test_generated_flows_keep_the_laws(first):
-    outcomes = [local.simulate(draw(seed)) for seed in range(first, first + SEEDS_PER_TEST)]
+@pytest.mark.parametrize(("tested", "seeds"), list(groups()))
+def test_generated_flows_keep_the_laws(tested, seeds):
+    outcomes = [report.simulate(tested.draw(seed)) for seed in seeds]
     assert_only_known_faults(outcomes)
-    assert sum(bool(outcome.refusal) for outcome in outcomes) < SEEDS_PER_TEST / 3
-
-
-@pytest.mark.parametrize("first", first_seeds(50))
-def test_operations_leave_the_results_unchanged(first):
-    flows = [histories.with_operations(draw(seed)) for seed in range(first, first + SEEDS_PER_TEST)]
-    outcomes = list(map(histories.simulate, flows))
-    assert_only_known_faults(outcomes)
-    assert sum(outcome.operations for outcome in outcomes) > SEEDS_PER_TEST / 2
-
-
-@pytest.mark.parametrize("seed", [8471, 10092, 12909, 17709, 19319])
-def test_rare_flows_that_once_broke_a_law(seed):
-    outcome = local.simulate(draw(seed))
-    assert_only_known_faults([outcome])
-
-
-@pytest.mark.parametrize("seed", [480, 577, 646, 1470, 1718, 2604, 2991])
-def test_rare_histories_that_once_broke_a_law(seed):
-    names = operations.NAMES
-    if seed < 2500:  # they were found before this operation existed
-        names = tuple(name for name in names if name != "purge_processor")
-    outcome = histories.simulate(histories.with_operations(draw(seed), names))
-    assert_only_known_faults([outcome])
+    if tested.is_substantial:
+        assert tested.is_substantial(outcomes)

@@ -1,0 +1,48 @@
+"""The seeds that the tests run. `test_flows.py` runs them, and `make mutants` measures them."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+
+from tests.simulation import histories, operations
+from tests.simulation.course import Outcome
+from tests.simulation.grammar import draw
+from tests.simulation.graph import Flow
+from tests.simulation.series import SERIES
+
+
+@dataclass(frozen=True)
+class Seeds:
+    name: str
+    draw: Callable[[int], Flow]
+    quick: Sequence[int]
+    """Those of `make test`."""
+    slow: Sequence[int] = ()
+    """Those of `make test-slow`."""
+    is_substantial: Callable[[list[Outcome]], bool] | None = None
+    """Whether the flows of one test have done enough to show anything."""
+
+
+def _most_are_accepted(outcomes: list[Outcome]) -> bool:
+    return sum(bool(outcome.refusal) for outcome in outcomes) < len(outcomes) / 3
+
+
+def _operations_took_place(outcomes: list[Outcome]) -> bool:
+    return sum(outcome.operations for outcome in outcomes) > len(outcomes) / 2
+
+
+def _rare_history(seed: int) -> Flow:
+    names = operations.NAMES
+    if seed < 2500:  # they were found before this operation existed
+        names = tuple(name for name in names if name != "purge_processor")
+    return histories.with_operations(draw(seed), names)
+
+
+TESTED = (
+    Seeds("flows", SERIES["flows"], range(25), range(25, 250), _most_are_accepted),
+    Seeds("histories", SERIES["histories"], range(25), range(25, 50), _operations_took_place),
+    # These once broke a law.
+    Seeds("rare-flows", SERIES["flows"], (8471, 10092, 12909, 17709, 19319)),
+    Seeds("rare-histories", _rare_history, (480, 577, 646, 1470, 1718, 2604, 2991)),
+)
