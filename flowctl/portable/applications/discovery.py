@@ -143,7 +143,10 @@ def _watch_variables() -> set[str]:
 
 
 def _watch_files() -> set[str]:
-    """Return the set that gets the path of each file that is opened for reading."""
+    """Return the set that gets the path of each file that is opened for reading.
+
+    Paths of bytes do not count; `celery/code_scan.py` relies on that.
+    """
     paths: set[str] = set()
 
     def audit(event: str, arguments: tuple[Any, ...]) -> None:

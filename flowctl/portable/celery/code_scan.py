@@ -58,23 +58,25 @@ class CodeScan(NamedTuple):
     """The queues that it names where it sends."""
     files_by_feature: dict[str, list[str]]
     """The files that use each feature that works differently in flowctl."""
+    module_files: dict[str, str]
+    """The file of each module that can be imported by name."""
 
 
 def scan_code() -> CodeScan:
     """Read the code below the working directory, after the application has been imported."""
-    scan = CodeScan([], {feature: [] for feature in _FEATURES})
+    files = list(_python_files())
+    scan = CodeScan([], {feature: [] for feature in _FEATURES}, _module_files(files))
     namespaces = (getattr(module, "__dict__", {}) for module in [*sys.modules.values()])
     names_by_file = {names.get("__file__"): names for names in namespaces}
-    for file in _python_files():
+    for file in files:
         with suppress(OSError, SyntaxError, ValueError, RecursionError):
             _add_file(scan, file, names_by_file.get(file, {}))
     return scan
 
 
 def _add_file(scan: CodeScan, file: str, imported_names: dict[str, Any]) -> None:
-    # `discovery` counts this as a read by the application. So a plan also names the ignored
-    # modules that only a running task imports.
-    with open(file, "rb") as stream:
+    # With a path of bytes, `discovery` does not count this as a read by the application.
+    with open(os.fsencode(file), "rb") as stream:
         code = stream.read()
     uses_celery = b"celery" in code.lower()
     if not (uses_celery or _MAY_NAME_QUEUE.search(code)):
@@ -95,6 +97,18 @@ def _python_files() -> Iterator[str]:
         for name in sorted(files):
             if name.endswith(".py") and not _NOT_CODE.fullmatch(name):
                 yield os.path.join(folder, name)
+
+
+def _module_files(files: list[str]) -> dict[str, str]:
+    """Return files by the names of their modules; the first on the import path has the name."""
+    files_by_name: dict[str, str] = {}
+    for folder in sys.path:
+        start = os.path.join(os.path.realpath(folder), "")
+        for file in (file for file in files if file.startswith(start)):
+            parts = re.sub(r"(?:/__init__)?\.py$", "", file[len(start) :]).split("/")
+            if all(part.isidentifier() for part in parts):
+                files_by_name.setdefault(".".join(parts), file)
+    return files_by_name
 
 
 def _queues_in(module: ast.Module, names: dict[str, Any]) -> Iterator[object]:

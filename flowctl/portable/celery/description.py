@@ -68,6 +68,7 @@ def describe(target: str) -> dict[str, Any]:
         "concurrency": 1 if conf.worker_pool == "solo" else int(conf.worker_concurrency or 0),
         "processors": processors,
         "entries": entries,
+        "module_files": code.module_files,
         "warnings": [text for text in warnings if not isinstance(text, Harmless)],
         "notes": [text for text in warnings if isinstance(text, Harmless)],
     }

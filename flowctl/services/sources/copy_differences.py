@@ -9,6 +9,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from flowctl.model.networks.flow import ProcessorSpec, Source
+from flowctl.services.sources.import_scan import lacking_modules
 from flowctl.services.sources.probes import Report
 from flowctl.services.sources.project_files import is_environment
 from flowctl.text.dotenv_files import is_dotenv
@@ -38,6 +39,7 @@ class CopyDifferences:
         self._report = report
         self._uploaded = uploaded
         self._left_out = {*report.opened} - {*uploaded}
+        self._left_out |= lacking_modules(report.description.module_files, uploaded)
 
     def fatal(self) -> str:
         """Return why no copy can work; empty if one may."""

@@ -45,6 +45,8 @@ class Description(Struct, frozen=True, kw_only=True):
     processors: dict[str, dict[str, Any]] = {}
     """As in a recipe."""
     entries: list[BeatEntry] = []
+    module_files: dict[str, str] = {}
+    """The file of each module of the project that can be imported by name."""
     warnings: list[str] = []
     notes: list[str] = []
     """The differences from Celery that cannot lose, repeat or change work."""

@@ -181,6 +181,34 @@ def test_settings_that_uploaded_tasks_would_miss_are_named(project: Path) -> Non
     )
 
 
+def test_ignored_code_is_named_only_if_uploaded_code_imports_it(project: Path) -> None:
+    lazy = """
+def later():
+    import local_rates
+    from shop import views
+    importlib.import_module("local_plugin")
+"""
+    files = {
+        "r.yaml": "network: n\nsource: {project: ., celery: tasks}",
+        ".gitignore": "build/\nlocal_*",
+        "tasks.py": SMALL + lazy,
+        "shop/__init__.py": "",
+        "shop/views.py": "def view():\n    from . import local_keys",
+        "shop/local_keys.py": "",
+        "src/local_rates.py": "",
+        "local_plugin/__init__.py": "",
+        "local_script.py": "import local_helper",
+        "local_helper.py": "",
+        "build/lib/tasks.py": SMALL + lazy,
+        "build/lib/shop/views.py": "from . import local_keys",
+        "build/lib/shop/local_keys.py": "",
+    }
+    write(project, files)
+    (found,) = python_flows.read("r.yaml")
+    named = "local_plugin/__init__.py, shop/local_keys.py, src/local_rates.py"
+    assert f"reads files that are not uploaded: {named};" in "\n".join(found.warnings)
+
+
 @pytest.mark.parametrize("ignored", ["/.env", "conf/.env", ".env"], ids=["link", "target", "both"])
 def test_a_linked_file_of_variables_is_stored_once(project: Path, ignored: str) -> None:
     recipe = "network: n\nsource: {project: ., celery: tasks}"
