@@ -290,8 +290,12 @@ def dead_queue(queue: QueueName) -> QueueName:
 
 
 def is_dead(queue: QueueName) -> bool:
-    """Return whether a queue holds dead letters."""
-    return queue.endswith(DEAD)
+    """Return whether a queue holds dead letters; a socket, plug or argument may be named `dead`.
+
+    >>> is_dead("shop.parse.rows.dead"), is_dead("shop.parse.dead")
+    (True, False)
+    """
+    return queue.endswith(DEAD) and queue.count(".") == 3
 
 
 def live_queue(queue: QueueName) -> QueueName:
@@ -300,7 +304,7 @@ def live_queue(queue: QueueName) -> QueueName:
     >>> live_queue("shop.parse.rows.dead"), live_queue("shop.parse.rows")
     ('shop.parse.rows', 'shop.parse.rows')
     """
-    return QueueName(queue.removesuffix(DEAD))
+    return QueueName(queue.removesuffix(DEAD)) if is_dead(queue) else queue
 
 
 def aside_queue(queue: QueueName) -> QueueName:
@@ -373,5 +377,5 @@ def is_trash(queue: QueueName) -> bool:
     """
     if _TRASH not in queue:
         return False
-    number = queue.rpartition(_TRASH)[2]
-    return len(number) == 8 and not number.strip("0123456789abcdef")
+    origin, _, number = queue.rpartition(_TRASH)
+    return "." in origin and len(number) == 8 and not number.strip("0123456789abcdef")

@@ -13,6 +13,7 @@ from flowctl.model.cluster.access import Right, Role
 from flowctl.model.cluster.journal import Entry, Shift
 from flowctl.model.cluster.queue_requests import QueueAction, QueueRequest
 from flowctl.model.cluster.requests import FOR_AGENTS, RequestKind
+from flowctl.model.networks.flow import PlugSpec
 from flowctl.model.networks.locks import Lock
 from flowctl.services.logs.logs import Filter
 from flowctl.state.store import Store
@@ -160,6 +161,25 @@ def test_scheduler_receives_the_validated_request(team: Team) -> None:
         assert json.decode(found.body) == {"act": "peek", "network": "shop", "queues": [STORE]}
         assert found.body.count("act") == 1
         store.requests.end(made, QUEUE)
+
+
+def test_names_like_suffixes_of_queues_are_protected(team: Team) -> None:
+    processors = (stores.processor("trash", "dead", "deadbeef"), stores.processor("bin", "trash"))
+    plug = PlugSpec(source="trash.dead", target="bin.trash", argument="incoming")
+    stores.apply(team.owner, stores.shop(name="odd", processors=processors, plugs=(plug,)))
+    lock = Lock(
+        network="odd", kind="processor", name="trash", reason="", locked_by="ana", locked_at=stores.NOON
+    )  # fmt: skip
+    with team.store("queues_admin") as store:
+        with pytest.raises(StateDenied, match="uses queue"):
+            request(store, "delete", "odd.trash.dead")
+        with pytest.raises(StateDenied, match="may not empty"):
+            request(store, "empty", "odd.trash.dead-bin.trash.incoming")
+    team.owner.journal.lock(lock)
+    with team.store("queues_operator") as store:
+        for queue in ("odd.trash.dead", "odd.trash.deadbeef", "odd.trash.dead.dead.trash.0123abcd"):
+            with pytest.raises(StateDenied, match="locked by ana"):
+                request(store, "purge", queue)
 
 
 def test_removing_messages_is_in_the_history(team: Team) -> None:

@@ -19,8 +19,11 @@ from flowctl.errors import FlowError
 from flowctl.model.calls.messages import Message, Outgoing
 
 ADDRESS = "amq.rabbitmq.reply-to"
-NOWHERE = "no-such-queue"
-"""The queue, in any network, of the message that comes back with its sender's reply address."""
+NOWHERE = "_no-such-queue"
+"""The queue, in any network, of the message that comes back with its sender's reply address.
+
+No plug can have this name.
+"""
 MAX_WAITING = 1000
 """Maximum replies that wait for a connection; older ones are dropped."""
 

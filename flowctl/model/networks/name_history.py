@@ -16,7 +16,7 @@ from typing import NamedTuple
 
 from msgspec import Struct
 
-from flowctl.model.addresses import DEAD, QueueName, queue_prefix
+from flowctl.model.addresses import QueueName, live_queue, queue_prefix
 
 
 class NameChange(Struct, frozen=True, kw_only=True):
@@ -64,7 +64,7 @@ def covers(whole: str, name: str) -> bool:
     """
     if whole.endswith("."):
         return name.startswith(whole)
-    return name in (whole, whole + DEAD)
+    return whole in (name, live_queue(QueueName(name)))
 
 
 def _replaced(name: QueueName, old: QueueName, new: QueueName) -> QueueName:

@@ -31,6 +31,7 @@ from flowctl.model.addresses import (
     live_queue,
     network_of,
     queue_of,
+    socket_of,
     split_name,
 )
 from flowctl.model.calls.messages import Message
@@ -165,7 +166,7 @@ def count_waiting(
 def find(control: Control, word: str, *, dead: bool = False) -> QueueName:
     """Return the queue for a full queue name, a socket or a plug.
 
-    With `dead`, or if the word ends with `.dead`, return the dead letters of the socket.
+    With `dead`, or if `.dead` follows the name of a socket, return its dead letters.
 
     Raises:
         NotFound: there is no such queue.
@@ -175,22 +176,20 @@ def find(control: Control, word: str, *, dead: bool = False) -> QueueName:
     network, name = split_name(word)
     network = network or control.settings.network
     queue = QueueName(name)
-    dead = dead or is_dead(queue)
-    role = "dead" if dead else ""
-    owner: str = live_queue(queue)
-    exact = [row.name for row in rows if row.name == queue and _is_role(row, role)]
+    allowed = [row for row in rows if row.role == "dead" or not dead]
+    names = (queue, dead_queue(queue)) if dead else (queue,)
+    exact = [row.name for row in allowed if row.name in names]
     owned = [
         row.name
-        for row in rows
-        if row.owner == owner and (not network or row.network == network) and _is_role(row, role)
+        for row in allowed
+        if (not network or row.network == network)
+        and (socket_of(row.name) == name or (row.owner == name and (dead or row.role != "dead")))
     ]
-    if not (exact or owned) and has_socket(name) and backlog.depths(control, [queue]):
+    known = [row.name for row in rows]
+    is_unknown = not (exact or owned or queue in known)
+    if is_unknown and has_socket(name) and backlog.depths(control, [queue]):
         return queue  # it still exists after the removal of its socket or plug
-    return _only_match(exact or owned, word, [row.name for row in rows])
-
-
-def _is_role(row: QueueRow, role: str) -> bool:
-    return row.role == role if role else row.role != "dead"
+    return _only_match(exact or owned, word, known)
 
 
 def _only_match(matches: Sequence[QueueName], requested: str, known: Sequence[str]) -> QueueName:

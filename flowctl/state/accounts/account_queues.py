@@ -20,8 +20,9 @@ DECLARE
     act text := request ->> 'act';
     queues text[] := ARRAY(SELECT jsonb_array_elements_text(request -> 'queues'));
     places text[] := ARRAY(SELECT split_part(queue, '.', 1) FROM unnest(queues) AS queue);
-    is_dead boolean := queues[1] LIKE '%.dead';
-    trash text := '[.].+[.]trash[.]\w{8}$';
+    letters text := '^([^.]+[.][^.]+[.][^.]+)[.]dead$';
+    is_dead boolean := queues[1] ~ letters;
+    trash text := '([.].+)[.]trash[.][0-9a-f]{8}$';
     is_trash boolean := NOT EXISTS (SELECT 1 FROM unnest(queues) AS queue WHERE queue !~ trash);
     discards boolean := act IN ('purge', 'remove') OR act = 'move' AND queues[2] ~ trash;
     held object_lock;
@@ -50,7 +51,7 @@ BEGIN
             WHERE processor.requested_status <> 'removed'
             UNION ALL SELECT queue FROM plug
         ) AS used
-        WHERE used.queue = regexp_replace(deleted, '[.]dead$', '')
+        WHERE used.queue IN (deleted, regexp_replace(deleted, letters, '\1'))
     ) THEN
         RAISE insufficient_privilege USING
             MESSAGE = format('a socket or plug uses queue %s', queues[1]),
@@ -59,11 +60,11 @@ BEGIN
     IF act IN ('purge', 'remove', 'move', 'empty') AND NOT flowctl_ignores_locks() THEN
         SELECT other.* INTO held
         FROM object_lock AS other, unnest(queues) AS named, \
-            regexp_replace(named, '[.]trash[.]\w{8}$', '') AS origin
+            regexp_replace(named, trash, '\1') AS origin
         WHERE other.network = split_part(origin, '.', 1) \
             AND other.locked_by <> session_user::text AND (
             other.name = '' OR other.name IN (
-                SELECT processor FROM socket WHERE queue = regexp_replace(origin, '[.]dead$', '')
+                SELECT processor FROM socket WHERE queue = regexp_replace(origin, letters, '\1')
                 UNION ALL SELECT split_part(ending, '.', 1) \
                     FROM plug, unnest(ARRAY[source, target]) AS ending
                 WHERE plug.network = other.network AND plug.queue = origin

@@ -15,9 +15,10 @@ from peewee import SQL, Value, fn
 
 from flowctl.errors import Refused
 from flowctl.model.addresses import (
-    DEAD,
     QueueName,
     address_of,
+    dead_queue,
+    is_dead,
     is_prefix,
     live_queue,
     named_queue,
@@ -273,7 +274,8 @@ def is_covered(column: Any, name: str) -> Any:
     """Return the condition of `name_history.covers`."""
     if is_prefix(name):
         return (column >= name) & (column < prefix_end(name))
-    return column.in_([name, name + DEAD])
+    letters = dead_queue(QueueName(name))
+    return column.in_([name, letters] if is_dead(letters) else [name])
 
 
 def rows_of_network(declared: table_life.Declaration, network: str) -> Any:

@@ -11,7 +11,7 @@ from typing import Any
 from msgspec import structs
 
 from flowctl.errors import Unavailable
-from flowctl.model.addresses import DEAD
+from flowctl.model.addresses import is_dead
 from flowctl.model.calls.messages import Outgoing
 from flowctl.state.db.fields import encode, micros
 
@@ -59,10 +59,10 @@ class MessageSpool:
 
     def contains(self, call_id: str) -> bool:
         """Return whether there is a message that runs a call; a dead letter does not."""
-        query = "SELECT 1 FROM message WHERE message_id = ? AND queue NOT LIKE ? LIMIT 1"
+        query = "SELECT queue FROM message WHERE message_id = ?"
         with _translate_errors():
-            row = self._connection.execute(query, (call_id, f"%{DEAD}")).fetchone()
-        return row is not None
+            rows = self._connection.execute(query, (call_id,)).fetchall()
+        return any(not is_dead(queue) for (queue,) in rows)
 
     def pages(self) -> Iterator[list[tuple[Any, ...]]]:
         """Yield all rows in the order of `COLUMNS`."""
