@@ -209,6 +209,7 @@ def later():
     assert f"reads files that are not uploaded: {named};" in "\n".join(found.warnings)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("ignored", ["/.env", "conf/.env", ".env"], ids=["link", "target", "both"])
 def test_a_linked_file_of_variables_is_stored_once(project: Path, ignored: str) -> None:
     recipe = "network: n\nsource: {project: ., celery: tasks}"

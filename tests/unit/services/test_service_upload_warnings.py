@@ -67,6 +67,7 @@ LIBRARY_ROOT = os.path.dirname(os.__file__)
     ]
 
 
+@pytest.mark.slow
 def test_settings_that_depend_on_files_that_are_never_opened_are_named(project):
     code = """
 DEBUG = not (BASE / "local.production").exists()
@@ -81,6 +82,7 @@ HOSTS = list({"a", "b", "c", "d", "e"})
     assert names_after("has other values of ", warnings) == ["CLIENT", "DEBUG", "PLUGINS"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("keys", ["", "env_file: [.env]"], ids=["found", "named"])
 def test_a_file_of_variables_with_the_same_effect_needs_no_warning(project, keys):
     code = "FILE = str(BASE / '.env') if (BASE / '.env').exists() else ''\nload_dotenv(FILE)\nDATABASE = os.environ.get('SHOP_DB', 'test')"
@@ -88,6 +90,7 @@ def test_a_file_of_variables_with_the_same_effect_needs_no_warning(project, keys
     assert warnings_of(project, code, files) == []
 
 
+@pytest.mark.slow
 def test_variables_that_tasks_would_get_in_another_order_are_named(project):
     code = "load_dotenv('.env.local')\nload_dotenv('.env.production')"
     files = {".env.local": "SHOP_DB=first\nA=1", ".env.production": "SHOP_DB=second\nA=1"}
@@ -96,6 +99,7 @@ def test_variables_that_tasks_would_get_in_another_order_are_named(project):
     assert not any("first" in text or "second" in text for text in warnings)
 
 
+@pytest.mark.slow
 def test_the_order_of_a_recipe_may_differ_from_that_of_the_application(project):
     recipe = f"{RECIPE}env_file: [.env.local, .env]"
     files = {".env.local": "SHOP_DB=first", ".env": "SHOP_DB=second", "r.yaml": recipe}
@@ -103,6 +107,7 @@ def test_the_order_of_a_recipe_may_differ_from_that_of_the_application(project):
     assert names_after("has other values of ", warnings) == ["$SHOP_DB"]
 
 
+@pytest.mark.slow
 def test_the_application_may_read_the_file_of_a_recipe_by_other_rules(project):
     files = {".env": "DOMAIN=shop\nSITE='https://${DOMAIN}'", "r.yaml": f"{RECIPE}env_file: .env"}
     warnings = warnings_of(project, "load_dotenv('.env')", files)
@@ -116,6 +121,7 @@ def test_a_file_of_variables_that_only_this_machine_has_is_named(project):
     assert warning.startswith("tasks do not get shop.env as files")
 
 
+@pytest.mark.slow
 def test_a_setting_from_a_variable_of_the_session_is_named(project, monkeypatch):
     monkeypatch.setenv("TZ", "Asia/Tokyo")
     warnings = warnings_of(project, "TIME_ZONE = os.environ.get('TZ', 'UTC')")
@@ -128,12 +134,14 @@ def test_a_failure_in_the_copy_shows_its_place_but_no_values(project):
     assert "cannot be imported in a copy of the project: ValueError (tasks.py:10);" in warning
 
 
+@pytest.mark.slow
 def test_a_file_of_variables_that_is_read_as_a_file_is_named(project):
     code = "random.seed(dotenv_values('.env').get('SEED'))"
     (warning,) = warnings_of(project, code, {".env": "SEED=1"})
     assert warning.startswith("tasks do not get .env as files")
 
 
+@pytest.mark.slow
 def test_a_file_of_variables_that_only_tasks_may_read_is_named(project):
     (warning,) = warnings_of(project, "", {".env": "SHOP_DB=real"})
     assert warning.startswith("the file .env is not uploaded")
@@ -153,6 +161,7 @@ settings = Settings()
 """
 
 
+@pytest.mark.slow
 def test_nested_settings_beside_the_folder_of_the_code_are_compared(project):
     files = {
         "r.yaml": "network: n\nsource: {project: ., path: backend, celery: tasks}",
@@ -167,12 +176,14 @@ def test_nested_settings_beside_the_folder_of_the_code_are_compared(project):
     ]
 
 
+@pytest.mark.slow
 def test_the_copy_has_the_import_path_of_the_recipe(project, tmp_path_factory):
     folder = write(tmp_path_factory.mktemp("libraries"), {"on_each_host.py": ""})
     files = {"r.yaml": f"{RECIPE}env: {{PYTHONPATH: {folder}}}"}
     assert warnings_of(project, "import on_each_host", files) == []
 
 
+@pytest.mark.slow
 def test_a_secret_of_the_recipe_is_not_missing_in_the_copy(project):
     recipe = f"{RECIPE}env: {{SHOP_KEY: {{secret: key}}}}\nenv_file: .env.production"
     files = {".env": "SHOP_KEY=a", ".env.production": "A=1", "r.yaml": recipe}
@@ -186,6 +197,7 @@ def test_a_large_constant_is_read_only_in_part(project):
     assert 1000 < len(probe(source, os.environ).settings) < 3000
 
 
+@pytest.mark.slow
 def test_an_import_path_into_the_project_leads_into_the_copy(project, monkeypatch):
     monkeypatch.setenv("PYTHONPATH", str(project / "lib"))
     settings = "import os\nMEDIA_ROOT = os.path.join(os.path.dirname(__file__), 'media')"
@@ -193,6 +205,7 @@ def test_an_import_path_into_the_project_leads_into_the_copy(project, monkeypatc
     assert names_after("a copy of the project: ", warnings) == ["MEDIA_ROOT (lib/media)"]
 
 
+@pytest.mark.slow
 def test_the_copy_and_what_its_import_writes_are_removed(project, tmp_path, monkeypatch):
     temporary = write(tmp_path / "temporary", {"other": ""})
     monkeypatch.setattr("tempfile.tempdir", str(temporary))
@@ -218,6 +231,7 @@ del IS_HERE
 """
 
 
+@pytest.mark.slow
 def test_values_of_libraries_and_large_settings_are_compared(project):
     (warning,) = warnings_of(project, LIBRARY_VALUES, {"local.production": ""})
     names = names_after("has other values of ", [warning])
