@@ -52,6 +52,12 @@ class Runtime(Protocol):
     def reload(self) -> None:
         """Wait until the workers have the recipes that were applied last."""
 
+    def await_workers(self) -> None:
+        """Continue, without `Trial.after_step`, until all workers have confirmed the cancellations. Only locally."""
+
+    def has_calls(self) -> bool:
+        """Return whether a worker holds a call, so that it matters how much time passes. Only locally."""
+
     def rows(self) -> dict[str, int]:
         """Return `Observed.rows`."""
 

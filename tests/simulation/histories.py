@@ -11,7 +11,6 @@ from unittest.mock import patch
 from agentd.local import local_control
 from agentd.local.delivery_order import DrawnOrder
 from agentd.local.local_control import LocalControl
-from agentd.local.local_queue import LocalQueue
 from agentd.local.memory_broker import MemoryBroker
 from agentd.local.shared_flow import SharedFlow
 from flowctl.model.calls.messages import Outgoing
@@ -22,6 +21,7 @@ from tests.simulation.course import Outcome
 from tests.simulation.graph import HOME, INNER, Flow
 from tests.simulation.interpreter import Interpreter
 from tests.simulation.recipes import Document, Layout, documents
+from tests.simulation.stepped_queue import SteppedQueue
 from tests.simulation.trial import Trial
 
 _MOST_OPERATIONS = 3
@@ -164,7 +164,8 @@ class _InterruptedRuntime(local.LocalRuntime):
     def restart_workers(self) -> None:
         shared, former = self._shared, self._shared.queue
         own = LocalControl(self.control, former._broker, shared.clock)
-        shared.queue = LocalQueue(own, (), former._order, self._delivery)
+        shared.queue = SteppedQueue(own, (), former._order, self._delivery)
+        shared.queue.after_step = former.after_step
         shared.queue.is_paused = former.is_paused
         for network in self.control.store.flows.networks():
             if network.name != INNER:

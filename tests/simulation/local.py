@@ -12,6 +12,7 @@ from math import inf
 from pathlib import Path
 from unittest.mock import patch
 
+from agentd.local import shared_flow
 from agentd.local.shared_flow import SharedFlow
 from flowctl.errors import InvalidInput, RecipeError, Refused
 from flowctl.model.addresses import DEAD
@@ -24,6 +25,7 @@ from tests.simulation.graph import FAR, HOME, Flow
 from tests.simulation.key_laws import SCHEDULE_PERIODS
 from tests.simulation.laws import Violation
 from tests.simulation.recipes import SIMULATED, Layout, documents
+from tests.simulation.stepped_queue import SteppedQueue
 from tests.simulation.trial import Trial, apply
 
 RECORDS = {
@@ -83,7 +85,8 @@ def _local_runtime(seed: int, kind: type[LocalRuntime] | None = None) -> Iterato
         settings = run_recipe.private_settings(folder, {})
         run_recipe.create_state(settings)
         order = LocalRunOrder(network="", begin=(), calls=_MOST_CALLS)
-        shared = SharedFlow(settings, order, follows_system=False, seed=seed)
+        with patch.object(shared_flow, "LocalQueue", SteppedQueue):
+            shared = SharedFlow(settings, order, follows_system=False, seed=seed)
         stack.callback(shared.close)
         runtime = (kind or LocalRuntime)(shared, Layout(folder, SIMULATED))
         surroundings = functions.Surroundings(runtime.now, runtime.work, runtime.stall)
@@ -131,9 +134,16 @@ class LocalRuntime:
         if not self._has_stalled:
             self._has_stalled = self._shared.queue.is_paused = True
 
+    def await_workers(self) -> None:
+        self._shared.queue.confirm_cancellations()
+
+    def has_calls(self) -> bool:
+        return self._shared.queue.has_calls()
+
     def begin(self, trials: Sequence[Trial]) -> None:
         (trial,) = trials
         flow = trial.flow
+        self._shared.queue.after_step = trial.after_step
         trial.start()
         can_expire = any(send.expires for send in flow.sends)
         if can_expire and flow.seed % 2:

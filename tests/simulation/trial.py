@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 from collections import Counter
+from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass, field
 
@@ -70,7 +71,13 @@ class Trial:
         self.has_forgotten_records = False
         self.has_forgotten_failures = False
         self.released_retries: set[str] = set()
+        self.watchers: list[Callable[[], bool]] = []
+        """What looks or acts after each step; each returns whether it has acted."""
         self._control = control
+
+    def after_step(self) -> bool:
+        """Let the watchers look and act; return whether workers may have something new to do."""
+        return any([watcher() for watcher in self.watchers])  # noqa: C419 - all must look
 
     def _address(self, name: str) -> str:
         return f"{self.layout.network(HOME)}/{self.layout.socket(self.flow, name)}"
