@@ -30,7 +30,9 @@ class Version(NamedTuple):
     """The version of a deployment that a worker was started for; a change needs a new process."""
 
     generation: int
+    """`Processor.generation`, which increases with each change that needs new executors."""
     restarts: int
+    """`Processor.restarts`, which increases with each restart that a user requests."""
 
 
 UNKNOWN_VERSION = Version(-1, -1)
@@ -46,6 +48,7 @@ class BuiltEnvironment(Struct, frozen=True, kw_only=True):
     commit: str = ""
     """The git commit of the code and the digest of its container image, as far as it has them."""
     key: str = ""
+    """Its name in the cache of this host, by which pruning keeps it while it is in use."""
     engine: str = ""
     """Path of the program that runs containers; empty if the code runs without one."""
     image: str = ""
@@ -75,6 +78,7 @@ class WorkerReport(Struct, frozen=True, kw_only=True):
     busy: int = 0
     reason: str = ""
     generation: int = 0
+    """With `restarts`, the `Version` in the latest assignment that the worker has read."""
     restarts: int = 0
     calls: int = 0
     """Number of calls that ended since the start."""
@@ -184,6 +188,7 @@ class Adopted(Struct, frozen=True, kw_only=True):
     version: Version
     environment: BuiltEnvironment | None
     restarts: int = 0
+    """How often the worker had ended and was started again; not the count in `version`."""
 
 
 class WorkerGone(Struct, frozen=True):

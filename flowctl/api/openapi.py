@@ -1,4 +1,12 @@
-"""The description of the API (OpenAPI 3.1), with an operation for each socket. Pure."""
+"""The description of the API (OpenAPI 3.1), with an operation for each socket. Pure.
+
+The schema of an input comes from the recipe, else from a typed task, else from the annotations in
+the function's source. A task is typed if `Task.result` has a schema. In the `schemas` of a socket,
+the empty key stands for the whole input.
+
+The schemas are not only documentation: `inputs.py` refuses requests by `requires_body` and
+`takes_text`.
+"""
 
 from __future__ import annotations
 
@@ -173,7 +181,7 @@ def _call_of(socket: Socket, name: str, components: dict[str, Schema]) -> Schema
             else {
                 "description": "The result of the function",
                 "content": _content(
-                    _as_components(_schemas(socket)[1], f"{name}-result", components)
+                    _as_components(_input_and_result(socket)[1], f"{name}-result", components)
                 ),
             },
             "202": accepted_response("The call was accepted"),
@@ -203,7 +211,7 @@ def _content(schema: Schema) -> Schema:
 def _request_body(socket: Socket, name: str, components: dict[str, Schema]) -> Schema:
     if _needs_named(socket):
         return {"required": True, "content": _content(_named_input(socket, name, components))}
-    schema = _schemas(socket)[0]
+    schema = _input_and_result(socket)[0]
     content = _content(_as_components(schema, name, components))
     if schema == _TYPES["str"]:
         content["text/plain"] = {"schema": schema}
@@ -240,7 +248,7 @@ def _named_input(socket: Socket, name: str, components: dict[str, Schema]) -> Sc
     """Return the schema of the object of arguments, for a function that needs several."""
     assert socket.task is not None
     arguments = socket.task.arguments
-    annotations = _annotated(socket.task)[0]
+    annotations = _task_schemas(socket.task)[0]
     annotations = {
         key: _as_components(schema, f"{name}.{key}", components)
         for key, schema in annotations.items()
@@ -263,25 +271,26 @@ def requires_body(socket: Socket) -> bool:
     """Return whether a request without a body cannot be a valid call."""
     if socket.task and socket.task.result:
         return not all(argument.has_default for argument in socket.task.arguments)
-    return "null" not in _schemas(socket)[0].get("type", "null")
+    # `type` is one name or a list of names; a schema without it allows any value.
+    return "null" not in _input_and_result(socket)[0].get("type", "null")
 
 
 def takes_text(socket: Socket) -> bool:
     """Return whether the input of a socket can be a text, or bytes."""
-    return "string" in _schemas(socket)[0].get("type", "string")
+    return "string" in _input_and_result(socket)[0].get("type", "string")
 
 
-def _annotated(task: Task | None) -> tuple[dict[str, Schema], Schema]:
+def _task_schemas(task: Task | None) -> tuple[dict[str, Schema], Schema]:
     """Return the schemas of the arguments and of the result: exact ones if the task is typed."""
     if task and task.result:
         schemas = {argument.name: json.loads(argument.schema) for argument in task.arguments}
         return schemas, json.loads(task.result)
-    return _annotations(task.source if task else "")
+    return _source_schemas(task.source if task else "")
 
 
-def _schemas(socket: Socket) -> tuple[Schema, Schema]:
+def _input_and_result(socket: Socket) -> tuple[Schema, Schema]:
     """Return the schemas of the input and of the result; empty ones accept any value."""
-    annotations, returned = _annotated(socket.task)
+    annotations, returned = _task_schemas(socket.task)
     declared = socket.task.arguments if socket.task else ()
     arguments = [argument for argument in declared if argument.kind in _POSITIONAL]
     return _input(socket, arguments, annotations), returned
@@ -301,10 +310,10 @@ def _parse_schema(text: str) -> Schema:
     return dict(schema)
 
 
-def _annotations(source: str) -> tuple[dict[str, Schema], Schema]:
+def _source_schemas(source: str) -> tuple[dict[str, Schema], Schema]:
     """Return the schemas of the annotated arguments of a function, and of its result.
 
-    >>> _annotations("def total(rows: list[float], scale: int | None = 1) -> float: ...")
+    >>> _source_schemas("def total(rows: list[float], scale: int | None = 1) -> float: ...")
     ({'rows': {'type': 'array', 'items': {'type': 'number'}}, \
 'scale': {'type': ['integer', 'null']}}, {'type': 'number'})
     """
@@ -316,12 +325,15 @@ def _annotations(source: str) -> tuple[dict[str, Schema], Schema]:
         return {}, {}
     arguments = [*function.args.posonlyargs, *function.args.args, *function.args.kwonlyargs]
     schemas = {
-        argument.arg: _schema(argument.annotation) for argument in arguments if argument.annotation
+        argument.arg: _annotation_schema(argument.annotation)
+        for argument in arguments
+        if argument.annotation
     }
-    return schemas, _schema(function.returns)
+    return schemas, _annotation_schema(function.returns)
 
 
-def _schema(annotation: ast.expr | None) -> Schema:
+def _annotation_schema(annotation: ast.expr | None) -> Schema:
+    """Return the schema of one annotation; an unknown one accepts any value."""
     match annotation:
         case ast.Name(id=name) | ast.Attribute(attr=name):
             return dict(_TYPES.get(name, {}))
@@ -329,13 +341,13 @@ def _schema(annotation: ast.expr | None) -> Schema:
             return {"type": "null"}
         case ast.Subscript(value=ast.Name(id=name) | ast.Attribute(attr=name), slice=inner):
             if name == "Optional":
-                return _either([_schema(inner), {"type": "null"}])
+                return _either([_annotation_schema(inner), {"type": "null"}])
             container = dict(_TYPES.get(name, {}))
             if container.get("type") == "array" and name != "tuple":
-                container["items"] = _schema(inner)
+                container["items"] = _annotation_schema(inner)
             return container
         case ast.BinOp(left=left, op=ast.BitOr(), right=right):
-            return _either([_schema(left), _schema(right)])
+            return _either([_annotation_schema(left), _annotation_schema(right)])
         case _:
             return {}
 

@@ -67,6 +67,7 @@ def needing_attention(
     """
     networks = set()
     for rollout in newest_first:
+        # At least 1, since the default alert rules look for a value above 0.
         seconds = max(1.0, (now - (rollout.ended_at or rollout.deadline)).total_seconds())
         is_news = seconds < _RECENT and not rollout.reason.startswith(BY_HAND)
         if rollout.network not in networks and (

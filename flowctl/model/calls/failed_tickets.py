@@ -1,4 +1,22 @@
-"""What becomes of the tickets of a call that fails or is cancelled: `on_failure` decides. Pure."""
+"""What becomes of the tickets of a call that fails or is cancelled: `on_failure` decides. Pure.
+
+`tickets.py` defines ticket, collector, absence, late and surplus. The rules for users are under
+"Failure" in `docs/reference/flows.md`.
+
+The call either *keeps* a ticket, so that the collector waits for its retry, or *releases* it, so
+that the collector continues. For example, `bill` gathers the results of `price`, and a call of
+`price` fails:
+
+- With `on_failure: wait`, the call keeps its ticket, and sends nothing to `bill`.
+- With `fail`, it keeps the ticket too, and sends a *notice*: a message that lets a call of `bill`
+  fail. The values stay in the gather for the retry.
+- With `omit`, it releases the ticket in an absence. An *omission*, which is a cancelled call of
+  `bill`, makes the run partial.
+- If an error plug of `price` leads to `bill`, the call releases the ticket in its *report*, the
+  message over that plug. What follows from the report is the *substitute* for the price.
+
+A cancelled call has no retry, so it also sends a notice to a gather that would wait.
+"""
 
 from __future__ import annotations
 
@@ -122,6 +140,12 @@ def noticed_failure(message: Message) -> Failure | None:
 
 
 class _Decision:
+    """Decides which tickets a call without a result keeps, and what it sends.
+
+    `is_final` means that the call will have no retry. A collector is a gather if it has a
+    `generator`, and otherwise a join.
+    """
+
     def __init__(
         self,
         tickets: Tickets,
@@ -138,28 +162,38 @@ class _Decision:
         self._is_final = is_final
         self._collectors = collectors = tickets.collectors
         self._handled = {name for report in reports for name in collectors.reach(report.queue)}
+        """The names of the collectors that get a substitute."""
         awaiting = tickets.awaiting()
         self._gathers = [collector.name for collector in awaiting if collector.generator]
+        """The names of the gathers that expect a ticket of the call, handled or not."""
         self._open = [collector for collector in awaiting if collector.name not in self._handled]
+        """The collectors that expect a ticket and get no substitute, the nearest first."""
         self._direct = self._find_direct()
-        self._concerned = [collector for collector in self._direct if collector.generator]
-        self.waiting = self._waiting(self._concerned)
+        """The open collectors that the call reaches without passing a gather."""
+        self._direct_gathers = [collector for collector in self._direct if collector.generator]
+        """The gathers whose `on_failure` decides."""
+        self.waiting = self._waiting(self._direct_gathers)
+        """The decision: the names of the collectors whose tickets the call keeps."""
 
     def aftermath(self) -> Aftermath:
-        concerned = self._concerned
+        direct_gathers = self._direct_gathers
         waiting = self.waiting
-        given = {
+        # Part 0 of 1 is the whole ticket; the branch only adds the mark of the failure.
+        released_tickets = {
             name: branch(ticket, 0, 1, FAILED_HERE)
             for name, ticket in self._tickets.carried.items()
             if name not in waiting
         }
-        omitting = [collector for collector in concerned if collector.name not in waiting]
+        omitting = [collector for collector in direct_gathers if collector.name not in waiting]
         absences = [
             self._tickets.absence(self._message, collector, "", self._reason(collector))
             for collector in self._direct
             if collector.name not in waiting
         ]
-        outgoing = self._tickets.holding(given).pass_on(self._message, [*self._reports, *absences])
+        # The reports and absences share the released tickets; surplus ones return separately.
+        outgoing = self._tickets.holding(released_tickets).pass_on(
+            self._message, [*self._reports, *absences]
+        )
         outgoing += self._tickets.without(waiting).return_surplus(self._message)
         records = [self._omission(collector) for collector in omitting]
         for gather in self._failing(waiting):
@@ -192,10 +226,12 @@ class _Decision:
             names = self._collectors.nearest(self._call.socket, self._gathers)
         return [collector for collector in self._open if collector.name in names]
 
-    def _waiting(self, concerned: Sequence[Collector]) -> set[str]:
+    def _waiting(self, direct_gathers: Sequence[Collector]) -> set[str]:
         """Return the collectors whose tickets the call keeps."""
-        waiting = {collector.name for collector in concerned if self._waits(collector)}
+        waiting = {collector.name for collector in direct_gathers if self._waits(collector)}
         if not self._is_final:
+            # A join waits for the retry, unless a collector behind it decides: a gather by its
+            # `on_failure`, or any by getting a substitute.
             waiting |= {
                 join.name
                 for join in self._direct
@@ -206,7 +242,9 @@ class _Decision:
         # The values that one of them holds back have tickets for those behind it.
         while further := self._linked(waiting) - waiting:
             waiting |= further
-        if self._is_final:  # a join is skipped, unless a gather before it never runs
+        if self._is_final:
+            # Without a retry, a join gets its ticket and is skipped. Only one behind a waiting
+            # gather stays, since the values in that gather have tickets for it too.
             gathers = [
                 collector
                 for collector in self._open

@@ -107,7 +107,7 @@ none for a fork.
 class Gather(Struct, frozen=True, array_like=True):
     """Output `index` of the `total` that `call_id` sent from `socket`.
 
-    It is a ticket (see `tickets`), or only a position.
+    It is a ticket for a gather or join (see `tickets.py`), or only a position.
     """
 
     socket: str

@@ -1,9 +1,24 @@
 """Tickets: how gathers and joins learn that nothing more can reach them. Pure.
 
-A generator issues a ticket for each position and gather, and a fork one for its join. Each message
-holds the tickets of the collectors that it can reach. A call divides each ticket among its messages
-that lead to the collector; if none does, it returns the ticket in an *absence*. A collector is
-complete when it has all parts of its tickets.
+- A *collector* is a gather, or a join that combines the values of one *fork*. A fork is a call
+  whose messages lead to different arguments of that join.
+- A *ticket* (`messages.Gather`) is a message's share of what one collector waits for. A generator
+  issues one for each of its values and gathers, and a fork one for its join. Each message carries
+  the tickets of the collectors that it can reach.
+- A *branch* is a part of a ticket: a call divides each ticket among its messages that lead to the
+  collector. A collector is complete when it has all parts of its tickets.
+- An *absence* is a message without a value. If no message of a call leads to a collector, the call
+  sends an absence with the ticket straight to that collector.
+- A ticket is *late* if its collector does not wait for it, as in the retry of a call whose value
+  the gather has omitted.
+- A ticket is *surplus* if a call has another one for the same collector, because it has joined
+  values that each had one. The call continues one, and returns the others in absences.
+
+For example, `split` yields two items to `price`, and `bill` gathers the prices. The items have the
+tickets 0 and 1 of 2. `price` passes ticket 0 on with its result. If it sends nothing to `bill` for
+the second item, ticket 1 arrives in an absence. `bill` then has both, and runs with one price.
+
+`failed_tickets` covers calls that fail, and `state/calls/gathers.py` counts what has arrived.
 """
 
 from __future__ import annotations
@@ -142,7 +157,7 @@ class Tickets:
         self.surplus = surplus
         """Further tickets for the same collectors, from the other values of a join."""
         self.lost = lost
-        """The gathers among `held` to which no way leads any more."""
+        """The gathers among `carried` to which no way leads any more."""
 
     @classmethod
     def of(cls, collectors: Collectors, queue: QueueName, entries: Sequence[Gather]) -> Tickets:

@@ -1,4 +1,7 @@
-"""The gathers and joins that wait for all descendants of one call, and the ways to them."""
+"""The gathers and joins that wait for all descendants of one call, and the ways to them.
+
+They count the descendants by tickets; `model/calls/tickets.py` explains how, and defines the terms.
+"""
 
 from __future__ import annotations
 

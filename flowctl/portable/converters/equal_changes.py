@@ -1,4 +1,7 @@
-"""Finds what a value loses although it arrives equal: an enum's class, or a time zone's rules."""
+"""Finds what a value loses although it arrives equal, so that its sender can be warned.
+
+That is the class of an enum, the class of a dict, or the time zone or `fold` of a datetime.
+"""
 
 from __future__ import annotations
 
@@ -46,11 +49,12 @@ def equal_changes(sent: Any, arrived: Any) -> Iterator[Difference]:
         if sent is not arrived and sent == arrived:
             yield Difference("", sent, arrived, None)
     elif isinstance(sent, datetime):
+        # The sent time has a zone or `fold` to lose, and the arrived one has none left.
         if lost_of_time(sent) and is_equal(sent, arrived) and not lost_of_time(arrived):
             yield Difference("", sent, arrived, None)
     elif isinstance(sent, (dict, *_SETS, *SEQUENCES)):
         yield from _in_items(sent, arrived)
-    elif isinstance(sent, type(arrived)):
+    elif isinstance(sent, type(arrived)):  # a subclass may arrive as the declared class
         yield from _in_fields(sent, arrived)
 
 

@@ -17,6 +17,7 @@ UNSET = "$flowctl_unset"
 UNSET_MARK = b'"$flowctl_unset"'
 _MEMBER = rb'"\$flowctl_unset"\s*:\s*\[(?:"(?:[^"\\]|\\.)*"|[,\s])*\]'
 _WITH_COMMA = rb",\s*%b|(?<=\{)\s*%b\s*," % (_MEMBER, _MEMBER)
+"""The member with the comma before it, or with the one after it if it is first in its object."""
 
 
 def without_marks(body: bytes) -> bytes:

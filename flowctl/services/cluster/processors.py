@@ -1,4 +1,9 @@
-"""Find, start, stop, pause, restart and scale processors."""
+"""Find, start, stop, pause, restart and scale processors.
+
+`processor.network` is the network that a processor is in. If `processor.spec.network` is set too,
+the processor stands for that other network, and *copies* of that network's processors do its work
+(`model/networks/embedding.py`). Only a copy has a `spec.original`.
+"""
 
 from __future__ import annotations
 
@@ -113,6 +118,7 @@ def restart(control: Control, address: str) -> Processor:
             control.store.flows.restart(processor.network, copy.name)
         return control.store.flows.restart(processor.network, processor.name)
 
+    # Also for a copy: a restart changes neither the recipe nor a requested status.
     def restart_and_record() -> Processor:
         return change_log.record_network_change(
             control,

@@ -85,7 +85,8 @@ def running(place: str, folder: Path, report: Callable[[Status], None]) -> Itera
         control = stack.enter_context(open_control(settings, name="flowctl dev"))
         control.store.migrate()
         applied = recipes.find_applied(control, network)
-        if applied and _has_celery_schedules(applied):  # their entries keep their sockets
+        if applied and _has_celery_schedules(applied):
+            # Read again, so that each entry of Celery's beat keeps its socket of the last session.
             recipe = reader.read(applied=applied) or recipe
         watcher = _Watcher(control.for_user("cli"), reader, recipe, folder / place, report)
         slots = max(local_daemons.default_slots(), run_recipe.needed_slots(recipe.spec))
@@ -105,6 +106,7 @@ def _read_when_valid(
     reader: RecipeReader, place: str, folder: Path, report: Callable[[Status], None]
 ) -> Recipe:
     """Return the recipe; while its files have an error, report it and wait for a change."""
+    # `place` is a file, `shop.tasks:app`, or has an option first: `--celery shop.tasks:app`.
     module = place.rpartition(" ")[2].partition(":")[0].replace(".", "/")
     names = [f"{base}{module}{end}" for base in ("", "src/") for end in (".py", "/__init__.py")]
     file = next((folder / name for name in (place, *names) if (folder / name).is_file()), None)
@@ -130,7 +132,7 @@ def _read_when_valid(
                 report(Status(shown, is_error=True))
                 report(Status("waiting for a change of the files; Ctrl-C quits"))
         reader.prepare()
-        next(_ for _ in poll(_LONGEST_PAUSE) if scan() != before)
+        next(_ for _ in poll(_LONGEST_PAUSE) if scan() != before)  # blocks until a file changes
 
 
 def _has_celery_schedules(spec: NetworkSpec) -> bool:
@@ -180,6 +182,7 @@ def follow_log(control: Control) -> Iterator[list[logs.Line]]:
 
 def _latest_calls(control: Control) -> list[Call]:
     ended = (CallStatus.FINISHED, CallStatus.FAILED, CallStatus.RETRYING)
+    # `most=0` saves counting all calls. The failure of a composition would repeat that of its step.
     latest, _ = calls.page(control, CallFilter(status=ended, limit=200, most=0))
     return [call for call in latest if not call.fails_with_step]
 
@@ -247,13 +250,14 @@ class _Watcher:
             except FlowError as error:
                 self._since = None
                 self._report(Status(explain(error), is_error=True))
-            if not self._since:  # earlier, it would compete with the new workers
+            # The process for the next read starts only now, or it would slow the workers' start.
+            if not self._since:
                 self._reader.prepare()
 
     def apply(self, recipe: Recipe) -> None:
         """Apply a recipe; `run` reports the outcome."""
         control = self._control
-        is_first = recipe is self._recipe
+        is_first = recipe is self._recipe  # each reload reads a new object
         self._recipe = recipe
         recipe, _ = embedded_recipes.whole(recipe, (), lambda: nullcontext(control))
         if is_first:

@@ -3,6 +3,13 @@
 If the last value belongs to another run, the call starts from a new message in the run that
 continues, which goes through the outbox. An event on each value names that call, so that traces
 lead from one run to the other.
+
+For example, an order waits for its payment, which is sent later and so begins another run. The
+order came over a plug, so its run continues. The call of the payment completes the join, but does
+not run. Both values are stored as the input of a *continuation*, a new child of the order's call.
+When its message arrives, `Joins.arrive` finds that input by its ID, as for a repeated delivery.
+
+`join_values.py` defines `fresh`, `fired` and `spent`.
 """
 
 from __future__ import annotations
@@ -41,15 +48,18 @@ def write_across_runs(
         if not (arrival.field and used):
             continue
         main = _continuing(used)
+        # With the mode `latest`, the run of the last value always continues.
         if arrival.mode == "zip" and main.message.run_id != call.run_id:
             call, outgoing = _continuation(call, main)
             started.append((arrival.call.id, call, outgoing))
+            # The caller reads `fired` afterwards: a call without values does not run.
             fired[call.id] = used
             fired[arrival.call.id] = []
         events += _links(database, call, used)
     write(database, fresh, fired, spent)
     if started:
         write_calls(database, [call for _, call, _ in started])
+        # The continuation is the only output of its parent. These counts show when a run is done.
         for chunk in chunks([call.parent for _, call, _ in started]):
             update(database, CallRow, [CallRow.id.in_(chunk)], outputs=1)
         put(database, [(owner, outgoing) for owner, _, outgoing in started])
@@ -102,10 +112,12 @@ def _links(database: Database, call: Call, used: Sequence[Contribution]) -> list
         run_id=call.run_id,
     )
     events = []
-    for value, slot in used:
+    for value_id, slot in used:
         if (run_id := slot.message.run_id) != call.run_id:
             events += [
-                structs.replace(link, note=value),
-                structs.replace(link, object=value, action=JOINED_BY, note=call.id, run_id=run_id),
+                structs.replace(link, note=value_id),
+                structs.replace(
+                    link, object=value_id, action=JOINED_BY, note=call.id, run_id=run_id
+                ),
             ]
     return events

@@ -1,4 +1,9 @@
-"""The values that streams have passed on, by position; a further attempt continues at the last."""
+"""The values that streams have passed on, by position; a further attempt continues at the last.
+
+That attempt yields the earlier values again, and a checksum shows whether they are the same. The
+table has two kinds of rows with an empty content type, which are no values: the checksum, and the
+last position of a stream whose values are not recorded.
+"""
 
 from __future__ import annotations
 
@@ -72,8 +77,10 @@ class Streams(Repository):
         begin()
         forget(database, sent)
         for part in batch:
+            # Each part has at least one value.
             kept = list(enumerate(part.values, part.start))
             is_own = StreamValueRow.call_id == part.call_id
+            # `insert_new` replaces no row, so the former rows that are no values are deleted first.
             if part.record:
                 delete(database, StreamValueRow, is_own, StreamValueRow.position == _CHECKSUM_AT)
             else:

@@ -139,8 +139,9 @@ class _PolicyScale(msgspec.Struct):
 class ProcessorSpecColumn(JsonColumn):
     """A processor, in the stored form that all releases share.
 
-    A project is stored as a source with a `path` that is not absolute, and a `scale` with a policy
-    has another key.
+    Daemons of earlier releases must still decode the row. So a project is stored as a source with a
+    `path` that does not exist, whose text tells the user to upgrade. A `scale` with a policy has
+    another key, which they ignore.
     """
 
     def db_value(self, value: Any) -> Any:
@@ -163,7 +164,7 @@ class ProcessorSpecColumn(JsonColumn):
             return spec
         snapshot, _, path = spec.source.path.removeprefix(_PROJECT).partition("/")
         source = replace(spec.source, kind=SourceKind.PROJECT, snapshot=snapshot, path=path)
-        # Earlier releases drop the fields that they do not know.
+        # Earlier releases drop `project` when they write the row; an exported recipe needs one.
         return replace(spec, source=replace(source, project=source.project or "/unknown"))
 
 
@@ -177,6 +178,8 @@ class SocketSpecColumn(JsonColumn):
     An HTTP API of 0.6.0 serves each webhook at the ID of its socket. In place of a replaced one it
     finds a webhook that needs a secret which does not exist, so it refuses all deliveries and
     reports the name of that secret.
+
+    An ordinary write stores the plain form; `webhook_addresses.assign` then restores this one.
     """
 
     @staticmethod

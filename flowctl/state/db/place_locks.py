@@ -1,6 +1,7 @@
 """Locks of joins and of held calls, until the end of the transaction.
 
-SQLite has one writer, and needs none.
+Held calls wait in the database for a limit, their turn or a decision (`calls/held_calls.py`).
+SQLite has one writer, and needs no locks.
 """
 
 from __future__ import annotations

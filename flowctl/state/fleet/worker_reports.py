@@ -28,6 +28,7 @@ from flowctl.state.networks import flow_queries, network_links, socket_pauses
 _KEPT = timedelta(days=1)
 """Time for which expired confirmations are kept."""
 _HAS_CONFIRMED = WorkerReportRow.last_cancellation >= 0
+"""The column is null until the first confirmation: a row may have only a report of plugs."""
 _START_CALLS = [WorkerStatus.RUNNING, WorkerStatus.UNREACHABLE]
 
 
@@ -57,7 +58,10 @@ class WorkerReports(Repository):
         self._write(process, plugs_checksum=_checksum(outbound, paused))
 
     def _write(self, process: Confirmation, **values: Any) -> None:
-        """Update a process's report; its first replaces that of the deployment's former process."""
+        """Update a process's report; its first replaces that of the deployment's former process.
+
+        `process` only identifies the process; `values` are the columns to write.
+        """
         place = exactly(WorkerReportRow, network=process.network, deployment=process.deployment)
         of_process = [
             *place,
@@ -85,11 +89,11 @@ class WorkerReports(Repository):
         from flowctl.state.accounts.accounts import Accounts  # only now: workers do not need them
 
         live, expired = self._confirmations()
-        limits = Accounts(self.database).limits()
+        allowed_networks = Accounts(self.database).limits()  # empty means all
         late = [
             worker
             for (network, _), (worker, _, confirmed) in live.items()
-            if confirmed < position and (not limits or network in limits)
+            if confirmed < position and (not allowed_networks or network in allowed_networks)
         ]
         late += [
             worker
@@ -154,7 +158,8 @@ class WorkerReports(Repository):
     ) -> tuple[dict[tuple[str, str], tuple[str, int, int]], set[tuple[str, int]]]:
         """Return the live confirmations, and the processes that stopped renewing theirs.
 
-        The former are worker, process and position, by network and deployment.
+        The live ones are (worker, process ID, position) by (network, deployment), and the expired
+        ones (worker, process ID).
         """
         table = WorkerReportRow
         now = server_time(self.database)

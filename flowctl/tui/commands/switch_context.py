@@ -1,4 +1,4 @@
-"""Switch to another cluster or network."""
+"""Switch to another cluster or network, and name that cluster in commands for the shell."""
 
 from __future__ import annotations
 
@@ -76,5 +76,6 @@ def in_shell(command: str, settings: Settings) -> str:
         return command
     if settings.production and rest.endswith(" -y"):
         rest = f"{rest.removesuffix('-y')}--confirm {settings.context}"
+    # A switch in the cockpit has the same origin as `--context`; the shell knows of neither.
     chosen_here = settings.origin.get("context") == LINE
     return f"{head} --context {settings.context} {rest}" if chosen_here else f"{head} {rest}"

@@ -33,7 +33,8 @@ def ls(
     """List active alerts; `flowctl events alert -f` streams new ones."""
     session = session_of(ctx)
     with session.control() as control:
-        refuse_unknown(control)  # alerts of hosts belong to no network
+        # Alerts of hosts belong to no network, so a mistyped one would still give a listing.
+        refuse_unknown(control)
         if follow:
             watch(control, lambda: kinds.page(control, "alert"), session.flags)
         table = kinds.page(control, "alert")

@@ -2,7 +2,8 @@
 
 An alert is raised after `hold` seconds beyond the limit, and cleared after `quiet` seconds beyond
 the other edge of the band, so that a value which oscillates around the limit raises one alert. A
-missing measurement changes nothing and restarts the delays; a deleted object has no alert.
+reading of None changes nothing and restarts the delays. The alert of a subject without a reading,
+such as a deleted object, is cleared.
 """
 
 from __future__ import annotations
@@ -16,9 +17,9 @@ from flowctl.model.addresses import address_of
 from flowctl.model.cluster.alerts import Rule
 
 Subject = tuple[str, str, str, str]
-"""Kind, network, name and metric."""
+"""What is measured: kind, network and name of an object, and the metric."""
 Key = tuple[str, str, str, str]
-"""Rule, kind, network and name."""
+"""What identifies an alert: the rule, and kind, network and name of the object."""
 BAND = 0.1
 """Default width of the band, as a part of the limit."""
 BOUNDED = frozenset({"running"})

@@ -47,6 +47,7 @@ class AlertMessage(Struct, frozen=True):
 
 def compose(changes: Iterable[AlertChange], cluster: str) -> AlertMessage:
     """Return the message about these changes: each alert once, active and critical ones first."""
+    # The alphabet gives the order: `began` before `ended`, `critical` before `warning`.
     alerts = sorted(
         _fold(changes), key=lambda alert: (alert.status, alert.severity, alert.rule, _place(alert))
     )

@@ -1,7 +1,8 @@
 """Assigns vertices to layers and determines the direction of edges. Pure integers.
 
 Vertices are numbers, edges are pairs of them. An edge that closes a cycle is *turned*: it is laid
-out in reverse and keeps its arrow.
+out in reverse and keeps its arrow. No edge may lead from a vertex to itself: turned, it would still
+be a cycle.
 """
 
 from __future__ import annotations

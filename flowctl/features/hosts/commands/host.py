@@ -140,7 +140,7 @@ def passwd(
                 return
             session.confirm(f"Change the passwords of {logins}?", yes=yes)
             outcomes = change.run(targets, outcomes, force=force)
-            if not change.is_changed:
+            if not change.is_changed:  # a host has failed since the check; this raises
                 change.check_all_reached(outcomes)
         finally:
             show_table(passwords(outcomes, SystemClock().now()), session.flags)

@@ -46,6 +46,7 @@ from flowctl.services.leader.snapshot import Snapshot, SnapshotReader
 log = logging.getLogger(__name__)
 
 Readings = dict[Subject, float | None]
+"""None means unknown, which changes no alert; the alert of a subject that is missing is cleared."""
 Texts = Mapping[Subject, str]
 Failures = Sequence[tuple[Finding, int]]
 BLOCKED: Subject = ("broker", "", "broker", "blocked")
@@ -81,7 +82,7 @@ class AlertMonitor:
     def run(self, now: datetime) -> int:
         """Measure, raise and clear; return the number of changes."""
         rules = {rule.name: rule for rule in alerts.rules(self._control)}
-        raised = {_key(alert): alert for alert in self._control.store.alerts.list()}
+        active = {_key(alert): alert for alert in self._control.store.alerts.list()}
         moment = self._control.clock.monotonic()
         snapshot = self._snapshots.current()
         failures = checks.recent_failures(self._control)
@@ -89,23 +90,23 @@ class AlertMonitor:
         described = {
             **dict(self._canaries(snapshot, now)),
             **extension_readings(report, snapshot.fleet.agents),
-            **self._stalls.read(snapshot, raised.values(), now),
+            **self._stalls.read(snapshot, active.values(), now),
         }
         readings = self._readings(snapshot, failures, now, moment)
         readings |= {subject: value for subject, (value, _) in described.items()}
         self._began = min(self._began, moment)
-        readings |= _continued(rules, raised.values(), readings, moment - self._began)
-        verdict = judge(rules.values(), readings, frozenset(raised), self._since, moment)
+        readings |= _continued(rules, active.values(), readings, moment - self._began)
+        verdict = judge(rules.values(), readings, frozenset(active), self._since, moment)
         self._since = verdict.since
-        texts = self._texts(snapshot, failures, now) if raised or verdict.raised else {}
+        texts = self._texts(snapshot, failures, now) if active or verdict.raised else {}
         texts = {**texts, **{subject: text for subject, (_, text) in described.items()}}
         new = [_alert(rules[key[0]], key, value, now, texts) for key, value in verdict.raised]
-        cleared = [raised.pop(key) for key in verdict.cleared]
+        cleared = [active.pop(key) for key in verdict.cleared]
         if new or cleared:
             self._control.store.alerts.change(new, cleared, term=self._term)
             for alert in new:
                 log.warning("alert %s: %s", alert.rule, alert.sentence)
-        self._update(rules, list(raised.values()), readings, texts, now)
+        self._update(rules, list(active.values()), readings, texts, now)
         return len(new) + len(cleared)
 
     def _update(
@@ -235,9 +236,11 @@ class AlertMonitor:
 def _continued(
     rules: Mapping[str, Rule], active: Iterable[Alert], readings: Readings, term_age: float
 ) -> Iterator[tuple[Subject, float]]:
-    """Yield the least durations of conditions whose alerts an earlier leader has raised.
+    """Yield the durations in the alerts of an earlier leader, to replace this leader's readings.
 
-    Only conditions that have lasted since then are included.
+    A new leader counts durations from 0, which would clear an alert such as "growing for 10
+    minutes". So the alert's value counts until the reading reaches it, if the condition has lasted
+    for the whole term. Of several alerts about one subject, the largest value is yielded last.
     """
     for alert in sorted(active, key=lambda alert: alert.value):
         if (rule := rules.get(alert.rule)) and rule.metric in _TIMED_HERE:
@@ -257,6 +260,7 @@ def queue_readings(
     name = spec.name
     network = network_of(name)
     depth = depths.get(name)
+    # The metric `ready` includes held calls, which wait in the database for a limit or a decision.
     ready = float(depth.waiting) if depth else None
     if is_dead(name):
         yield ("queue", network, name, "dead"), ready
@@ -265,7 +269,7 @@ def queue_readings(
     growing = full = None
     if depth and (history := histories.get(name)):
         growing = 0.0 if history.growing_since is None else now - history.growing_since
-        # Held calls have left the queue at the broker, so only they may be growing.
+        # The history includes held calls. If the broker has no message, its queue is not filling.
         growth = history.growth if depth.ready else 0.0
         seconds = seconds_until_full(depth.ready, growth, spec.max_length)
         full = inf if seconds is None else seconds

@@ -11,7 +11,8 @@ _POINTS = 60
 
 def read(control: Control, network: str = "") -> Overview:
     """Return the overview of one network, or of all if `network` is empty."""
-    observation = checks.observe(control, network, may_write=False)  # it is read every few seconds
+    # Without the write that probes the database: the overview is read every few seconds.
+    observation = checks.observe(control, network, may_write=False)
     numbers = queue_rates.measure(control, observation.network)
     queues = queue_rates.with_rates([row for row in observation.queues or () if row.total], numbers)
     return Overview(
