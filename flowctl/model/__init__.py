@@ -1,1 +1,1 @@
-"""The nouns: flow, fleet and traffic, as frozen values."""
+"""The values that all packages share: networks, calls and the cluster. Pure."""

@@ -4,6 +4,9 @@ The first digits of an ID are its time of creation; outputs inherit those of the
 are written together are therefore close to each other in the indexes of the database. With random
 digits each call would change a separate page of each index, and a large database would write six
 times as much.
+
+`alone`, `spared`, `not_spared` and `in_network` make the keys under which `state/calls/cancels.py`
+records cancellations. The key of a cancelled run is its ID.
 """
 
 from __future__ import annotations
@@ -37,6 +40,7 @@ def was_made_before(id_: str, moment: datetime, seconds: float) -> bool:
     """
     if not is_id(id_):
         return False
+    # The unit is that of `clock.era`.
     end, start = (int((moment.timestamp() - ago) * 1e9) >> 26 for ago in (0.0, seconds))
     return 0 < (end - int(id_[:ERA], 16)) % (1 << 4 * ERA) <= end - start
 

@@ -74,7 +74,7 @@ class CallStatus(StrEnum):
 
     QUEUED = "queued"  # its message is queued; it has a record only if it was sent again
     RECEIVED = "received"
-    WAITING = "waiting"  # its value waits in an incomplete join
+    WAITING = "waiting"  # its value waits in an incomplete join, or it waits for its steps
     RUNNING = "running"
     RETRYING = "retrying"  # failed, will be retried
     FINISHED = "finished"

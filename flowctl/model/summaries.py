@@ -36,7 +36,7 @@ class QueueRow(Struct, frozen=True):
     name: QueueName
     network: str
     role: str
-    """socket, plug, dead, left or trash."""
+    """`socket`, `plug`, `dead`, `trash`, or `left` if its socket or plug was removed."""
     owner: str
     """The socket or plug it belongs to."""
     ready: int | None = None
@@ -86,6 +86,7 @@ class QueueRates(QueueRow, frozen=True):
     seconds: float | None = None
     """The time until it is empty or full."""
     limit: int = 0
+    """Its `max_length`; 0 for none."""
 
     @property
     def status(self) -> str:
@@ -411,6 +412,7 @@ class Overview:
     queues: tuple[QueueRates, ...]
     """The queues that contain messages, the fullest first."""
     broker: bool = True
+    """False if the broker is unreachable."""
 
     @property
     def failures(self) -> int:

@@ -1,4 +1,8 @@
-"""Events of calls: workers pack those of a commit into one event, and readers unpack them."""
+"""Events of calls: workers pack those of a commit into one event, and readers unpack them.
+
+Readers see one event as several *documents* (`model/cluster/event_documents.py`), so a `Mark` also
+counts those.
+"""
 
 from __future__ import annotations
 
@@ -24,7 +28,7 @@ STARTED, ORPHANED = "started", "orphaned"
 AS_NEW_CALL = "as "
 """Precedes the ID of the new call in the note of a replay or retry."""
 OUTCOMES = ("retried", "failed", "cancelled", "sent again")
-"""Actions of events that reset this count."""
+"""Actions of events that reset the count of `STARTED` and `ORPHANED`."""
 BY_USER = Failure(type="cancelled", message="cancelled by a user")
 """The failure of calls that a user cancelled while they waited."""
 MOST_DATA = 64 * 1024
@@ -116,5 +120,5 @@ def unpack(note: str) -> Attempts:
 
 
 def pack(worker: str, agent: str, attempts: Sequence[Attempt]) -> Attempts:
-    """Return the documents in an event of kind `batch`."""
+    """Return the data for an event of kind `batch`."""
     return Attempts(worker, agent, list(attempts))

@@ -83,7 +83,7 @@ class RunCount(Struct, frozen=True, kw_only=True):
     omitted: int = 0
     """Calls that make the run partial."""
     relays: int = 0
-    """Relays of compositions, which count neither as calls nor as outputs."""
+    """Relays of compositions (see `relays.py`), which count neither as calls nor as outputs."""
 
     def is_quiet(self, seeds: int) -> bool:
         """Return whether all calls that resulted from the `seeds` first messages have ended."""

@@ -1,4 +1,8 @@
-"""Records of calls: their state, result and events."""
+"""Records of calls: their state, result and events.
+
+A *composition* is a set of calls with one result, and its *steps* are those calls. `relays.py`
+explains the further records that a composition leaves.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,11 @@
-"""The data that a worker commits for a delivery, and what is on record of it before."""
+"""The data that a worker commits for a delivery, and what is on record of it before.
+
+A *commit* stores the outcome of a call in one transaction with the messages that it sends
+(`state/calls/commit.py`). These wait in the *outbox*, a table, until the worker has published them.
+A send is a *repeat* if a call with its ID is on record already, as with an idempotency key. A
+*stream* is a generator whose values are passed on while it runs. `held_calls.py` defines place and
+partition.
+"""
 
 from __future__ import annotations
 
@@ -26,8 +33,8 @@ class Finished(Struct, kw_only=True):
     result: Value | None = None
     outgoing: tuple[Outgoing, ...] = ()
     sent: tuple[Call, ...] = ()
-    """The records of those in `outgoing` that the function sent; the commit removes repeats from
-    both.
+    """The records of the calls in `outgoing` that the function sent; the commit removes repeats
+    from both fields.
     """
     may_repeat: bool = False
     """Whether such repeats get new IDs instead, as Celery runs a task as often as it is sent."""
@@ -45,7 +52,7 @@ class Finished(Struct, kw_only=True):
     is_reported: bool = False
     """Whether the start of this attempt was reported as an event."""
     traceparent: str = ""
-    """That of the message."""
+    """The `traceparent` of the message."""
     pointer: str = ""
     """The node of a canvas that the call executes."""
     canvas_failure: Failure | None = None
@@ -103,7 +110,7 @@ class Committed(Struct):
 
 
 class Claim(Struct, frozen=True, kw_only=True):
-    """A long call that was removed from its queue and is held by a lease."""
+    """A long call whose message was acknowledged; it is queued again if the lease expires."""
 
     call_id: CallId
     queue: QueueName
@@ -124,6 +131,7 @@ class Known(Struct, frozen=True, kw_only=True):
         """Return whether attempt number `attempt` has ended and must not run again."""
         if self.status is CallStatus.RETRYING:
             return self.attempt >= attempt
+        # The call has started a canvas, and waits for its steps.
         has_launched = self.status is CallStatus.WAITING
         return self.status in TERMINAL or has_launched or self.attempt > attempt
 

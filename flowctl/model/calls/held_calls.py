@@ -1,4 +1,9 @@
-"""Held calls: their messages wait in the database instead of a queue, and use no worker."""
+"""Held calls: their messages wait in the database instead of a queue, and use no worker.
+
+A *partition* is the calls with the same value of a field, such as those of one customer. A *place*
+is the permission of a limit for one call of a partition to start. Workers *take* the calls whose
+turn has come; `state/calls/partitions.py` shows the way of a call.
+"""
 
 from __future__ import annotations
 
@@ -43,7 +48,9 @@ class HeldCall(Struct, frozen=True, kw_only=True):
     limit_name: str = ""
     """`network.name` for a limit with a name, else the socket; empty without a limit."""
     limit_partition: str = ""
+    """Its partition by the field of `limit`."""
     fair_partition: str = ""
+    """The partition in which it takes turns."""
 
 
 class Place(Struct, frozen=True):
@@ -51,7 +58,9 @@ class Place(Struct, frozen=True):
 
     socket: QueueName
     seq: int
+    """The number of the row."""
     lease: str
+    """The lease of the worker; the call returns to the waiting ones when that ends."""
     is_single: bool = False
     """Its limit was one call at a time, without a rate."""
 

@@ -1,4 +1,10 @@
-"""The values that wait in a join, and the arguments that it waits for."""
+"""The values that wait in a join, and the arguments that it waits for.
+
+Each value arrives as a message and is stored in a `Slot`. Values with the same `key` are combined,
+by one of three modes: `zip` uses each value once, `latest` keeps the latest value of each argument,
+and `gather` waits for all values that descend from one call. The last serves gathers and the joins
+of forks; `tickets.py` defines ticket, collector, fork and absence.
+"""
 
 from __future__ import annotations
 
@@ -19,8 +25,8 @@ from flowctl.model.networks.collectors import Collector, Collectors
 from flowctl.model.networks.flow import Argument, OnFailure, Plug, Socket
 
 JOINED_BY, JOINED_WITH = "joined by", "joined with"
-"""Events on a value that names the call of another run which used it, and on that call naming the
-value.
+"""Actions of the events that link two runs: `JOINED_BY` on a value names the call of another run
+that used it, and `JOINED_WITH` on that call names the value.
 """
 JOIN_TIMEOUT = "join_timeout"
 """The type of the failure of a value that has waited too long."""
@@ -133,7 +139,7 @@ class Arrival(Struct, frozen=True, kw_only=True):
     ticket: Gather | None = None
     """gather: the ticket that the value returns."""
     may_have_failed: bool = False
-    """gather: it has `on_failure: fail`."""
+    """gather: it has `on_failure: fail`, so a failed call of it may be on record."""
     absences: tuple[Outgoing, ...] = ()
     """latest: what is sent if the value starts no call."""
     socket_id: str = ""

@@ -1,4 +1,9 @@
-"""Fingerprints of messages with keys, and the report of a dropped one whose input is new."""
+"""Fingerprints of messages with keys, and the report of a dropped one whose input is new.
+
+Of the messages with one idempotency key, only the first runs. A *fingerprint* is a hash of its
+input (`portable/formats/fingerprints.py`), which shows whether a later one had other arguments.
+Arguments that are sent `together` are separate messages of one call.
+"""
 
 from __future__ import annotations
 

@@ -23,7 +23,7 @@ BROKER_REASONS = ("expired", "delivery_limit", "maxlen")
 sets.
 """
 PURGED, REMOVED = "purged", "removed"
-"""Why a call is cancelled whose message a user removed, or whose socket or plug."""
+"""Why a call is cancelled: a user purged its message, or removed its socket or plug."""
 OMITTED = "omitted"
 """The type of the failure of a cancelled call that makes its run partial: a gather or join lacks a
 value.
@@ -203,7 +203,9 @@ class Message(Value, frozen=True, kw_only=True):
     """If several arguments were sent as one call: their names, separated by commas."""
     attempt: int = 1
     hops: int = 0
+    """Rises with each plug on the way to it; a limit on the number ends endless cycles."""
     gathers: tuple[Gather, ...] = ()
+    """Its tickets for the gathers and joins that it can reach; see `tickets.py`."""
     canvas: str = ""
     """The node of a canvas that the call executes, in the format of `Pointer.text`."""
     reply_to: str = ""

@@ -1,4 +1,10 @@
-"""The fields in which the outputs of two calls differ."""
+"""The fields in which the outputs of two calls differ.
+
+`flowctl plan --against` compares the outputs of old and new code. Times and random values differ in
+any case, so one version runs a second time: a field *varies* if it differs between these two runs
+as well. Changes are of one *kind* if they have the same `aspect` at the same field; of the indexes
+in a path only a final one counts.
+"""
 
 from __future__ import annotations
 
@@ -19,6 +25,7 @@ from flowctl.text.formatting import one_line, plural, printable, size
 Outputs = Mapping[str, Any]
 """All that a call produced, as decoded values: its `RESULT`, and lists such as `(sent)`."""
 RESULT = ""
+"""The name of the return value among the outputs."""
 YIELDED = "(yielded)"
 Hide = Callable[[str], str]
 """Returns a text without the values of secrets."""
@@ -42,6 +49,7 @@ class FieldDifference(NamedTuple):
     place: FieldPlace
     """Begins with the name of an output."""
     aspect: str
+    """What differs: `type`, `length`, `order` or `value`."""
     before: Any
     after: Any
 
@@ -116,6 +124,7 @@ def changes(
             difference.after,
         )
         known = by_kind[varies].get(kind)
+        # `planning/comparison_totals.py` counts the second runs that gave no third value.
         is_better = known is not None and known.is_third and not is_third
         has_room = known is None and len(by_kind[varies]) < _MOST_KINDS
         if is_better or has_room:

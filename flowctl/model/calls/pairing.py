@@ -1,4 +1,13 @@
-"""Combines the values that descend from one fork into the calls of their join. Pure."""
+"""Combines the values that descend from one fork into the calls of their join. Pure.
+
+`tickets.py` defines fork and absence. The *position* of a value has its index in each generator
+between the fork and the join. A value also belongs to all positions inside its own. For example,
+`left` gets one value at `()`, and `right` gets values at `(0,)` and `(1,)`: the join runs twice,
+both times with the same `left`.
+
+A position that lacks an argument fails, unless an absence explains that: then it is skipped. An
+absence that reports a failure skips the position in any case.
+"""
 
 from __future__ import annotations
 
@@ -18,7 +27,7 @@ class Pairing(NamedTuple):
     values: list[Slot]
     runs: bool = True
     problem: str = ""
-    """Why it fails instead of running; empty if it is skipped."""
+    """Why it fails instead of running; empty if it runs or is skipped."""
 
 
 def pair(placed: Sequence[tuple[Position, Slot]], needs: Sequence[str]) -> list[Pairing]:

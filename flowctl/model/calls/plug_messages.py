@@ -21,6 +21,7 @@ from flowctl.model.networks.naming import leaves_network
 SKIPPED = Failure(
     type="skipped", message="no value for this position; the gather completes without it"
 )
+"""The failure in the record of a call that only passes on absences (see `tickets.py`)."""
 
 
 def child_message(

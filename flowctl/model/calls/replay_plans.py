@@ -15,14 +15,14 @@ from flowctl.model.networks.flow import Plug, Socket
 class Skip(StrEnum):
     """Why a selected call is not repeated."""
 
-    FOLLOWS = "follows"
-    REPEATED = "repeated"
+    FOLLOWS = "follows"  # it followed from another selected call
+    REPEATED = "repeated"  # it was repeated already, or followed from such a call
     UNFINISHED = "unfinished"
     CANCELLED = "cancelled"
-    CANVAS = "canvas"
-    JOIN = "join"
-    REMOVED = "removed"
-    NO_INPUT = "no_input"
+    CANVAS = "canvas"  # it is part of a canvas, whose later steps would not run
+    JOIN = "join"  # a join would pair its result with a value of another run
+    REMOVED = "removed"  # its socket was removed
+    NO_INPUT = "no_input"  # its input is not recorded
 
 
 class JoinValue(NamedTuple):

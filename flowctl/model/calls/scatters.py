@@ -1,4 +1,12 @@
-"""Issues the tickets of generators and forks, for the messages of a successful call. Pure."""
+"""Issues the tickets of generators and forks, for the messages of a successful call. Pure.
+
+`tickets.py` defines ticket, fork, absence and surplus. A generator *scatters*: each of its values
+gets a position, and a ticket for each of its gathers.
+
+For a join behind a generator, each position is usually a separate fork. The whole call is the fork
+if a gather of the generator is on the way to the join (`Collector.forked`), or if the generator
+sends single values into single branches (`is_directed`).
+"""
 
 from __future__ import annotations
 
@@ -62,7 +70,8 @@ class Scatter:
     def end(self, count: int) -> list[Outgoing]:
         """Return the absences of a generator without values, or of a stream.
 
-        The position of an absence gives the number of values.
+        A stream does not know its number of values in advance. It ends with an absence at the
+        position `count`, from which a gather learns that number.
         """
         if count:
             absences = self._at(count, count + 1).pass_on(self._sender, (), "end", Reason.SURPLUS)

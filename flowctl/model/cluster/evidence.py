@@ -1,4 +1,9 @@
-"""What the calls of a rollout have shown so far; `planning/verdict.py` collects and judges it."""
+"""What the calls of a rollout have shown so far; `planning/verdict.py` collects and judges it.
+
+In a rollout, a new version of a processor runs beside the old one; these are its two *sides*.
+`planning/verdict.py` explains odds, stakes and measures. `Evidence` is stored as JSON in the row of
+the rollout.
+"""
 
 from __future__ import annotations
 

@@ -35,6 +35,7 @@ class SchedulerExtensions(Struct, frozen=True, kw_only=True):
     """The extensions of the scheduler that led in a term."""
 
     term: int = -1
+    """The term of that leader; -1 if none has reported."""
     installed: dict[str, tuple[str, ...]] | None = None
     """Names by kind, without the built-in ones; None until the scheduler has searched for them."""
     faults: tuple[ExtensionFault, ...] = ()

@@ -1,6 +1,8 @@
 """The age of the oldest message of a queue, from its samples. Pure.
 
-Reading the message would disturb RabbitMQ.
+Reading the message would disturb RabbitMQ. So the arrivals in the samples are counted backwards
+until they add up to the present depth. A sample has either `traffic`, with the arrivals in a
+period, or the number of `ready` or `unacked` messages.
 """
 
 from __future__ import annotations
@@ -20,7 +22,7 @@ class Arrival(NamedTuple):
 
     at: datetime
     is_earlier: bool = False
-    """Whether it was already there at that time."""
+    """Whether it arrived before `at`, at a time that the samples do not cover."""
 
 
 def oldest_arrival(samples: Sequence[Sample]) -> Arrival | None:

@@ -2,6 +2,9 @@
 
 A `...Spec` contains what recipes declare. The record, named without `Spec`, adds identity,
 requested and observed status, and a receipt. Durations are in seconds, sizes in bytes.
+
+A processor can *stand for* another network. Its work is then done by *copies* of that network's
+processors; see `embedding.py`.
 """
 
 from __future__ import annotations
@@ -300,6 +303,7 @@ class ProcessorSpec(Struct, frozen=True, kw_only=True):
     """network: the plugs of the recipe at this processor; those that carry messages end at copies.
     """
     original: Original | None = None
+    """Set only in a copy."""
     canvas: str = ""
     """pipeline, parallel, funnel, segment: the calls, in the syntax of `recipe.expression`."""
     sockets: tuple[SocketSpec, ...] = ()

@@ -106,9 +106,9 @@ def named_target(plug: PlugSpec) -> SocketReference:
 def kept_name(plug: PlugSpec, renamed: PlugSpec, *, is_argument: bool = False) -> str:
     """Return the explicit name of a plug after its ends were renamed; empty if it is derived.
 
-    Functions send by the name of the target, so the former target stays in it. The source follows,
-    except if the plug gathers, or the target waits for all its plugs: values that wait are matched
-    by the name, and the names of the latter are the arguments, in alphabetical order.
+    Functions send by the name of the target, so the former target stays in the name. The source is
+    renamed in it, with two exceptions. The waiting values of a gather are matched by the name. And
+    if the target waits for all its plugs (`is_argument`), their names order its arguments.
 
     >>> kept_name(PlugSpec(source="a.x", target="b.x"), PlugSpec(source="a.x", target="c.x"))
     'a.x-b.x'

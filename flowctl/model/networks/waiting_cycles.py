@@ -1,4 +1,10 @@
-"""Paths over plugs from streams back to their processors."""
+"""Paths over plugs from streams back to their processors.
+
+A stream, which passes on its values while it runs, waits if their receivers fall behind. If a
+receiver in turn waits for the processor of the stream, neither continues. Recipes with such a cycle
+through a `max_length` are reported; over other plugs of a cycle, the source does not wait
+(`Assignment.unpaced`).
+"""
 
 from __future__ import annotations
 
@@ -17,7 +23,7 @@ def waiting_cycle(
     """Return whether the target of a plug can wait for the processor of its source: a deadlock.
 
     A processor waits for the targets of its plugs with a `max_length`, and of those of the sockets
-    `streams`. It also waits for the processors with which it shares places; `limits` has the name
+    `streams`. It also waits for the processors with which it shares a limit; `limits` has the name
     of each socket's limit.
 
     >>> plugs = [
