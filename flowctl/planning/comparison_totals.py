@@ -1,4 +1,11 @@
-"""What the findings of single calls add up to, for `flowctl plan --against`."""
+"""What the findings of single calls add up to, for `flowctl plan --against`.
+
+Each finding compares old and new code on one input. If their outputs differ, one version runs a
+second time, and a change *varies* if that run differs as well
+(`model/calls/output_differences.py`). A random field can be equal in the second run by chance, so a
+kind of change that varies often enough is *noise* in all calls, and is ignored. The field `.` is
+the whole result.
+"""
 
 from __future__ import annotations
 
@@ -90,6 +97,7 @@ def _is_chance(stable: int, varied: Sequence[FieldChange]) -> bool:
     """
     hits = sum(not change.is_third for change in varied)
     values = [value for change in varied for value in (change.before, change.after)]
+    # Long values that never repeat, such as UUIDs, are not equal by chance.
     if not hits and len({value for value in values if len(value) >= _UNIQUE_LENGTH}) == len(values):
         return False
     return stable - hits <= _DEVIATIONS * sqrt(stable + hits)

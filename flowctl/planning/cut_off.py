@@ -1,6 +1,10 @@
 """Plans around agents that report to the database, but cannot work.
 
 They lack the broker, or have a full disk or a failing check.
+
+The scheduler counts a stalled agent as *cut off* after a grace period, and an unhealthy one at once
+(`schedulerd/fleet/fleet_health.py`). `plan_around` has no separate rules: it runs the usual planner
+on an altered snapshot.
 """
 
 from __future__ import annotations
@@ -58,6 +62,7 @@ def plan_around(
     if usual.steps or not cut_off:
         return usual
 
+    # The planner empties an agent that is to stop, and adds nothing to a suspect one.
     def mark(agent: Agent) -> Agent:
         if agent.name in cut_off:
             return replace(agent, requested_status=Desired.STOPPED)
@@ -68,6 +73,7 @@ def plan_around(
 
     without = replace(fleet, agents=tuple(map(mark, fleet.agents)))
     staying = {(lack.network, lack.processor) for lack in plan(without, extension).unplaced}
+    # The planner leaves pinned deployments where they are.
     deployments = tuple(
         replace(deployment, pinned=True)
         if (deployment.network, deployment.processor) in staying

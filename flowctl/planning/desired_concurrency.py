@@ -9,7 +9,7 @@ from flowctl.model.states import HALTED
 
 
 def target_concurrency(processor: Processor) -> int:
-    """Return the desired concurrency of a processor; 0 while it is stopped or paused."""
+    """Return the desired concurrency of a processor; 0 if it is disabled, stopped or removed."""
     if not processor.spec.enabled or processor.requested_status in HALTED:
         return 0
     return clamp_concurrency(processor.spec.concurrency, processor.spec.scale)

@@ -2,6 +2,9 @@
 
 Retired deployments keep theirs until their worker has ended, so what is assigned is really free and
 no agent is overcommitted.
+
+The built-in strategies choose the emptiest agents, or the fullest if the strategy *packs*.
+`best_hosts` pops these from a heap, and `take` puts them back with what they then have free.
 """
 
 from __future__ import annotations
@@ -109,6 +112,7 @@ class FreeCapacity:
     def has_room(self, spec: ProcessorSpec) -> bool:
         """Return whether another executor of `spec` fits on an agent."""
         best = self.best_hosts(spec, 1, packs=False)
+        # This only returns the agents to their heap.
         self.take(spec, {})
         return bool(best)
 
@@ -144,6 +148,7 @@ class FreeCapacity:
             if queue is popped_from:
                 for name in popped:
                     queue.put(name, self)
+            # A fuller agent rises in such a heap, so `pop` would find it too late.
             elif queue.packs:
                 for name in placed:
                     queue.put(name, self)

@@ -1,4 +1,8 @@
-"""The health of a processor by its deployments and workers, and its way to the desired state."""
+"""The health of a processor by its deployments and workers, and its way to the desired state.
+
+The scheduler computes `health` and stores it with the processor; `progress` reads what is stored. A
+deployment is *active* unless it is being removed. `moving/move.py` explains moves and standbys.
+"""
 
 from __future__ import annotations
 
@@ -29,7 +33,9 @@ class Health(Struct, frozen=True, kw_only=True):
     status: ProcessorStatus
     error: str = ""
     deployed: int = 0
+    """The concurrency of its active deployments."""
     running: int = 0
+    """The calls that its ready executors can run at once."""
 
     @classmethod
     def of(cls, processor: Processor) -> Health:
@@ -42,7 +48,7 @@ class Health(Struct, frozen=True, kw_only=True):
         )
 
     def is_in_desired_state(self, processor: Processor) -> bool:
-        """Return whether the processor is in its desired state."""
+        """Return whether the processor is in its desired state, or an error keeps it from that."""
         if self.status in {ProcessorStatus.STARTING, ProcessorStatus.STOPPING}:
             return False
         if self.error:

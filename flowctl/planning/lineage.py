@@ -1,4 +1,9 @@
-"""What followed from calls: outputs, the joins that took these, and later canvas steps. Pure."""
+"""What followed from calls: outputs, the joins that took these, and later canvas steps. Pure.
+
+A replay of many calls uses this to find which other calls each one caused. The *sources* are the
+selected calls. A call follows from its parent, from the values that its join took, and from the
+steps of its canvas that ended before it was sent.
+"""
 
 from __future__ import annotations
 

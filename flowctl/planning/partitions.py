@@ -1,6 +1,9 @@
 """Which calls of a partition may start, and in which order partitions take turns.
 
-Times are microseconds.
+A *partition* is the calls with the same value of a field, such as those of one customer. A call
+first needs a *place*: the permission of the limit to start. It then gets a *turn*, a number by
+which it waits for an executor. With turns 1, 3 and 5 for customer A, of which 1 has started, a call
+of B gets 2. `state/calls/places.py` stores both. Times are microseconds.
 """
 
 from __future__ import annotations
@@ -29,7 +32,7 @@ class Places(NamedTuple):
     next_start: int = 0
     """When the rate allows the next start."""
     rank: int = 0
-    """The lowest priority of those that wait for an executor."""
+    """The rank of the lowest priority among those that wait for an executor; see `rank_of`."""
 
 
 def free_places(limit: PartitionLimit | None, places: Places, now: int) -> int:
@@ -58,9 +61,9 @@ def next_start(places: Places, now: int) -> int:
 
 
 def latest_start(limit: PartitionLimit | None, now: int) -> int:
-    """Return the bound of the next start.
+    """Return the latest `Places.next_start` that is valid.
 
-    A later one is from a lower rate, or the clock was set back.
+    A later one is ignored: it is from a lower rate, or the clock was set back.
     """
     return now + 2 * CATCH_UP + (interval(limit) if limit else 0)
 
@@ -68,7 +71,7 @@ def latest_start(limit: PartitionLimit | None, now: int) -> int:
 def entry_turn(served: int, first: int) -> int:
     """Return the turn of a partition that has none.
 
-    `served` is the last turn that started, and `first` the first that waits.
+    `served` is the last turn that started, and `first` the first that waits; 0 means none.
 
     It goes before partitions that have had their turn, but a stream of new partitions cannot keep
     those waiting.

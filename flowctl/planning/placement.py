@@ -3,6 +3,11 @@
 Processors get their desired concurrency as far as there are free slots, memory and GPUs, the oldest
 first, with as few changes as possible. Nothing is assigned twice: what retired deployments use is
 free only in a later snapshot, when their workers have ended.
+
+A *claim* is an existing deployment that is not retired, and a *free* claim is one that no user has
+pinned. To *retire* a deployment is to remove it after its running calls. `_Draft` holds the planned
+concurrency of each claim; `leave`, `shrink`, `evict` and `grow` change it in this order, and
+`steps` returns the differences.
 """
 
 from __future__ import annotations
@@ -96,6 +101,7 @@ class _Draft:
         self._unused_names: dict[Key, Iterator[str]] = {}
         self._creates: list[Create] = []
         self._target: dict[Key, int] = {}
+        """The planned concurrency of each claim; 0 retires it."""
         self._claims: dict[Key, list[Deployment]] = defaultdict(list)
         self._ending: dict[Key, int] = defaultdict(int)
         """The calls of each processor that its retired deployments still run."""
@@ -182,6 +188,7 @@ class _Draft:
         key = (processor.network, processor.name)
         spec = processor.spec
         deployed = 0
+        # Calls of retired deployments count until they end, or too many would run at once.
         missing = target_concurrency(processor) - self._ending.get(key, 0)
         if key in self._claims:
             deployed = self._deployed_concurrency(processor)

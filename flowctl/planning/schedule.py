@@ -2,6 +2,9 @@
 
 Due times are in UTC. Cron expressions are evaluated in the time zone of the schedule: a fixed time
 skipped by a clock change is due right after the gap, one that occurs twice is due once.
+
+`after` is the last due time that was processed, or else the start of the schedule. The intervals of
+`every` count from it.
 """
 
 from __future__ import annotations

@@ -2,6 +2,11 @@
 
 The call fails or is cancelled as if a worker had ended it, so gathers, canvases and error plugs
 continue.
+
+A message is *orphaned* if its socket or plug was removed. The same code ends a value after the
+timeout of its join (`timed_out`), and a failed call that a user deletes (`given_up`).
+`model/calls/tickets.py` defines ticket, collector and absence; `failed_tickets.py` beside it
+defines report, and decides what the collectors get.
 """
 
 from __future__ import annotations
@@ -126,7 +131,7 @@ def outcome(
     call = structs.replace(_call(destination, message, status), failure=failure, finished_at=at)
     after = _aftermath(unrun, tickets, call, given, is_absence=is_absence)
     call = structs.replace(call, outputs=after.outputs)
-    # Nothing may consume the queue, and an absence would expire in it, too.
+    # An absence for this same queue is stored directly: it could expire there as the message did.
     arrivals = (_arrival(destination, sent) for sent in after.outgoing)
     arrival = next(filter(None, arrivals), None)
     sent = [
@@ -138,6 +143,7 @@ def outcome(
         sent.append(_dead_letter(destination, message, failure))
     failure_events = [_failure_event(call, failure, at)] if has_failed else []
     is_gathered = any(collector.queue == destination.queue for collector in tickets.awaiting())
+    # A single value of a gather or join is not the input of the function.
     is_whole = message.content_type and not (is_absence or is_gathered or message.argument)
     return Finished(
         call=call,
@@ -201,6 +207,7 @@ def _aftermath(
     if is_absence and unrun.failure.type == BY_USER.type:  # with its run
         return Aftermath([], [], False)
     if is_absence:
+        # Part 0 of 1 is the whole ticket; the branch only adds the mark of the failure.
         carried = {
             name: branch(ticket, 0, 1, FAILED_HERE) for name, ticket in tickets.carried.items()
         }
@@ -284,11 +291,12 @@ def _reports(
     message = unrun.message
     at = call.finished_at
     assert at is not None
-    # The dead letter can be sent again and fail again, and each report needs a separate ID.
     assert call.failure is not None
+    # The dead letter can be sent again and fail again, and each report needs a separate ID.
     number = int(at.timestamp() * 1e6)
     report = Value(json.encode(with_whole_input(call.failure, given) or call.failure))
     plugs = unrun.destination.error_plugs
+    # Positions cannot be divided among several messages; see `Tickets.scatters`.
     scatters = scatters if len(plugs) == 1 else ()
     return [
         over_plug(plug, child_message(plug, message, number, report, scatters), at)

@@ -10,6 +10,12 @@ all calls have ended.
 
 The run decides the side, and calls of a run tend to fail together, so a run counts once for each
 socket.
+
+The *canary* is the new version, and a *side* is one of the two versions. Each of the four
+`_MEASURES` tests two *claims*: that the new version is worse, and that it is good enough. A *stake*
+is the part of the odds that one comparison risks. The canary is withdrawn if the odds of "worse"
+reach `WITHDRAWAL_ODDS` in any measure, and promoted if those of "good enough" reach
+`PROMOTION_ODDS` in all.
 """
 
 from __future__ import annotations
@@ -150,6 +156,7 @@ def observe(evidence: Evidence, attempt: Attempt, *, is_new: bool) -> None:
         socket = evidence.sockets[attempt.socket] = SocketEvidence(SideTotals(), SideTotals())
     if is_first:
         _count(socket, attempt, is_new)
+    # `is_first` is the start value of the checksum: a run counts once more for its retries.
     if not (is_first or has_ended) or _is_repeated(socket, crc32(attempt.run.encode(), is_first)):
         return
     if is_first:

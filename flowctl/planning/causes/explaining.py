@@ -1,4 +1,9 @@
-"""Compares samples of failed and of successful calls, and names what it could not see."""
+"""Compares samples of failed and of successful calls, and names what it could not see.
+
+Repeats of one failure would look like a pattern, so replays and inputs that were sent again count
+once. A set of calls is an integer with a bit for each (see `candidates.py`); the failed calls,
+`bad`, have the lowest bits.
+"""
 
 from __future__ import annotations
 

@@ -5,6 +5,10 @@ among its conditions (Bonferroni), so of two conditions that select the same cal
 fewer choices wins: a version before a time. A combination pays for all its conditions, and each
 must be significant among the calls that the others select. The calls of a cause are removed before
 the next is searched, so correlated conditions make one cause.
+
+`candidates.py` defines candidate and family; a set of calls is an integer with a bit for each call.
+The *surprise* of a set is -log p of its failures, and the *cost* of a family is the logarithm of
+its correction. A condition is significant if its surprise less its cost reaches `_NEEDED`.
 """
 
 from __future__ import annotations
@@ -36,6 +40,7 @@ _BEAM = 6
 """Combinations that are extended by a further condition."""
 _FINE_CUTS = 1_000
 _ALIKE = 0.9
+"""Part of the calls of a cause on which another condition must agree to count as alike."""
 _MOST_ALIKE = 2
 _NEEDED = log(MOST_CONDITIONS / FALSE_ALARMS)
 
@@ -130,6 +135,7 @@ class CauseSearch:
 
     def _surprise(self, calls: int, among: int, least: float = LEAST_CALLS) -> float:
         """Return -log p of so many failures in a part of some calls; -inf if they are too few."""
+        # Fisher's table: `a` failed and `b` successful calls in the part, `c` and `d` outside it.
         a = (calls & self._failed).bit_count()
         failed = (among & self._failed).bit_count()
         b = calls.bit_count() - a

@@ -7,6 +7,9 @@ of the movable executors decide in the same way.
 
 Each move reduces the sum of `executors * (executors - 1) / slots` over all agents, or else that of
 the movable ones, so moves come to an end.
+
+`movable.py` decides which executors are *movable*, and `targets.py` which agents are *open* and
+*trusted*.
 """
 
 from __future__ import annotations

@@ -55,7 +55,7 @@ class Layout:
 
     @cached_property
     def names(self) -> set[Key]:
-        """The keys of all deployments."""
+        """Network and name of all deployments, also retired ones; a new one needs another name."""
         return {(deployment.network, deployment.name) for deployment in self.fleet.deployments}
 
     @cached_property

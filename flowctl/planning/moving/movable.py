@@ -45,6 +45,7 @@ def has_state_on_host(spec: ProcessorSpec) -> bool:
     """Return whether the recipe of a processor shows that it uses files or memory of its host."""
     source = spec.source
     is_in_place = source.kind in (SourceKind.PATH, SourceKind.COMMAND) and bool(source.path)
+    # `module:Class` with one call at a time: its only instance may keep state in memory.
     has_only_instance = ":" in source.module and is_serial(spec)
     has_file = not _FILE_VARIABLES.isdisjoint(spec.env)
     return is_in_place or has_only_instance or has_file

@@ -1,4 +1,10 @@
-"""Adds the steps of moves to the usual plan. It remembers them for one term, and reads no clock."""
+"""Adds the steps of moves to the usual plan. It remembers them for one term, and reads no clock.
+
+The *usual plan* is that of `placement.py`, and a *term* is the time for which one scheduler leads.
+A move first adds executors on its target (`move.py`). The usual planner would remove this
+*surplus*, so it gets a snapshot in which the desired concurrency is raised by as much. Drained
+agents are emptied first (`evacuation.py`), and then the load is evened out (`balance.py`).
+"""
 
 from __future__ import annotations
 
@@ -123,6 +129,7 @@ class Mover:
             assert target is not None
             is_open = target.agent in self._targets.open
             if is_open and one.can_finish(layout, move, target):
+                # The move is forgotten when a snapshot shows this step, so a lost one is repeated.
                 yield one.reduce(move.source, move.concurrency)
                 continue
             if reason := one.why_failed(layout, move, target, now):
