@@ -3,6 +3,9 @@
 Any number of processes use one SQLite file. The modules: `file` (tables), `rows` (operations on
 messages), `writer` (group commit), `sessions` (liveness), `consumers` (held messages) and
 `delivery_thread`.
+
+No server does the periodic work. So operations on queues first *catch up*: they return the messages
+of dead consumers, and move expired ones.
 """
 
 from __future__ import annotations

@@ -3,6 +3,10 @@
 It sleeps until messages or offers arrive, a delayed message is due, or a second has passed. Each
 second it checks for dead or hung sessions and for deleted queues and files, so a lost notification
 only causes a delay.
+
+`sessions.py` defines session, `consumers.py` claim, tag and generation, and `offer_sender.py`
+offers. If others have removed the session as hung, or one of its queues was deleted, the session is
+*lost*: its tags become void and a new one is opened, as after a reconnect to RabbitMQ.
 """
 
 from __future__ import annotations
@@ -49,7 +53,9 @@ class FileState(Struct, frozen=True, kw_only=True):
     appeared: list[QueueName]
     """Queues that were missing and exist now."""
     work: bool
+    """Whether a queue of this session has ready messages."""
     moment: float | None
+    """When the next delayed or expiring message is due."""
     free: int
     """Free pages of the file."""
 
@@ -72,6 +78,7 @@ class DeliveryThread:
         self._starting = threading.Lock()
         self._closing = False
         self._old = 0
+        """The last lost session, whose messages the next one returns; 0 if there is none."""
         self._why = ""
         self._renewal: Future[bool] | None = None
         self._renewed_at = 0.0

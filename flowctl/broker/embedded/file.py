@@ -2,6 +2,10 @@
 
 One SQLite file in WAL mode, used by any number of processes of one machine. The properties of a
 message are stored as JSON beside its body.
+
+A row of `message` has the state of a message, and the row of `content` with the same ID its data.
+`seq` is its position in its queue, and `owner` is `READY`, `DELAYED` or the session that holds it
+(`sessions.py`). A row of `queue` counts its messages in these three states.
 """
 
 from __future__ import annotations

@@ -2,6 +2,9 @@
 
 Only this module changes the counters of queues: every function that moves a message between ready,
 held and delayed counts it, and `Transaction.flush` writes the sums.
+
+A message is *held*, and counts as `unacked`, from when a session (`sessions.py`) *claims* it until
+the session acknowledges or returns it. `file.py` describes the tables.
 """
 
 from __future__ import annotations
@@ -163,7 +166,10 @@ def insert_held(tx: Transaction, session: int, row: int, queue: QueueRow, new: N
 
 
 def claim(tx: Transaction, session: int, number: int, remaining: int, turn: int) -> list[Claimed]:
-    """Claim up to `remaining` messages for a consumer, equally from its queues, oldest first."""
+    """Claim up to `remaining` messages for a consumer, equally from its queues, oldest first.
+
+    `number` is the consumer within its session. `turn` rotates the queue that is served first.
+    """
     queues = tx.execute(
         "SELECT q.id, q.name FROM consumer c JOIN queue q ON q.id = c.queue"
         " WHERE c.session = ? AND c.number = ? AND q.ready > 0 ORDER BY q.id",
@@ -354,6 +360,7 @@ def erase(tx: Transaction, gone: Sequence[tuple[int, int]]) -> None:
 
 def _received_messages(tx: Transaction, session: int, ids: Sequence[int]) -> list[tuple[int, int]]:
     """Return those of these messages (id, queue) that the session holds."""
+    # The `+` keeps SQLite from using the index on `owner`, so it looks up the IDs.
     return tx.execute(
         "SELECT id, queue FROM message WHERE +owner = ? AND id IN (SELECT value FROM json_each(?))",
         (session, as_json(ids)),

@@ -1,9 +1,12 @@
 """Sessions of consumers, and how other processes detect at once that one has died.
 
+A *session* is the consumers of one broker object, and owns the messages that they have received and
+not acknowledged. Whoever finds a dead session returns its messages to their queues.
+
 A session locks a file beside the database: the kernel releases the lock when the process dies. A
 hung process keeps its lock, so there is a lease as well. Sleeping sessions are woken through
-datagram sockets named after them. Offers arrive on a socket beside the lock file, so only those who
-may write to the broker can send them.
+datagram sockets named after them. Offers (`offer_sender.py`) arrive on a socket beside the lock
+file, so only those who may write to the broker can send them.
 """
 
 from __future__ import annotations
@@ -45,6 +48,7 @@ class Presence:
         folder = sessions_folder(path)
         folder.mkdir(mode=0o700, exist_ok=True)
         # Random, so that it is unique even if the database file is replaced.
+        # 0 is no valid ID: as the owner of a message, it means ready.
         self.id = int(new_id()[-15:], 16) + 1
         self._file = lock_file(path, self.id)
         self._lock = os.open(self._file, os.O_RDWR | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600)

@@ -4,6 +4,10 @@ Syncing a commit to disk takes longer than its statements, so all jobs that arri
 go into the next one. Claims and acknowledgements do not wait for the sync: they survive the death
 of any process, and are synced after at most `SYNC_DELAY` seconds. A power cut may undo them, and
 the messages are redelivered.
+
+A *claim* assigns ready messages to a consumer of this process (`consumers.py`). A job that raises a
+`FlowError` keeps its changes, as a publish does of which some messages are refused. Any other
+exception rolls the transaction back.
 """
 
 from __future__ import annotations
@@ -79,12 +83,14 @@ class Writer(FileUser):
         self._changed = threading.Condition()
         self._closing = False
         self._log = -1
+        """The descriptor of the write-ahead log; -1 while it is not open."""
         self._unsynced_since: float | None = None
         """Time of the first commit that is not synced yet."""
         self._thread = threading.Thread(target=self._run, name=f"{name}-writer", daemon=True)
         self._started = False
         self._current: list[Job] = []
         self._doing: Job | None = None
+        """The job that runs now; after an error outside a job it is None, and all jobs fail."""
         self._waker = SessionWaker()
         self._gate = Gate(sessions_folder(path))
         self.claims: Callable[[Transaction], None] = _claim_nothing

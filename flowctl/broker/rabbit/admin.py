@@ -1,4 +1,4 @@
-"""Administration of queues, as scripts that run on separate channels.
+"""Administration of queues, as scripts that run on separate channels (`channel_script.py`).
 
 RabbitMQ has no browsing: messages are fetched, held and returned. Meanwhile no consumer sees them,
 and afterwards they are flagged `redelivered` and their delivery count is one higher. flowctl never
@@ -183,7 +183,7 @@ def chunk_after(size: float) -> int:
 def _forward(
     chosen: Sequence[FetchedMessage], forward: Forward
 ) -> Script[tuple[set[int], PublishFailed | None]]:
-    """Forward messages and delete the confirmed ones; return their ids and the refusals."""
+    """Forward messages and delete the confirmed ones; return their tags and the refusals."""
     if not chosen:
         return set(), None
     sent = forward(chosen)

@@ -91,7 +91,9 @@ class RabbitConnection:
         self._since = self._clock.monotonic()
         self._round_began = self._since
         self._received = (0, 0.0)
+        """The number of received bytes, and when it was last seen to change."""
         self._decided = Event()
+        """Set while there is a connection, or access is denied: `wait` then returns at once."""
         loop.on_crash.append(self.drop)
 
     def wait(self, timeout: float) -> None:

@@ -6,6 +6,10 @@ count as unacknowledged, and are returned as soon as deliveries are paused.
 
 A quorum queue delivers returned messages in the order of their return, so they are returned oldest
 first. It still shuffles them if there are more than about 32 at once.
+
+A *flow* is one queue with its consumers (`QueueConsumers`), and the *intake* is the unacknowledged
+deliveries (`window.py`). Each new channel begins a *generation*; the broker redelivers the messages
+of earlier ones, so their tags are ignored.
 """
 
 from __future__ import annotations
@@ -78,8 +82,9 @@ class RabbitSubscription:
         self._flushing = False
         self._lost = False
         self._short = False
+        """Whether a queue has less than its share, as while ended consumers still use some."""
         self._awaiting = 0
-        """Drops and pauses whose time for earlier returns is not over."""
+        """The number of drops and pauses that still wait in `_await_returns`."""
         self._todo: list[tuple[bool, _Tags]] = []
         self._todo_lock = Lock()
         self.subscribed = Event()

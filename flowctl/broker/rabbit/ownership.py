@@ -2,6 +2,10 @@
 
 AMQP cannot read the arguments of a queue, but the refusal of a declaration names the first one that
 differs.
+
+So `is_foreign`, a script (`channel_script.py`), declares the queue repeatedly, each time with the
+value that the last refusal named. A difference outside `_VARIABLE` shows another application. If it
+cannot decide, the queue counts as flowctl's.
 """
 
 from __future__ import annotations

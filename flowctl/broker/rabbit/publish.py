@@ -4,8 +4,12 @@ Callers submit batches; the loop's thread sends as much as the window allows and
 messages. Messages unconfirmed at the end of a connection may have arrived or not: they are sent
 again with the same ids, flagged as repeats, until the deadline of their batch.
 
-The batch of an impatient caller waits only until the outage is `BRIDGED` seconds old. After that,
-it causes one attempt to connect, and fails with that attempt.
+The *window* limits the unconfirmed messages. *Mandatory* means that the broker returns a message
+that reaches no queue.
+
+A caller is *patient* if it waits for its whole timeout, as daemons do (`clock.is_patient`). The
+batch of an impatient caller waits only until the outage is `BRIDGED` seconds old. After that, it
+causes one attempt to connect, and fails with that attempt.
 """
 
 from __future__ import annotations
@@ -329,6 +333,7 @@ class Publisher:
 
     def _on_up(self, connection: Any) -> None:
         # Messages sent during an alarm are processed after it, although their sender got an error.
+        # So a probe goes first, which makes the broker announce an alarm.
         self._accepted = False
         probe = publish_probe(by_network=self._topology.by_network)
         ScriptRunner(connection, probe, lambda _value, _error: self._on_accepted(connection))

@@ -1,4 +1,8 @@
-"""The messages that subscriptions hold or have returned, for backups. Pure."""
+"""The messages that subscriptions hold or have returned, for backups. Pure.
+
+A backup reads the queues, where it misses the messages that workers hold, or return meanwhile. So
+each worker reports those itself.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""Finds a message: RabbitMQ has no search, so ready messages are fetched and returned."""
+"""Finds a message: RabbitMQ has no search, so ready messages are fetched and returned.
+
+The functions are scripts (`channel_script.py`). Only earlier releases delayed messages in RabbitMQ,
+in one queue for each *level* of delay (`arguments.py`).
+"""
 
 from __future__ import annotations
 

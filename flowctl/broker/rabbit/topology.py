@@ -1,6 +1,8 @@
 """Declares queues and exchanges; shared by publishing, consuming and administration.
 
-A queue that disappears is declared again with the same arguments.
+A queue that disappears is declared again with the same arguments. The generators are scripts
+(`channel_script.py`), and `arguments.py` explains the exchanges. An account `by_network` may lack
+the permission to declare: it then waits until the scheduler has done so.
 """
 
 from __future__ import annotations

@@ -1,6 +1,11 @@
 """Bookkeeping of unconfirmed publishes and unacknowledged deliveries. Pure.
 
 The callers own the channel, so every order of confirms and acks can be tested without a broker.
+
+The *window* is the most deliveries that the receiver may have at once; 0 pauses it. A delivery is
+*held* until the window has room, then *passed on*, and *settled* when it is acknowledged or
+returned. A held delivery of a queue that is no longer consumed is *parked* until it can be
+returned.
 """
 
 from __future__ import annotations
@@ -130,9 +135,10 @@ class UnackedDeliveries(Generic[T]):
         return chosen
 
     def forget(self, numbers: Iterable[int]) -> tuple[int, list[int]]:
-        """Forget these deliveries; return (all up to this one or 0, and these alone).
+        """Forget these deliveries; return a number up to which all are settled, and the others.
 
-        Unknown numbers are left out: settling one twice would close the channel.
+        Of the deliveries 1 to 5, forgetting 1, 2 and 4 returns `(2, [4])`; the number is 0 if the
+        oldest stays. Unknown numbers are left out: settling one twice would close the channel.
         """
         known = self.unacked.keys() & numbers
         oldest = list(takewhile(known.__contains__, self.unacked))

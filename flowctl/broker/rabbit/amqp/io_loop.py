@@ -1,6 +1,8 @@
 """The event loop on which pika runs: one thread at a time handles events, timers and calls.
 
-While the loop waits for events, other threads send their messages themselves (`turns`).
+The *turn* is the permission to use the loop and its connections (`flowctl/process/turns.py`). The
+thread of the loop lends it while it waits for events. Other threads then send their messages
+themselves, which is faster than waking the loop.
 """
 
 from __future__ import annotations
@@ -19,7 +21,7 @@ from flowctl.process.turns import Turn
 from flowctl.system.waker import Waker
 
 LONGEST = 5.0
-"""Maximum seconds between two turns."""
+"""Maximum seconds of one wait for events."""
 MAX_CANCELLED = 1000
 """Cancelled timers that may stay in the heap."""
 _FAILED = select.EPOLLERR | select.EPOLLHUP
@@ -131,7 +133,7 @@ class IOLoop:
             self._turn.give()
 
     def stop(self) -> None:
-        """End `start` after the present turn."""
+        """End `start` after the present pass of the loop."""
         self._is_stopping = True
         self._waker.wake()
 

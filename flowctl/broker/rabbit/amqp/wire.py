@@ -4,6 +4,8 @@ pika exchanges bytes through an interface for I/O services (`pika.adapters.utils
 `Stream` between it and the socket extracts deliveries and returned messages, and adds publishes. So
 neither an unusual header nor a delivery to a cancelled consumer can get lost in pika, and a content
 costs a tenth of the CPU time.
+
+A *content* is a delivered or returned message, as opposed to the other frames of the protocol.
 """
 
 from __future__ import annotations
@@ -173,6 +175,7 @@ class Stream(AbstractStreamProtocol):
         """Extract the contents, and pass the frames between them to pika, in order."""
         self._count_received(len(data))
         data = self._came + data if self._came else data
+        # `at` is the next frame; the bytes from `done` to `at` are frames that pika has yet to get.
         at = done = 0
         try:
             while at < len(data) and (decoded := self._next(data, at)):
@@ -198,7 +201,10 @@ class Stream(AbstractStreamProtocol):
     def _next(
         self, data: bytes, at: int
     ) -> tuple[Delivered | Returned | Confirm | bool, int] | None:
-        """Return the next frame's content, or the result of `Contents.take` for it, and its end."""
+        """Return the content or confirm at an offset, and its end; None if it is incomplete.
+
+        Instead of a content, True is a part of one, and False a frame for pika.
+        """
         whole = decode_delivery(data, at)
         if isinstance(whole, tuple):
             return whole
