@@ -1,4 +1,9 @@
-"""Gives a backup the messages that this worker holds: RabbitMQ shows them to nobody else."""
+"""Gives a backup the messages that this worker holds: RabbitMQ shows them to nobody else.
+
+Such messages are delivered but not acknowledged. A backup stores a request in the database; each
+worker then copies them into the database, and responds with a `ReceivedReport`. The embedded broker
+needs none of this.
+"""
 
 from __future__ import annotations
 

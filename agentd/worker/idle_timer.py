@@ -1,4 +1,8 @@
-"""Decides when a worker ends because nobody calls its processor."""
+"""Decides when a worker ends because nobody calls its processor.
+
+Its agent then watches the queues, and starts a new worker for the next message
+(`machine/idle_deployments.py`).
+"""
 
 from __future__ import annotations
 
@@ -39,7 +43,9 @@ class IdleTimer:
         self._has_agent = has_agent
         self._since = clock.monotonic()
         self._least = FIRST_DELIVERY
+        """The least seconds to wait, whatever `idle_after` is; 0 once a message has arrived."""
         self._has_begun = False
+        """Whether a call has started, or a second delivery has arrived."""
         self._generation: int | None = None
 
     def restart(self) -> None:

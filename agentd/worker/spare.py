@@ -1,4 +1,9 @@
-"""What a spare worker does before it knows its deployment."""
+"""What a spare worker does before it knows its deployment.
+
+An agent with idle deployments keeps one such worker, so that the first message for any of them
+finds open connections. `is_waiting` returns False once the agent has named a deployment or
+dismissed the worker.
+"""
 
 from __future__ import annotations
 

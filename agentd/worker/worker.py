@@ -1,6 +1,10 @@
 """The worker's main thread: deliveries to admission, calls to executors, outcomes to the committer.
 
 Other threads use its inbox. It waits for nothing but its selector; the committer uses the database.
+
+The README of agentd describes the way of a call, *eager steps*, *held* calls and the *sides* of a
+rollout. `intake/consumer.py` explains *lanes* and their *windows*. `_stable` manages the executors
+of the present code; `_executors` is the same object, or `_sides` while a canary has executors.
 """
 
 from __future__ import annotations

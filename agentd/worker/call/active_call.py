@@ -1,4 +1,13 @@
-"""A call that this worker holds, from its delivery to its acknowledgement."""
+"""A call that this worker holds, from its delivery to its acknowledgement.
+
+The README of agentd draws the states. Terms of the fields:
+
+- A *tag* in `tags` identifies a delivery for its acknowledgement. Its first number changes with the
+  connection to the broker. `keyed_tags` are unrelated: they are the tags of a run.
+- An *eager step* is the next step of a canvas, which the worker runs without publishing it.
+- A *held* call waits in the database for a limit, its turn or a debounce (`commit/held_calls.py`).
+- `flowctl/model/calls/tickets.py` defines *ticket* and *absence*.
+"""
 
 from __future__ import annotations
 

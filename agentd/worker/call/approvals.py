@@ -1,4 +1,9 @@
-"""Calls of approvals: what is held and sent on arrival, and the outcome of a decision. Pure."""
+"""Calls of approvals: what is held and sent on arrival, and the outcome of a decision. Pure.
+
+A call passes its socket twice. First it is *held*: stored in the database, while a request goes
+over the plugs for requests. After the decision or the timeout, its message is delivered again and
+gets its outcome.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,9 @@
-"""What a commit needs for Celery's result backend: entries, and calls that follow a task. Pure."""
+"""What a commit needs for Celery's result backend: entries, and calls that follow a task. Pure.
+
+An *entry* is a row of that backend, such as the state of a task or a part of a chord. The worker
+itself sends two tasks, its *own* ones: `CHORD_TASK` when a chord is complete, and `FAILURE_TASK`
+when a call has ended without Celery, as by a crash, so that its errbacks still run.
+"""
 
 from __future__ import annotations
 
@@ -22,6 +27,7 @@ _MOST_ATTEMPTS = 10
 _OWN_TASKS = tuple(
     msgspec.json.encode({CELERY: {"task": task}})[:-2] for task in (CHORD_TASK, FAILURE_TASK)
 )
+"""How their bodies begin: the JSON without its two closing braces."""
 
 
 def must_run_again(item: ActiveCall, outcome: CallEnd) -> bool:

@@ -1,6 +1,9 @@
 """Counts the sends that an executor has collected for a call. Pure.
 
-The record of the call can then name those that it drops.
+The calls that a function sends wait in its executor, and leave only if the attempt succeeds. The
+executor reports their number in COLLECTED frames, so that the record of a failed call can state how
+many were dropped. It reports only at each power of two and at a failure, so the number is a lower
+bound (not `is_exact`) if the executor was killed.
 """
 
 from __future__ import annotations

@@ -1,4 +1,8 @@
-"""The entries from which `get_result` of Django reads what the records of calls lack. Pure."""
+"""The entries from which `get_result` of Django reads what the records of calls lack. Pure.
+
+An *entry* is a row beside the record of a call, in the table that Celery's result backend uses too.
+Django needs the input of a task that has not run yet, and the exception of each failed attempt.
+"""
 
 from __future__ import annotations
 

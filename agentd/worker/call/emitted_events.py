@@ -46,7 +46,10 @@ class EmittedEvents(msgspec.Struct):
 def emission(
     message: Message, place: tuple[str, str], channel: str, body: bytes, at: datetime
 ) -> Event:
-    """Return the event of one value, or None if it is unreadable; `place` is network and socket."""
+    """Return the event of one value; `place` is network and socket.
+
+    A value that is too large or too deep is replaced by its size or depth.
+    """
     data = body
     if len(body) > MOST_DATA:
         data = msgspec.json.encode({"too_large": len(body)})

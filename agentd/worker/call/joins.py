@@ -6,6 +6,11 @@ together and are complete are joined with each other only. In a join by a field,
 an argument fills the one that no plug fills. Values with a ticket for the join are
 collected like those of a gather, and paired afterwards. The values are stored in the state
 database; the transaction that completes a join decides which call runs.
+
+`flowctl/model/calls/tickets.py` defines ticket, collector, fork and absence. An `Arrival` is what
+one message contributes, and a `Slot` is its stored value. In the mode `zip` each value is used
+once; in `latest` the newest value of each argument is used again. `route.waits` lists the plugs of
+a socket that waits for all.
 """
 
 from __future__ import annotations

@@ -4,6 +4,11 @@ A result goes to all result plugs of its socket. A failure, after its retries, g
 plugs; without error plugs of its network the message goes to the dead letters of the socket, with
 the reason. A cancelled call sends nothing. Ids of outputs derive from the call, so repeating a
 commit sends the same ids.
+
+`flowctl/model/calls/tickets.py` defines ticket, collector and absence, and `failed_tickets.py`
+beside it what a failure does with them. `message.gathers` has the tickets of a message. Its
+*scatters* are positions among the values of a generator that no gather waits for yet; they are kept
+for one that is added later. A message with a `reason` is a dead letter.
 """
 
 from __future__ import annotations

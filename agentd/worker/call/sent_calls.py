@@ -1,4 +1,9 @@
-"""The calls that a function sent, as messages and records for the commit of its outcome. Pure."""
+"""The calls that a function sent, as messages and records for the commit of its outcome. Pure.
+
+The ID of a sent call derives from its parent and its position, or from its key or `task_id`. So an
+attempt that runs again sends the same IDs, and receivers drop the duplicates. `names` leads from
+the former names of renamed sockets, which running code may still use, to the present ones.
+"""
 
 from __future__ import annotations
 

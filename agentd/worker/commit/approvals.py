@@ -1,4 +1,8 @@
-"""Stores calls that arrive at approvals, or ends them by their decisions; also in local runs."""
+"""Stores calls that arrive at approvals, or ends them by their decisions; also in local runs.
+
+A call arrives twice. The first time it is *held*: stored until a person decides or its time is
+over. Its message is then *released*, that is, delivered again, and finds the decision.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,10 @@
-"""Outcomes that are passed to the committer, and the callbacks by which it reports."""
+"""Outcomes that are passed to the committer, and the callbacks by which it reports.
+
+The *committer* is the thread that records outcomes and publishes their messages. A `Commit` is its
+work for one call; this module has nothing to do with sockets that have `batch`. A *skipped*
+delivery only passes on absences or the values of a completed join, and a *refused* one fails
+without running or a retry. *Entries* are rows for the result backends of Celery and Django.
+"""
 
 from __future__ import annotations
 

@@ -6,6 +6,12 @@ outcomes are committed meanwhile.
 
 A crash between any two steps leaves deliveries unacknowledged. When they are redelivered, their
 calls are found finished and only the committed outputs are published again, under the same ids.
+
+Committed messages stay in the table `outbox` until they are *marked as sent*. A *lease* in the
+database keeps other workers from running a call (`duplicates.py`), and a *claim* also stores the
+message of a long one (`long_calls.py`). `held_calls.py` explains *held* calls, and the README of
+agentd *eager steps*. Most public methods only queue a job; the thread runs the jobs of a round in
+the order of `handlers`.
 """
 
 from __future__ import annotations

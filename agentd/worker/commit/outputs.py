@@ -3,6 +3,10 @@
 A full queue is retried after a few hundredths of a second, so that its consumers do not run out of
 work. A call stays unacknowledged while its own outputs wait, so its socket receives no others:
 back-pressure.
+
+The *outbox* is the table in which committed messages stay until the broker has confirmed them. The
+scheduler publishes old ones again, unless their call has a lease; so the committer leases the calls
+that `late` returns. A message `as_repeat` makes its receiver check whether the call has run.
 """
 
 from __future__ import annotations
@@ -49,6 +53,7 @@ class OutputBatch(Struct, eq=False):
     """Number of unconfirmed outputs."""
     since: float = 0.0
     is_leased: bool = False
+    """Whether the committer has leased its calls because their outputs are late."""
     stream: ActiveCall | None = None
     """The running call whose values these are."""
     on_confirmed: Callable[[], None] | None = None

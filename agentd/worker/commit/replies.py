@@ -1,4 +1,8 @@
-"""Replies to senders that wait for an outcome, including those whose values a join used. Pure."""
+"""Replies to senders that wait for an outcome, including those whose values a join used. Pure.
+
+A reply with the status FINISHED and no result makes the sender read the record, which has the real
+outcome. A call is *superseded* if a debounce runs a later value instead.
+"""
 
 from __future__ import annotations
 

@@ -1,6 +1,11 @@
 """Answers the requests of running calls.
 
 Executors have no credentials, and reach only their network in this way.
+
+`_HANDLERS` lists the kinds. `write`, `read` and `members` serve the result backend of Celery, whose
+rows are *entries*. `send` commits the tasks of Celery and Django before the outcome of their
+sender. `AT_ONCE` does so for sends from Django's `on_commit`, and from background tasks between
+calls.
 """
 
 from __future__ import annotations

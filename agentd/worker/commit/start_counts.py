@@ -2,6 +2,9 @@
 
 A redelivered message was often only fetched and returned, so the broker's count of deliveries is
 not used, except to decide that the next start is recorded.
+
+A call is *suspect* if its message was redelivered often, or its record shows that it was running. A
+start is *lost* if it was recorded and no outcome followed.
 """
 
 from __future__ import annotations

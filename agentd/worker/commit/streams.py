@@ -1,4 +1,10 @@
-"""Commits the values of running streams, and holds streams back while their queues are long."""
+"""Commits the values of running streams, and holds streams back while their queues are long.
+
+`agentd/worker/call/streams.py` defines stream, portion, credit, and when a value has *left* or an
+attempt has *diverged*. A value is *fresh* if no earlier attempt has passed it on; only those are
+stored and sent. `sent` is either the number of a stream's messages, or confirmed messages that the
+same transaction deletes from the outbox.
+"""
 
 from __future__ import annotations
 

@@ -1,6 +1,11 @@
 """Manages the executors of any kind: distributes calls, reads frames, replaces processes that fail.
 
 Outcomes are passed to `ExecutorCallbacks`; nothing is recorded or acknowledged here.
+
+The *pace* is the mean duration of calls. From it, `intake/prefetch.py` derives the *window*
+(deliveries to hold), `ahead` (calls per executor), `packed` (calls that one executor gets before
+the next is used), and how long outcomes *linger* to share a commit. `pool.limit` is 0 unless
+executors run many calls at once; only then are there *suspects* (`suspects.py`).
 """
 
 from __future__ import annotations

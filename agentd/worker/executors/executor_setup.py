@@ -1,4 +1,9 @@
-"""The setup that an executor receives at its start, and the tasks that it reports."""
+"""The setup that an executor receives at its start, and the tasks that it reports.
+
+`assignment` is what the database prescribes, and `identity` what the agent has built for this
+worker. The two differ while a new version is being built. A processor's `generation` increases with
+each change that needs new executors. `agentd/runtime/main.py` reads the setup.
+"""
 
 from __future__ import annotations
 

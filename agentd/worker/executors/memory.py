@@ -49,6 +49,7 @@ class MemoryMonitor:
         # A container has a control group already, and no process yet.
         self._group = limit_memory(process.pid, limit) if limit and process.pid else None
         self._used = self._loaded = self._before = self._refused = 0
+        """Bytes: last measured, after loading, before the present call, and assumed as refused."""
         self._call: ActiveCall | None = None
         self._has_exceeded = False
 

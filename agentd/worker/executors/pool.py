@@ -1,4 +1,10 @@
-"""The pool of executors: starts the desired number, replaces dead ones and retires surplus ones."""
+"""The pool of executors: starts the desired number, replaces dead ones and retires surplus ones.
+
+To *retire* an executor is to give it no further calls, and stop it after its present ones. To
+*renew* it is the same for one that has reached a limit such as Celery's
+`worker_max_tasks_per_child`. *Suspects* are the calls of an executor that died with several; they
+run again in further executors (`suspects.py`).
+"""
 
 from __future__ import annotations
 
@@ -40,6 +46,7 @@ class Pool:
         self._numbers = count(1)
         self._executors: dict[int, Executor] = {}
         self.size = 0
+        """The desired number of executors."""
         self.limit = 0
         """How many calls may run in all executors together; 0 if each runs one at a time."""
         self._most_alive = 0

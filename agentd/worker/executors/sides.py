@@ -2,6 +2,10 @@
 
 A worker uses this in place of its manager only while a canary has executors, so other calls do not
 pay for it. The prefetch is that of the stable side, plus what the canary holds.
+
+The *stable side* runs the previous code, and the *canary* the new code for a share of the runs. A
+rollout ends by a *promotion*, which makes the new code stable, or by a withdrawal. A *window* is a
+number of deliveries that the worker may hold.
 """
 
 from __future__ import annotations

@@ -4,6 +4,11 @@ Every call passes the same rules, whether it was delivered, offered, run as an e
 in a local run. The first rule that returns a decision ends the check. Rules do no input or output:
 the caller of `admit` commits the calls that ended, and passes those that needed the database to
 `admit` again.
+
+The README of agentd explains the states of a call, *eager steps* and the *canary* of a rollout. A
+*held* call waits in the database for its turn (`commit/held_calls.py`), and arrives again with a
+`place`. A *suspect* call may have crashed a worker. An *absence* is a message without a value for a
+gather or join. Before the rules, a call may wait in a `FieldLine` or a `ReturnedLine`.
 """
 
 from __future__ import annotations

@@ -1,7 +1,8 @@
 """Which runs belong to the canary of a rollout, and its calls that wait for their start. Pure.
 
-They wait in a separate line, so that a canary that is slow, or still loads its code, holds back no
-call of the stable side.
+The *canary* is the new code, which gets `share` percent of the runs from `serving_at` on. The
+*stable side* is the previous code. The canary's calls wait in a separate line, so that a canary
+that is slow, or still loads its code, holds back no call of the stable side.
 """
 
 from __future__ import annotations
@@ -18,7 +19,7 @@ from flowctl.model.ids import was_made_before
 from flowctl.model.networks.flow import Task
 
 EARLIER_RUNS = 1800.0
-"""Seconds before the division in which runs are recognised as older.
+"""Seconds before `serving_at` in which runs are recognised as older.
 
 They may have passed the stable side.
 """
@@ -35,7 +36,7 @@ def is_canary_run(run_id: str, side: CanarySide) -> bool:
 
 
 class CanaryLine:
-    """What the admission has once more for the canary."""
+    """The canary's waiting calls, executors and tasks; `Admission` has those of the stable side."""
 
     def __init__(self, side: CanarySide, executors: Executors) -> None:
         self.side = side

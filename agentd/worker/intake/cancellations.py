@@ -1,4 +1,12 @@
-"""Calls, runs and canvases that were cancelled; their deliveries are dropped."""
+"""Calls, runs and canvases that were cancelled; their deliveries are dropped.
+
+`ids` has the IDs of runs and canvases, and `alone(ID)` for single calls. With `spared(ID)`, as
+after Celery's `revoke`, an attempt that has started may finish, unless `not_spared(ID)` overrules
+that.
+
+Cancellations are numbered. The worker *confirms* a *position* when it has released all calls that
+were cancelled up to it; `flowctl cancel` waits for that.
+"""
 
 from __future__ import annotations
 
@@ -21,6 +29,7 @@ class Cancellations:
         self.ids: set[str] = set()
         self._held: Held = {}
         self._left: Held = {}
+        """The cancelled calls that delay the confirmation."""
         self.unconfirmed = 0
         """The position in the order of cancellations that is not confirmed yet; 0 for none."""
 

@@ -1,4 +1,9 @@
-"""Calls that wait before their admission until fields of their stored values are read. Pure."""
+"""Calls that wait before their admission until fields of their stored values are read. Pure.
+
+A large value is stored outside of its message, which has only a reference. A limit, join, tag or
+delay may name a field inside it, such as `customer.id`. The rules of the admission do no input or
+output, so another thread reads these fields (`call.unread`) first.
+"""
 
 from __future__ import annotations
 

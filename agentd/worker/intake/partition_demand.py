@@ -1,4 +1,10 @@
-"""What a worker requests of sockets with partitions: messages to store, and calls to run. Pure."""
+"""What a worker requests of sockets with partitions: messages to store, and calls to run. Pure.
+
+The calls of a socket with `limit`, `fair` or `debounce` are first *held* in the database, and
+*taken* from there in their turn. One worker of the processor, the *intake*, consumes their queues
+and stores them; all workers take them (`commit/held_calls.py`). A *lane* is a subscription with a
+separate prefetch (`consumer.py`).
+"""
 
 from __future__ import annotations
 

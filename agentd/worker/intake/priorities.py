@@ -3,6 +3,10 @@
 Each priority has its own prefetch, so a worker may hold low calls while the next high ones are on
 their way. When a priority may have filled its prefetch, lower calls therefore wait until the broker
 has reported its queues as empty.
+
+The *rank* of a priority is 0 for high, 1 for normal and 2 for low. A *lane* is a group of queues
+that share a prefetch (`consumer.py`). A *count* reads the numbers of ready messages from the
+broker: `holds_back` requests it, `to_count` names the queues, and `report` receives the result.
 """
 
 from __future__ import annotations
@@ -45,6 +49,7 @@ class Backlogs:
     def assign(self, routes: Mapping[QueueName, CallRoute]) -> None:
         """Set the queues that are consumed."""
         places = {queue: (lane_of(route), route.rank) for queue, route in routes.items()}
+        # The last pair of a lane wins, which has its lowest priority.
         lowest = dict(sorted(places.values()))
         self.is_used = len({rank for _, rank in places.values()}) > 1
         self._queues = {

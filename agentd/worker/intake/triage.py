@@ -1,4 +1,9 @@
-"""Turns deliveries into calls; those that are no new call are acknowledged, returned or refused."""
+"""Turns deliveries into calls; those that are no new call are acknowledged, returned or refused.
+
+A *route* (`CallRoute`) has all that the calls from one queue need. A *lane* is a subscription with
+a separate prefetch (`consumer.py`). A queue has a further *part* for each other priority that is
+used. `flight` has the calls that the worker holds already.
+"""
 
 from __future__ import annotations
 
@@ -31,7 +36,10 @@ from flowctl.model.networks.flow import Plug, Socket
 log = logging.getLogger(__name__)
 _MICROSECOND = timedelta(microseconds=1)
 _LANE_CHANGE = 0.5
-"""Seconds between two lanes of a queue, in which RabbitMQ requeues what was sent to the first."""
+"""Seconds for which a queue that changes its lane is not consumed.
+
+Meanwhile RabbitMQ requeues what it had sent to the former lane.
+"""
 
 Key = tuple[CallId, int]
 key_of: Callable[[Message], Key] = attrgetter("id", "attempt")
