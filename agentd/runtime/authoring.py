@@ -1,6 +1,9 @@
 """Provides `flowctl` to the code of users, whose environment may have any version of it, or none.
 
 It imports nothing from this folder: processes started by multiprocessing load it alone.
+
+`flowctl.portable` always comes from the executor's own release. If flowctl is not installed,
+`Unmarked` stands for its other modules, so that the user's module can be imported.
 """
 
 from __future__ import annotations

@@ -2,6 +2,10 @@
 
 The files of this folder are imported as a package with a private name, so that no `import` in the
 user's code finds one of them.
+
+SOCKET and PERMITS are descriptors, and PARENT is the pid of the worker. With `exec PARENT
+COMMAND...`, the process becomes the program of a `command` source. With `discover`, it describes an
+application instead of running calls.
 """
 
 import importlib

@@ -1,4 +1,9 @@
-"""Tasks that are functions of a module, or methods of a class in it."""
+"""Tasks that are functions of a module, or methods of a class in it.
+
+`setup` and `call` are the heads of the SETUP and CALL frames (`wire.py`). An *override* is source
+text from the worker that replaces one function. `call["tests"]` has the functions by which a router
+or gate chooses its routes. `self._application` is set if the tasks are those of Celery or Django.
+"""
 
 from __future__ import annotations
 

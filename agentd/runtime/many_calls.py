@@ -1,6 +1,11 @@
 """Runs many calls at once: coroutines in the main thread's event loop, plain functions in threads.
 
 Another thread reads the frames, so a blocked loop delays neither plain functions nor interruptions.
+
+To interrupt a call, its coroutine is cancelled, or an exception is raised in its thread. A
+coroutine that blocks the loop cannot be cancelled, so `LoopWatch` has a signal raise the exception
+in it. If it still blocks other calls after the grace period, the process exits. An *abandoned* job
+is a thread of `asyncio.to_thread` that still runs although its wait was cancelled.
 """
 
 from __future__ import annotations

@@ -1,4 +1,9 @@
-"""The frame that ends a call, for every kind of executor."""
+"""The frame that ends a call, for every kind of executor.
+
+`call` is the head of the CALL frame, with what the executor has added (`wire.py`). It has `short`
+if it came as a SHORT_CALL, whose DONE may omit all defaults; `reader` if files of large values were
+opened for it; and `is_counted` if `report_collected` was called for it.
+"""
 
 from __future__ import annotations
 

@@ -2,6 +2,10 @@
 
 Two kinds leave at once, because no outcome decides on them: those of Django's `on_commit`, and
 those of background tasks between calls.
+
+`call` is the head of a CALL frame (`wire.py`). A send travels as a tuple of the fields of `Send` in
+`worker/call/sent_calls.py`, in their order; defaults at its end are omitted. The executor derives
+the ID of the new call as the worker does, so `send` can return it at once.
 """
 
 from __future__ import annotations

@@ -1,4 +1,8 @@
-"""Functions, how their parameters are filled, and what a call may use beside its input."""
+"""Functions, how their parameters are filled, and what a call may use beside its input.
+
+`call` and `form` are the head of the CALL frame (`wire.py`). With `named`, the input is an object
+of arguments; with `args`, a list of them; otherwise it is the first argument.
+"""
 
 from __future__ import annotations
 
@@ -54,6 +58,7 @@ class Task:
         leads = bool(data) and parameters[0].name in OFFERED
         leads = leads and data[0].kind is data[0].POSITIONAL_OR_KEYWORD
         self._first = data[0].name if leads else ""
+        """The input's parameter if an offered one precedes it: it is then passed by name."""
         self._replacing_none = replacing_none(data)
 
     def call(self, value: Any, form: dict[str, Any], offered: dict[str, Any]) -> Any:
@@ -160,6 +165,7 @@ MAKE: dict[str, Callable[[dict[str, Any]], Any]] = {
     "context": _context,
     "emit": lambda call: lambda channel, value: emit(call, channel, value),
 }
+"""Creates the value of each parameter in `OFFERED` for a call."""
 
 
 def emit(call: dict[str, Any], channel: str, value: Any) -> None:

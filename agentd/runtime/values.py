@@ -1,6 +1,10 @@
 """Inputs and results: JSON, text and bytes, and references to the files of large values.
 
 `call["values"]` is the folder of these files, if the caller has one.
+
+`call` is the head of the CALL frame (`wire.py`). A *reference* is a JSON object with the key
+`$flowctl`. *Marks* are members `$flowctl_unset`, which name the fields that a pydantic model left
+unset; only typed tasks keep them.
 """
 
 from __future__ import annotations

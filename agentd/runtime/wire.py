@@ -1,4 +1,14 @@
-"""The frames between an executor and its worker; `agentd/execution/frames.py` is the other end."""
+"""The frames between an executor and its worker; `agentd/execution/frames.py` is the other end.
+
+A *frame* has a kind, a *head* (JSON) and a *body* (bytes). In this folder, `setup` is the head of
+the SETUP frame, and `call` that of a CALL frame; the worker builds them in `setup_of` and
+`call_head`. While a call runs, the executor keeps its state in the same dict, such as `wire`,
+`sends` and `report`.
+
+A CREDIT frame lets a stream send more values, or with a `number` answers a request. `permits` is a
+pipe with one byte for each call, by which the worker can recall one that has not started; -1 for
+none.
+"""
 
 from __future__ import annotations
 
@@ -39,6 +49,7 @@ FRAME = struct.Struct(">BII")
 _FIXED = FRAME.size
 _CHUNK = 64 << 10
 _MOST_UNANSWERED = 64
+"""Every so many requests wait for their answer in any case, so that they cannot pile up."""
 
 
 class Wire:
@@ -174,6 +185,7 @@ class Wire:
             while self._waiting:
                 frame, sent = self._waiting[0]  # a signal handler may raise between any two steps
                 rest = memoryview(frame)[sum(sent) :] if sent else frame
+                # One call in C sends and notes the count, so that no exception comes between.
                 sent.extend(map(self._socket.send, (rest,)))
                 if sum(sent) == len(frame):
                     self._waiting.popleft()

@@ -1,4 +1,8 @@
-"""Lets the tasks of `django.tasks` send those of Celery applications that use flowctl."""
+"""Lets the tasks of `django.tasks` send those of Celery applications that use flowctl.
+
+Such a task is a *guest*: its executor has loaded no Celery application, so the class `Celery` is
+patched for all that the code may create.
+"""
 
 from __future__ import annotations
 

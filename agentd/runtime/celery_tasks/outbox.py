@@ -1,6 +1,11 @@
-"""The tasks that a running task sends.
+"""The tasks that a running task of Celery or Django sends.
 
-They are committed with its outcome, unless it waits or runs long.
+They are committed with its outcome. They leave earlier after `HELD_FOR` seconds, when there are too
+many, from Django's `on_commit`, and before the task reads a result, for which it may wait. A send
+of the task's own ID with more `retries` is no new call, but its next attempt.
+
+`call` is the head of the CALL frame (`wire.py`). `prefix` begins the names of the sockets if the
+network is embedded in another one, and is empty otherwise.
 """
 
 from __future__ import annotations

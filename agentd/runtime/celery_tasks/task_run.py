@@ -1,4 +1,11 @@
-"""One attempt of a task: its expiry, its time limits, and its outcome by Celery's state."""
+"""One attempt of a task: its expiry, its time limits, and its outcome by Celery's state.
+
+`call` is the head of the CALL frame (`wire.py`). What is put into `call["report"]` reaches the
+worker with the outcome. `wire.has_reader` is true if the executor runs many calls at once.
+
+The soft limit raises an exception in the task. The hard limit reports the failure from another
+thread. An executor with one call then exits; one with many requests its replacement.
+"""
 
 from __future__ import annotations
 

@@ -46,6 +46,7 @@ class Enqueuer:
             )
             logging.getLogger("flowctl").error(message)  # background code often catches all errors
             raise RuntimeError(message)
+        # No send has this ID, so the outbox takes none for a retry of the running task.
         request = {"id": "", "retries": 0}
         outbox: Outbox = call.setdefault("outbox", Outbox(call, request, self._prefix))
         return outbox
