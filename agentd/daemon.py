@@ -104,11 +104,14 @@ class Daemon:
         self._clock = clock
         self._stop_workers = stop_workers
         self._code: int | None = None
+        """The exit code of this process; None while it is to continue."""
         self._next_tick = 0.0
         self._next_touch = self._next_spare = 0.0
         self._next_prune = clock.monotonic() + PRUNE_INTERVAL
         self._blind = False
+        """Whether the disk refused the last heartbeat file; see `Tick.blind`."""
         self._is_alarmed = True
+        """`Lookout.is_alarmed` at the last heartbeat; all workers are woken when it turns true."""
         self._starts: list[StartWorker] = []
         """Workers that wait for the preloaded process."""
         self.view = DaemonStatus(clock.monotonic(), "starts", "", 0, {}, 0)

@@ -3,6 +3,10 @@
 The name of an environment is a digest of its content, so a host builds equal ones once and
 deployments share them. A processor without requirements runs on the interpreter that ours is based
 on: it sees none of our packages, but those that the host has installed for that interpreter.
+
+The cache has its parts in `venvs`, `checkouts`, `git`, `pythons` and `images`. The record
+`uses/KEY.json` lists the parts of one environment, and `prune` keeps the parts that a recent record
+lists.
 """
 
 from __future__ import annotations

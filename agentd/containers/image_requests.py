@@ -37,6 +37,7 @@ class UnusedImages:
         from flowctl.services.maintenance import unused_images
 
         if self._thread is None:
+            # 0 unless a removal was ordered for this request; the images are then only listed.
             ordered = unused_images.ordered_age(control, self._request_id)
             self._thread = threading.Thread(
                 target=self._run,

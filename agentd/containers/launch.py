@@ -3,6 +3,9 @@
 The first process of a container (`agentd/runtime/container.py`) receives the executor's ends of the
 connections. So a call takes the same way as without a container. When the worker ends, the kernel
 closes the connection to the first process, which then ends the container.
+
+The *order* is the JSON with the command and the variables of the executor, which the first process
+receives together with those ends.
 """
 
 from __future__ import annotations
@@ -70,6 +73,7 @@ class ContainedExecutor:
         self._control: socket.socket | None = None
         """The connection to the first process, once the executor has started."""
         self._first_process = -1
+        """A pidfd of the first process; -1 before its start, after its end, or if it is remote."""
         (self.link, self._theirs), (self.stdout, out), (self.stderr, err) = open_connections()
         self._files = [out, err]
         try:

@@ -1,4 +1,8 @@
-"""What an executor needs to run in a container: its command, its mounted folders, and its setup."""
+"""What an executor needs to run in a container: its command, its mounted folders, and its setup.
+
+`identity` is the worker's assignment file, which names the image and the built folders. For
+*permits*, see `Permits` in `worker/executors/process.py`.
+"""
 
 from __future__ import annotations
 
@@ -66,6 +70,7 @@ def launcher(
     # The next executor gets other GPUs; a local run, which has no token, ends soon. A container
     # does not see what is mounted below its volumes after its start.
     keeps_one = bool(identity.token) and not gpus and not spec.container.volumes
+    # A container that was started ahead is used only if all of this is unchanged.
     kind = (*gpus, repr(spec.container), *_identities(mounts.values()))
 
     def start() -> WaitingContainer:

@@ -2,6 +2,9 @@
 
 They contain no password. They are not stored, because a recovered network belongs to another
 cluster.
+
+An *application in place* is one of Celery or Django that runs in the user's folder instead of an
+uploaded copy. A *private instance* is a separate flowctl for one command, such as `flowctl dev`.
 """
 
 from __future__ import annotations

@@ -1,4 +1,9 @@
-"""What an agent sends to its preloaded process and to spare workers."""
+"""What an agent sends to its preloaded process and to spare workers.
+
+The *preloaded process* has imported the modules of workers, and forks them (`worker/preloaded.py`).
+A *spare worker* is forked before it has a deployment, so that an idle deployment starts quickly.
+Its *spare executor* is started before its processor is known.
+"""
 
 from __future__ import annotations
 
@@ -19,6 +24,7 @@ class ForkRequest(msgspec.Struct, frozen=True, tag=True):
 
     agent: str
     token: str
+    """Identifies the worker and all processes that its executors start."""
     python: str
     """The interpreter of its spare executor; empty for none."""
     log: str = ""

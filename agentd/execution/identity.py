@@ -1,4 +1,8 @@
-"""The assignment file that agentd writes for a worker."""
+"""The assignment file that agentd writes for a worker.
+
+It names the deployment that the worker serves, and its built environment. The worker reads the
+processor and its sockets from the database.
+"""
 
 from __future__ import annotations
 
@@ -25,7 +29,10 @@ class Identity(msgspec.Struct, frozen=True, kw_only=True):
     """Path of the status file."""
     commit: str = ""
     generation: int = -1
-    """That of the project in `paths`, which the agent keeps up to date; -1 for other sources."""
+    """`Processor.generation` of the uploaded project in `paths`; -1 for other sources.
+
+    The agent rewrites both fields when it has fetched another version of the project.
+    """
     engine: str = ""
     """Path of the program that runs containers; empty if the code runs without one."""
     image: str = ""
@@ -41,7 +48,7 @@ class Identity(msgspec.Struct, frozen=True, kw_only=True):
     secret_keys: str = ""
     """Path of the file with the keys that decrypt secrets."""
     allowed_sources: tuple[str, ...] = ()
-    """The setting of the agent, as `allowed_users`."""
+    """With `allowed_users`, the agent's settings of these names."""
     allowed_users: tuple[str, ...] = ()
     cache: str = ""
     """Folder of the environments and checkouts."""

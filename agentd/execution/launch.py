@@ -87,8 +87,9 @@ def spawn(
 ) -> Launched:
     """Start an executor on the interpreter `python`, with the processor's variables `env`.
 
-    Its token begins with `family`, so that the agent can kill what a killed worker leaves. With
-    `permits` it takes one from that descriptor before each call. `user` is another user to run as.
+    Its token begins with `family`, so that the agent can kill what a killed worker leaves. If
+    `permits` is a descriptor, it reads a byte from it before each call: see `Permits` in
+    `worker/executors/process.py`. `user` is another user to run as.
     The kernel ends it together with the calling thread, which must live as long as the worker.
 
     Raises:

@@ -1,4 +1,4 @@
-"""The slots, memory and GPUs that this agent offers: as configured, or all that it may use."""
+"""The memory and GPUs that this agent offers: as configured, or all that it may use."""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""The files whose change needs new executors: the code of a source, and what it has in `watch`."""
+"""The files whose change needs new executors: the code of a source, and what it has in `watch`.
+
+Workers record these files when an executor starts (`worker/executors/loaded_files.py`). `codefiles`
+reads only sources, so each watched path is passed to it as an artificial source.
+"""
 
 from __future__ import annotations
 

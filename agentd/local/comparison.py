@@ -1,7 +1,12 @@
 """Runs recorded inputs with the new and the applied code of a processor, and writes what differs.
 
-Both versions take turns, so that they are timed under the same conditions. If their outputs differ,
-one of them runs again in a third executor, which shows the fields that differ anyway.
+This is the run of `flowctl plan --against`. Both versions take turns, so that they are timed under
+the same conditions. If the applied code may not run, or fails, the record of the call stands for
+it.
+
+If the outputs differ, the applied code runs again in a further executor; the new code does if the
+record stood for the applied one. Fields that differ between two runs of the same code, such as a
+time or a random ID, are *noise*.
 """
 
 from __future__ import annotations
@@ -73,6 +78,7 @@ def compare(local: LocalControl, order: LocalRunOrder) -> None:
 
         @cache
         def start(is_new: bool, is_second: bool) -> SingleCalls:
+            """Return the executor of one version; `is_second` is the one for repeated runs."""
             home = (
                 local if is_new else stack.enter_context(open_local(load(comparison.applied_home)))
             )

@@ -186,6 +186,7 @@ class LocalQueue:
             if self._ended:
                 self._commit(self._ended)
             return False
+        # With `capture`, a function may end this process, so outcomes are recorded at once.
         most = 1 if self._order.capture else BATCH
         has_worked = is_interrupted = False
         while len(self._ended) < most and not is_interrupted and self._deliver():

@@ -1,4 +1,8 @@
-"""Runs code in the process of a test, with its modules, mocks and variables, which it restores."""
+"""Runs code in the process of a test, with its modules, mocks and variables, which it restores.
+
+*The code* is that of the processors, as opposed to the test. A *dispatcher* receives each
+`task.send`: that of the code adds it to the running call, and that of the test starts a run.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Runs calls of one version of a processor alone: nothing follows, and nothing is recorded."""
+"""Runs calls of one version of a processor alone: nothing follows, and nothing is recorded.
+
+`comparison.py` uses it for `flowctl plan --against`.
+"""
 
 from __future__ import annotations
 
@@ -59,6 +62,7 @@ class SingleCalls(LocalQueue):
         self._outcomes: dict[str, CallEnd] = {}
         self._limit_of_calls = self._batch_end = 0.0
         self._failed: CallEnd | None = None
+        """The last failure in the present `call`; remaining calls get it after `_batch_end`."""
 
     def call(self, socket: SocketName, messages: Sequence[Message], limit: float) -> list[CallEnd]:
         """Return the outcomes of calls, which may take `limit` seconds together.

@@ -84,7 +84,7 @@ class RecordIdle(Struct, frozen=True):
     worker: str
     """The name of its last worker."""
     served: str
-    """What that worker served; empty if the deployment is not idle any more."""
+    """`idle_deployments.fingerprint` of its assignment; empty if it is not idle any more."""
 
 
 class ReportDeployment(Struct, frozen=True):
@@ -94,6 +94,7 @@ class ReportDeployment(Struct, frozen=True):
     status: DeploymentStatus
     reason: str = ""
     failed_version: int = -1
+    """With the status ERROR, the `version` of the processor that failed; otherwise -1."""
 
 
 class FinishDeployment(Struct, frozen=True):

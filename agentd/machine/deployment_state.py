@@ -3,6 +3,11 @@
 A deployment has at most one worker: a new one is started only after the process of the old one has
 ended. `decide` compares the desired with the observed state each time, so a missed event is made up
 for at the next one; it records what it has ordered, so that it orders it once.
+
+An *assignment* is what the database prescribes for the deployment. Its `doomed` is the pid of a
+worker that a user wants to kill, and `superseded` that of one to be replaced. To *drain* a worker
+is to let it finish its calls and exit; to *cut it short* is to interrupt them. `ending` means that
+the agent shuts down with its workers.
 """
 
 from __future__ import annotations
@@ -100,7 +105,9 @@ class DeploymentState:
     canary: CanaryBuild | None = None
     retry_at: float = 0.0
     failures: int = 0
+    """Failed builds, starts and workers since the last reset; they lengthen the backoff."""
     exits: list[float] = field(default_factory=list)
+    """When its workers ended unexpectedly, within `Timeouts.loop_window`."""
     crash_loop: bool = False
     error: str = ""
     """Why it cannot serve (build failed, crash loop); kept during further attempts."""
@@ -114,11 +121,15 @@ class DeploymentState:
     idle: str = ""
     """What its last worker served, if that ended for lack of calls: see `idle_deployments`."""
     recorded_idle: str = ""
+    """The value of `idle` that was last written to disk."""
     watched: frozenset[QueueName] = frozenset()
     waking_until: float = 0.0
     finished: bool = False
+    """Whether `FinishDeployment` was issued."""
     reported: tuple[DeploymentStatus, str, int] | None = None
+    """The status, reason and failed version that the database has, or is being sent."""
     beat_at: float = 0.0
+    """When the last heartbeat of its worker was issued, with `work` as `reported_work`."""
     reported_work: tuple[object, ...] = ()
     is_quiet: bool = False
     """Whether its last heartbeat covered an interval without calls."""

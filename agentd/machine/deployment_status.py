@@ -68,6 +68,7 @@ def _stop_delay_reason(worker: WorkerProcess) -> str:
 
 
 def _worker_beat(state: DeploymentState, worker: WorkerProcess) -> tuple[DeploymentStatus, str]:
+    """Return the status and reason of a deployment whose worker has the desired version."""
     status = worker.report.status if worker.report else WorkerStatus.STARTING
     reason = worker.report.reason if worker.report else ""
     note = (

@@ -2,6 +2,10 @@
 
 A worker ends when its processor had no calls for `idle_after`. The agent then watches its queues,
 and starts a worker for the first message.
+
+`DeploymentState.idle` has the `fingerprint` of the assignment while the deployment is idle, and is
+empty otherwise. The agent keeps one *spare* worker without a deployment, so that this start is
+quick.
 """
 
 from __future__ import annotations
@@ -88,11 +92,10 @@ def is_waking(state: DeploymentState, now: float) -> bool:
 
 
 def spare_interpreter(states: Iterable[DeploymentState]) -> str | None:
-    """Return the interpreter that most idle deployments could use.
+    """Return the interpreter for the executor of the spare worker: that of most idle deployments.
 
-    It is None if no message would start any.
-
-    It is empty if all of them need executors that are started for them.
+    None means that no spare worker is needed, because no queue is watched. An empty text means a
+    spare worker without an executor, because no idle deployment could use one.
     """
     watched = [state for state in states if state.watched]
     usable = Counter(

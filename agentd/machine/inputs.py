@@ -27,7 +27,7 @@ class Key(NamedTuple):
 
 
 class Version(NamedTuple):
-    """The version of a deployment that a worker was started for; a change needs a new process."""
+    """The version of a deployment that a worker serves; a change needs new executors at least."""
 
     generation: int
     """`Processor.generation`, which increases with each change that needs new executors."""

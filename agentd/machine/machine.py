@@ -5,6 +5,10 @@ So the order of inputs does not matter, and a missed input costs one tick.
 
 Invariants: no deployment has two workers; what is not desired is stopped; what cannot be known (the
 database is unavailable, a recovered worker before the first read) is left alone.
+
+An *idle* deployment has no worker until its next message (`idle_deployments.py`). Once it only
+waits for that, it is *resting*, and ticks skip it. `ending` means that the agent shuts down with
+its workers. A *canary* is the new code of a rollout, which runs beside the stable code.
 """
 
 from __future__ import annotations
@@ -113,6 +117,7 @@ class Machine:
         self._ticked_at: float | None = None
         self._beat_at: float | None = None
         self._changed: set[Key] = set()
+        """The deployments for whose worker a heartbeat is to be written."""
         self._exit_requested = False
         self._exit_sent = False
         self._described: list[tuple[DeploymentState, tuple[DeploymentStatus, str]]] = []

@@ -1,4 +1,8 @@
-"""Fill a new environment with its code's packages, then with its processor's `requirements`."""
+"""Fill a new environment with its code's packages, then with its processor's `requirements`.
+
+A `Site` is where the tools (uv, pip, Poetry) run: on this host, or in a container. The parameter
+`site` of `_mask_origins` is the folder `site-packages` instead.
+"""
 
 from __future__ import annotations
 

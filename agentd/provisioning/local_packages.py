@@ -1,4 +1,9 @@
-"""Give packages imported from a checkout what an installation would: metadata and scripts."""
+"""Give packages imported from a checkout what an installation would: metadata and scripts.
+
+The packages of the project itself are not installed, so that an edit needs no new environment. An
+installer would search an index for one that another package requires. So it gets a *placeholder*: a
+wheel with the name, version and dependencies, but no code. `site` is the folder `site-packages`.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,9 @@
-"""What an environment contains: a processor's `requirements` and its code's dependencies."""
+"""What an environment contains: a processor's `requirements` and its code's dependencies.
+
+`Packages.inputs` go into the name of the environment in the cache (`environments.py`). They must
+change with everything that affects the installed packages, or an outdated environment is reused;
+and with nothing else, or each edit of the code installs them again.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""Write the snapshot of an uploaded project into the cache of this host."""
+"""Write the snapshot of an uploaded project into the cache of this host.
+
+A *snapshot* is the digest of one upload; the database has its list of files and their contents
+(*blobs*). Its *checkout* is the folder with these files.
+"""
 
 from __future__ import annotations
 
