@@ -1,0 +1,188 @@
+"""A child process that imports other code in place of some modules, and runs cases with it."""
+
+from __future__ import annotations
+
+import importlib
+import marshal
+import os
+import resource
+import signal
+import subprocess
+import sys
+import time
+from collections.abc import Callable, Iterator
+from contextlib import suppress
+from dataclasses import dataclass, field
+from importlib.machinery import PathFinder, SourceFileLoader
+from multiprocessing.connection import Connection, Pipe
+from pathlib import Path
+
+from tests.mutants import probes
+
+ENDLESS = "it does not end (limit of CPU time)"
+_ROOT = Path(__file__).parents[2]
+_PROGRAM = "import sys; from tests.mutants.child import serve; serve(int(sys.argv[1]))"
+_MOST_BYTES = 4 << 30
+_SECONDS_TO_START = 60
+"""Of CPU time, also for each case of the unchanged code."""
+_SECONDS_TO_END = 5
+
+
+@dataclass(frozen=True)
+class Suite:
+    root: Path
+    """The folder from which the suite and the changed modules are imported."""
+    module: str
+    """Its function `cases` is like that of `tests.mutants.suite`."""
+    includes_slow: bool = False
+    spare_seconds: float = 10.0
+    """A case is endless after this CPU time, and ten times as much as it needs without a change."""
+    patience: float = 900.0
+    """Seconds on the clock after which a case that uses no CPU time is given up."""
+
+
+@dataclass(frozen=True)
+class Order:
+    suite: Suite
+    modules: dict[str, bytes]
+    limits: dict[str, float] | None = None
+    """The cases to run, with their seconds of CPU time; by default all."""
+
+
+@dataclass
+class Result:
+    case: str
+    """Empty for the import."""
+    laws: list[str]
+    seconds: float = 0.0
+    differing: set[int] = field(default_factory=set)
+
+
+class Undecided(Exception):
+    """The child is blocked or was killed, for which the machine may be the reason."""
+
+
+def run(order: Order) -> Iterator[Result]:
+    """Yield the result of the import, and then those of the cases. A case starts only when its result is requested."""
+    own, other = Pipe()
+    paths = os.pathsep.join(map(str, (order.suite.root, _ROOT)))
+    with own:
+        with other:
+            process = subprocess.Popen(
+                [sys.executable, "-c", _PROGRAM, str(other.fileno())],
+                cwd=order.suite.root,
+                env=os.environ | {"PYTHONPATH": paths, "PYTHONHASHSEED": "0"},
+                stdin=subprocess.DEVNULL,
+                stdout=subprocess.DEVNULL,
+                pass_fds=[other.fileno()],
+            )
+        try:
+            own.send(order)
+            while result := _receive(own, process, order.suite.patience):
+                yield result
+                own.send(True)
+        finally:
+            own.close()
+            with suppress(subprocess.TimeoutExpired):
+                process.wait(_SECONDS_TO_END)
+            process.kill()
+            process.wait()
+
+
+def _receive(connection: Connection, process: subprocess.Popen, patience: float) -> Result | None:
+    if not connection.poll(patience):
+        process.kill()
+        raise Undecided(f"no result within {patience:g} s")
+    try:
+        return connection.recv()
+    except (EOFError, ConnectionError):
+        raise Undecided(f"the process ended with status {process.wait()}") from None
+
+
+def serve(descriptor: int) -> None:
+    """Be the child."""
+    resource.setrlimit(resource.RLIMIT_DATA, (_MOST_BYTES, _MOST_BYTES))
+    with Connection(descriptor) as parent, suppress(EOFError, ConnectionError):
+        for result in _results(parent.recv()):
+            parent.send(result)
+            parent.recv()
+        parent.send(None)
+
+
+def _results(order: Order) -> Iterator[Result]:
+    finder = _Finder(order.modules)
+    sys.meta_path.insert(0, finder)
+    cases: dict[str, Callable[[], list[str]]] = {}
+
+    def load() -> list[str]:
+        suite = importlib.import_module(order.suite.module)
+        cases.update(suite.cases(includes_slow=order.suite.includes_slow))
+        for name in order.modules:
+            if not isinstance(importlib.import_module(name).__loader__, _Loader):
+                sys.exit(f"{name} was imported before it could be replaced")
+        return []
+
+    yield _attempt("", load, _SECONDS_TO_START, finder.probes)
+    for name, seconds in (order.limits or dict.fromkeys(cases, _SECONDS_TO_START)).items():
+        finder.clear_caches()
+        yield _attempt(name, cases[name], seconds, finder.probes)
+
+
+class _Endless(BaseException):
+    pass
+
+
+def _attempt(
+    name: str, case: Callable[[], list[str]], limit: float, noted: probes.Probes
+) -> Result:
+    interruptions = []
+
+    def interrupt(number: int, _frame: object) -> None:
+        interruptions.append(number)
+        raise _Endless
+
+    start = time.process_time()
+    signal.signal(signal.SIGPROF, interrupt)
+    # Again each second, because the engine catches all that a function raises.
+    signal.setitimer(signal.ITIMER_PROF, limit, 1.0)
+    try:
+        laws = case()
+    except (Exception, _Endless) as error:  # noqa: BLE001 - it would fail the test of the seed
+        laws = [f"exception ({type(error).__name__})"]
+    finally:
+        signal.setitimer(signal.ITIMER_PROF, 0)
+    seconds = time.process_time() - start
+    return Result(name, [ENDLESS] if interruptions else laws, seconds, noted.take())
+
+
+class _Finder:
+    def __init__(self, modules: dict[str, bytes]) -> None:
+        self._modules = modules
+        self.probes = probes.Probes()
+
+    def find_spec(self, name, path, target=None):
+        if name not in self._modules:
+            return None
+        spec = PathFinder.find_spec(name, path, target)
+        spec.loader = _Loader(name, spec.origin, self._modules[name], self.probes)
+        return spec
+
+    def clear_caches(self) -> None:
+        """Let each case reach the probes in cached functions."""
+        for name in self._modules:
+            for value in vars(sys.modules[name]).values():
+                if hasattr(type(value), "cache_clear"):
+                    value.cache_clear()
+
+
+class _Loader(SourceFileLoader):
+    """Neither reads nor writes the bytecode of the checkout."""
+
+    def __init__(self, name: str, path: str, code: bytes, noted: probes.Probes) -> None:
+        super().__init__(name, path)
+        self._code = code
+        self._probes = noted
+
+    def exec_module(self, module) -> None:
+        vars(module)[probes.NAME] = self._probes
+        exec(marshal.loads(self._code), vars(module))

@@ -1,0 +1,77 @@
+"""Compiles copies of modules, with one change or with the probes of many. The parsed source stays as it is."""
+
+from __future__ import annotations
+
+import ast
+import copy
+import marshal
+from collections import defaultdict
+from collections.abc import Callable, Mapping
+from pathlib import Path
+
+from tests.mutants import probes
+from tests.mutants.changes import Change, Probe
+
+Modules = dict[str, bytes]
+"""Marshalled code, by the name of its module."""
+_Rewrite = Callable[[ast.AST, ast.AST], ast.AST]
+"""From a node and its copy to what stands in its place."""
+_NEED_OPERANDS = ("bound", "term")
+
+
+def changed(root: Path, change: Change) -> Modules:
+    def rewrite(node: ast.AST, copied: ast.AST) -> ast.AST:
+        return change.edit.after if node is change.edit.before else copied
+
+    return _compiled(root, change.file, change.tree, rewrite)
+
+
+def probed(root: Path, changes: Mapping[int, Change]) -> Modules:
+    """Return modules that behave as before, and report the numbers of the changes that would make a difference."""
+    by_node: dict[ast.AST, list[tuple[int, Probe]]] = defaultdict(list)
+    for number, change in changes.items():
+        probe = change.edit.probe
+        # Such a probe takes the node apart, so it comes before those that enclose the node.
+        position = 0 if probe.method in _NEED_OPERANDS else len(by_node[probe.node])
+        by_node[probe.node].insert(position, (number, probe))
+
+    def rewrite(node: ast.AST, copied: ast.AST) -> ast.AST:
+        for number, probe in by_node.get(node, ()):
+            copied = _with_probe(copied, number, probe)
+        return copied
+
+    modules: Modules = {}
+    for file, tree in {change.file: change.tree for change in changes.values()}.items():
+        modules |= _compiled(root, file, tree, rewrite)
+    return modules
+
+
+def _with_probe(node: ast.AST, number: int, probe: Probe) -> ast.AST:
+    def call(*values: ast.AST) -> ast.Call:
+        method = ast.Attribute(ast.Name(probes.NAME, ast.Load()), probe.method, ast.Load())
+        return ast.Call(method, [*map(ast.Constant, (number, *probe.arguments)), *values], [])
+
+    if isinstance(node, ast.stmt):
+        return ast.If(call(ast.Constant(True)), [node], [])
+    if probe.method == "bound":
+        return call(node.left, *node.comparators)
+    if probe.method == "term":
+        return call(node.left, node.right)
+    return call(node)
+
+
+def _compiled(root: Path, file: str, tree: ast.Module, rewrite: _Rewrite) -> Modules:
+    rewritten = ast.fix_missing_locations(_rewritten(tree, rewrite))
+    code = compile(rewritten, str(root / file), "exec", dont_inherit=True)
+    return {file.removesuffix(".py").replace("/", "."): marshal.dumps(code)}
+
+
+def _rewritten(value: object, rewrite: _Rewrite) -> object:
+    if isinstance(value, list):
+        return [_rewritten(element, rewrite) for element in value]
+    if not isinstance(value, ast.AST):
+        return value
+    copied = copy.copy(value)
+    for name, child in ast.iter_fields(value):
+        setattr(copied, name, _rewritten(child, rewrite))
+    return rewrite(value, copied)
