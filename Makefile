@@ -12,7 +12,7 @@ SUBMAKE = $(MAKE) --no-print-directory
 # Many containers set it. Each of the thousands of processes of the tests would then compile its modules again.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: help install demo test test-slow test-newest check servers programs format bench figures reference docs simulate chaos faults screens versions clean
+.PHONY: help install demo test test-slow test-newest check servers programs format bench figures reference docs simulate mutants chaos faults screens versions clean
 .PHONY: .quick-servers .oldest-tests .hosts-tests .slow-tests
 .DEFAULT_GOAL := help
 
@@ -119,6 +119,9 @@ docs: $(VENV)/.installed  ## Build the manual as a site with search, in build/do
 
 simulate: $(VENV)/.installed-dev servers  ## Check generated flows, locally, with operations and on daemons (FLOWS=20000 HISTORIES=10000 DAEMONS=200 SEED=0)
 	$(PY) -m tests.simulation --flows $(or $(FLOWS),20000) --histories $(or $(HISTORIES),10000) --daemons $(or $(DAEMONS),200) --first $(or $(SEED),0)
+
+mutants: $(VENV)/.installed-dev  ## Count the drawn changes of the engine that the simulation notices (CHANGES=40 SEED=N ONLY="3 17" SLOW=1)
+	$(PY) -m tests.mutants --changes $(or $(CHANGES),40) $(if $(SEED),--seed $(SEED)) $(if $(ONLY),--only $(ONLY)) $(if $(filter-out 0,$(SLOW)),--slow)
 
 chaos: $(VENV)/.installed-dev servers  ## Run the crash tests (SECONDS=60 SEED=N)
 	$(PY) -m tests.chaos --seconds $(SECONDS_) $(if $(SEED),--seed $(SEED),) $(CHAOS)
