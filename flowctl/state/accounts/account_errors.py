@@ -1,4 +1,9 @@
-"""Errors of Postgres about missing privileges, in terms of rights and roles."""
+"""Errors of Postgres about missing privileges, in terms of rights and roles.
+
+The error names only a table. So the refused statement is compared with the rights that
+`db/catalogue.py` declares for it. A right such as `operate everywhere` is that of an account which
+is not limited to networks. *Payloads* are the inputs, results and output of calls.
+"""
 
 from __future__ import annotations
 
@@ -39,6 +44,7 @@ def explain_denial(error: Any, place: str) -> StateDenied:
         )
     table = match["denied"]
     payloads = payloads_of(table).columns
+    # Before ` AS`, the name is that of a table: `canvas` is both a table and a column.
     is_payload = any(re.search(f'"{column}"(?! AS)', query) for column in payloads)
     is_payload |= table in PARTLY_VISIBLE and PARTLY_VISIBLE[table].function in query
     if is_payload and query.startswith("SELECT"):

@@ -2,6 +2,10 @@
 
 The first heartbeat of a host with an account adds a row to `account_host`. Workers outlive their
 agent, so the account that they use keeps its hosts when an agent gets another one.
+
+`flowctl_hosts` returns NULL if an account may write for all hosts: it is not that of an agent, or
+it has the host `*`. Otherwise the list also contains `''`, for rows that name no host. So
+`ARRAY['']` means that no host has reported yet. The text is a template of `account_sql.py`.
 """
 
 FUNCTIONS = r"""

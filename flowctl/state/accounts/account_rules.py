@@ -1,6 +1,8 @@
-"""Completes the rights declared in `db/catalogue.py`, for `account_sql.py`.
+"""Completes the rights of `db/catalogue.py`, which `account_sql.py` turns into SQL.
 
-That module turns them into grants and policies.
+A table that declares no condition for its rows gets the default: an account that is limited to
+networks finds only their rows. A *caller* is an account that may only call some sockets. Its
+privileges are added as the right `caller`, and its condition narrows that of the networks.
 """
 
 from __future__ import annotations

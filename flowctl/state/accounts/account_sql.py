@@ -9,6 +9,10 @@ with the privileges of the owner, so administrators need no privileges of Postgr
 The SQL of this folder is a template: `_fill_template` replaces names such as `@schema`, and joins
 each line that ends with a backslash to the next. The database stores a hash of the result as its
 version, so any change, even of white space, makes the next migration install everything again.
+
+For a role without an account, `flowctl_may` is always true. `flowctl_networks` is NULL unless the
+account is limited to networks, and `flowctl_sockets` unless it is a *caller*, which may only call
+these sockets. `flowctl_grant` gives an account the privileges that `db/catalogue.py` declares.
 """
 
 from __future__ import annotations
@@ -300,7 +304,7 @@ def _owner(database: Database) -> tuple[str, bool]:
 
 
 def _installed_version(database: Database) -> str | None:
-    """Return the version of the installed SQL."""
+    """Return the version of the installed SQL; None if none is installed."""
     query = "SELECT obj_description(to_regprocedure('flowctl_may(text)'))"
     version: str | None = database.execute(query).fetchone()[0]
     return version

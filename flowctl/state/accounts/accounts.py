@@ -61,6 +61,7 @@ class Accounts(Repository):
 
     def limits(self) -> tuple[str, ...]:
         """Return the networks that the present account is limited to; empty means all."""
+        # Without an account this needs no further query; the limits of one may have changed.
         account = self.cached and self.current()
         return account.networks if account else ()
 
