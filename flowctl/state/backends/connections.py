@@ -177,6 +177,7 @@ def _tightest_limit(cursor: Any, *, is_worker: bool) -> ConnectionLimit:
     cursor.execute(_ROLES, (worker_roles, not worker_roles))
     ids, names, superusers, limits, owners = zip(*cursor.fetchall(), strict=True)
     candidates = [_share("the server (max_connections)", of_server, sessions, daemons, agents)]
+    # A CONNECTION LIMIT of -1 means none, and superusers are exempt from it.
     if of_database >= 0 and not any(superusers):
         here = [group for group in sessions if group.is_here]
         name = f"database {database} (CONNECTION LIMIT)"

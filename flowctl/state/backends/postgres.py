@@ -83,7 +83,9 @@ _CONNECTION = {
 _CHANNEL = "flowctl"
 _IDENTITY = "(%s, attname) FROM pg_attribute WHERE attrelid = %s::regclass AND attidentity <> ''"
 _AGAIN = {"40001", "40P01", "55P03", "57014"}
+"""SQLSTATEs of a serialization failure, a deadlock, a lock timeout and a cancelled statement."""
 _LOST = {"57P01", "57P02", "57P03", "57P05", "25006", "25P03"}
+"""SQLSTATEs of a server that stops, starts, is read-only, or has ended an idle session."""
 _UNFIT = {"21", "22", "44", "54"}
 """SQLSTATE classes of invalid values: data exception, program limit exceeded."""
 _DUPLICATE, _RESERVED = "42710", "42939"
@@ -346,6 +348,7 @@ class PostgresDriver(Driver):
             return DriverError(
                 Kind.FINAL, _login_error(text, is_missing=bool(_MISSING.search(text)))
             )
+        # An error without a code comes from the client, as when the connection has broken.
         silent = not code and not isinstance(error, self._driver.ProgrammingError)
         if code in _LOST or code.startswith("08") or silent:
             remedy = TOO_MANY_REMEDY if TOO_MANY.search(text) else _AWAY

@@ -4,6 +4,9 @@ The first worker connects, and the others borrow its connection. A worker with m
 another one, as far as the limits of the server allow, and closes it when it is calm again. If a
 lender ends, the next worker that needs the database takes its place. The agent has no part in this,
 so it may restart at any time.
+
+Connections have numbers from 0 (`lending.py`), and calm workers return to lower ones. A *unit of
+work* is one transaction or read (`db/database.py`), and stays on one connection.
 """
 
 from __future__ import annotations
@@ -133,6 +136,7 @@ class SharedPostgresDriver(PostgresDriver):
             self._busy_at = now
         is_calm = now - self._busy_at >= CALM_AFTER
         wants_own = is_busy and isinstance(present, BorrowedConnection)
+        # Connection 0 is always allowed, so its user changes only to get a dedicated one.
         if not (present.number or wants_own):
             return
         limit = 1 if is_calm else _limit(present)

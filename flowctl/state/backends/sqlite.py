@@ -1,6 +1,9 @@
 """Driver for SQLite: a file in WAL mode, one writer at a time, one connection per thread.
 
 The file is created by migrations only, so that a wrong path is noticed.
+
+Two paths beside the file serve the processes of this host. At `.turns`, writers wait in a queue
+(`Gate`). In `.bells`, each listener has a pipe, on which it is notified of changes.
 """
 
 from __future__ import annotations
@@ -53,6 +56,7 @@ class _SqliteConnection(sqlite3.Connection):
     gate: Gate
     inode = 0
     has_news = False
+    """Whether listeners are to be notified at the end of the present transaction."""
     synchronous = ""
     """Present value of the pragma; empty before it is set."""
     busy_timeout = DATABASE_TIMEOUT
@@ -337,6 +341,7 @@ def _insert(table: str, columns: tuple[str, ...], rule: str, sizes: tuple[int, .
 
 
 def _is_shared(column: Sequence[Any]) -> bool:
+    """Return whether all rows have the same text or integer in a column."""
     first = column[0]
     return type(first) in (str, int) and first == column[-1] and column.count(first) == len(column)
 
