@@ -257,6 +257,11 @@ class Schema(Repository):
 
 
 def _statements(migration: str, driver: Driver) -> list[str]:
+    """Return the statements of a migration, with the driver's text for each `${name}`.
+
+    `${fresh}` is the procedure of `postgres_commit.py`. `${input_refers}` and `${body_refers}` are
+    the conditions that these columns refer to a large value.
+    """
     substitutions = driver.words | {"fresh": ""}
     substitutions |= {
         f"{name}_refers": value_tables.contains(driver, name) for name in ("input", "body")

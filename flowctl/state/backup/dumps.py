@@ -1,6 +1,9 @@
 """Dump all tables as lines of JSON, and load them into an empty database of any system.
 
 A dump of an older schema is loaded into tables of that schema, which are then migrated.
+
+A *backup* is a dump with the messages of all queues, as rows of the outbox (`dump_format.py`).
+`requests/sent_messages.py` keeps those that are sent while it is made, in the table `SENT`.
 """
 
 from __future__ import annotations
@@ -198,6 +201,7 @@ class Dumps(Repository):
         for name in (table_name(OutboxRow), SENT):
             for page in self._pages(OutboxRow, name):
                 messages.add(page)
+        # In a row of `COLUMNS`, 0 is the ID of the message and of its call, and 3 is its queue.
         status_query = "SELECT id, status FROM call WHERE id = {0}"
         for page in messages.pages():
             statuses: dict[str, str] = dict(

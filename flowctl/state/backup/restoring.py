@@ -1,6 +1,9 @@
 """Makes a restored database ready for daemons that are started later than the backup.
 
 Everything here runs in the transaction that loads the backup.
+
+A row of `call_owner` with an empty `queue` is only the lease of a worker. With a queue it is a
+*claim*, which holds the message of a long call (`calls/call_owners.py`).
 """
 
 from __future__ import annotations
@@ -22,6 +25,7 @@ from flowctl.state.db.traffic_tables import LeaseRow, OutboxRow
 _REVISION = CounterRow.name == "revision"
 _LEADER = LeaseRow.name == "leader"
 _NO_DELAY = '%"delay":0.0}'
+"""Matches an `Outgoing` without a delay, which is its last field; `**` is peewee's ILIKE."""
 
 
 class Numbers(NamedTuple):

@@ -36,7 +36,7 @@ _FORMER_TABLE = "sent_message"
 _NAME = LeaseRow.name == "backup"
 _TO_WORKERS = DaemonRequestRow.kind == RequestKind.RECEIVED_MESSAGES
 _BEFORE = timedelta(hours=2)
-"""Time by which held messages predate the backup: they are sent before those of the queues."""
+"""Time by which workers' messages predate the backup: they are sent before those of the queues."""
 _NAMES = ", ".join(COLUMNS)
 _IS_LEASED = "EXISTS (SELECT 1 FROM lease WHERE name = 'backup' AND expires_at > {now})"
 _SQLITE = (
@@ -128,6 +128,7 @@ class SentMessages(Repository):
         rows = [outbox_row(outgoing, mark, at + place) for place, outgoing in enumerate(messages)]
         insert_new(self.database, "outbox", COLUMNS, rows)
         ids = [outgoing.message.id for outgoing in messages]
+        # The deletion lets the trigger copy them, and nothing publishes them.
         delete(self.database, OutboxRow, OutboxRow.message_id.in_(ids), OutboxRow.owner == mark)
 
     @snapshot
