@@ -4,6 +4,9 @@ People only add a decision, and so does the scheduler at a timeout; the key of t
 first one win. The scheduler then releases the message, and the worker that receives it reads the
 decision here: headers of a message prove nothing, since every sender can set them. Nor does its
 body, since a repeat of a key has the same ID: the record of a waiting call has the whole value.
+
+A *held call* is a message that waits in the table `held_call` (`held_calls.py`). So a call passes
+`arrive` twice: first it is held, and after its release it returns with its decision.
 """
 
 from __future__ import annotations
@@ -87,6 +90,7 @@ class Approvals(Repository):
             call = request.record
             unrecorded = (CallStatus.QUEUED, call.attempt, None, 0)
             status, attempt, received_at, sent = records.get(call.id, unrecorded)
+            # The message repeats an attempt that has ended.
             is_over = attempt > call.attempt or (
                 attempt == call.attempt and status is CallStatus.RETRYING
             )

@@ -1,4 +1,9 @@
-"""SQL conditions for the calls of a `CallFilter`, and for the rules in `model/calls/relays.py`."""
+"""SQL conditions for the calls of a `CallFilter`, and for the rules in `model/calls/relays.py`.
+
+A *relay* is a record that only brings the outcome of a composition back to its task. A call *fails
+with a step* if its failure only repeats that of a step of its composition. Listings omit relays,
+and listings of failures omit such repetitions, unless the filter has `all_records` or a `call_id`.
+"""
 
 from __future__ import annotations
 
@@ -48,6 +53,7 @@ def conditions_of(database: Database, call_filter: CallFilter) -> list[Any]:
             where.append(CallRow.network.concat("") == network)
     where += _statuses(call_filter.status) + _ran_by(call_filter) + _own_work(call_filter)
     if call_filter.parent:
+        # The condition of the partial index of parents.
         where.append(SQL("parent <> ''"))
     where += _period(call_filter)
     if call_filter.text:

@@ -1,4 +1,10 @@
-"""Queries for calls, results and runs, and their deletion."""
+"""Queries for calls, results and runs, and their deletion.
+
+Counts of calls omit *relays*, the records that only return the outcome of a composition
+(`call_conditions.py`). `outputs` is the number of messages that a call has sent. A queued call may
+have no record, so a run is done only when each of these messages has a call that has ended or waits
+(`RunCount`).
+"""
 
 from __future__ import annotations
 
@@ -276,6 +282,7 @@ class Calls(Repository):
         in_runs = CallRow.run_id.in_(list(ids))
         began = (CallRow.sent_at, CallRow.received_at, CallRow.started_at)
         last = (CallRow.finished_at, CallRow.started_at)
+        # The first call of a run is one without a parent, or else the earliest that is recorded.
         order = [SQL("parent <> ''"), fn.COALESCE(*began, *last, _NEVER), CallRow.at, CallRow.seq]
         rank = fn.ROW_NUMBER().over(partition_by=[CallRow.run_id], order_by=order)
         ranked = CallRow.select(CallRow.run_id, CallRow.network, CallRow.socket, rank.alias("rank"))

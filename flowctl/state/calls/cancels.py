@@ -2,6 +2,16 @@
 
 Queued calls may not be recorded yet, so only IDs are stored. Workers end matching calls that run,
 and drop matching deliveries. They confirm that in `fleet/worker_reports.py`.
+
+A cancellation is a *key* in the table `dropped`, and its *position* is the number of that row:
+
+- `ID` cancels a run or a canvas. A run has the ID of its first call.
+- `call/ID` (`alone`) cancels one call.
+- `spared/ID` lets its running attempt finish, unless `not-spared/ID` exists too.
+- With a prefix such as `shop:` (`in_network`), a key applies only to that network.
+
+The *aftermath* of a call is what it sends to the gathers and joins that wait for it
+(`model/calls/failed_tickets.py`).
 """
 
 from __future__ import annotations
@@ -73,6 +83,7 @@ class Cancels(Repository):
         # A purged message may be restored.
         may_not_return = ~(SQL(IS_UNRUN) & (CallRow.status == CallStatus.CANCELLED))
         rows = select(self.database, [CallRow.status], CallRow.id == call_id, may_not_return)
+        # A call without a record may be queued, so it counts as active.
         status = next((status for (status,) in rows), CallStatus.RECEIVED)
         if status is CallStatus.WAITING and self._end_wait(call_id, now):
             status = CallStatus.QUEUED
@@ -86,7 +97,7 @@ class Cancels(Repository):
 
     @writing
     def revoke(self, call_id: CallId, interrupts: bool, network: str) -> None:
-        """Cancel a call for a task of a network, unless it has ended or is in another network."""
+        """Cancel a call for Celery's `revoke`, unless it has ended or is in another network."""
         bump_revision(self.database)
         has_ended = CallRow.id == call_id, CallRow.status.in_(sorted(TERMINAL))
         if not select(self.database, [CallRow.id], *has_ended):

@@ -4,6 +4,15 @@ It works in batches: values that complete their gather within a batch never beco
 values at each arrival would be quadratic, so rows of `gathering` count the complete parts of each
 divided ticket. A late value may count too, so the values themselves decide whether the gather is
 complete.
+
+`model/calls/tickets.py` defines ticket, fork, branch, absence and late, and `join_values.py`
+defines `fresh`, `fired` and `spent`. The *path* of a value has a branch `(index, total, mark)` for
+its ticket and for each division of it.
+
+For example, a generator yields two items, and the call of the second sends two messages towards the
+gather. The three values have the paths 0, 1.0 and 1.1. The row `KEY/1` counts the last two; when it
+has both, it is deleted, and counts as one of the two parts in the row `KEY`. The top row of a
+fork's join is `KEY/`.
 """
 
 from __future__ import annotations
@@ -116,6 +125,7 @@ class _Batch:
             _note_continuation(database, last)
         if last.may_have_failed:
             _supersede_notice(database, last)
+        # If each position is the index in `argument`, SQL can move the stored values unchanged.
         is_one_each = all(leaf.path[0][0] == number for number, leaf in enumerate(used))
         if stored and is_one_each and not (late or last.is_fork):
             _move(database, (last.slot.socket, last.slot.key), last.call.id)
@@ -311,6 +321,7 @@ def _complete(leaves: Sequence[_Leaf]) -> list[_Leaf]:
     while pending:
         depth, subtree = pending.pop()
         deeper = [leaf for leaf in subtree if len(leaf.path) > depth]
+        # Where a call has failed, only the branches with that mark count; its retry is late.
         failed = [leaf for leaf in deeper if leaf.path[depth][2] == FAILED_HERE]
         if len(deeper) < len(subtree) and not failed:
             used += _distinct(subtree) if len(subtree) > 1 else subtree
@@ -371,7 +382,7 @@ def _note_continuation(database: Database, arrival: Arrival) -> None:
 
 
 def _supersede_notice(database: Database, arrival: Arrival) -> None:
-    """End the failure of a gather whose missing values were retried."""
+    """Supersede the failed call (`on_failure: fail`) of a gather whose values were retried."""
     assert arrival.ticket is not None
     call = arrival.call
     failure = Failure(type="superseded", message=f"call {call.id} has all values", call_id=call.id)

@@ -3,6 +3,11 @@
 A row stays while its call runs (`RUNNING`), and for a moment after its outcome (`ENDED`), until the
 next call of its partition has got the place. Such rows are not held calls, and nothing here returns
 them. Every writer locks the held calls of the network first.
+
+`partitions.py` shows the stages of a row, which are its `reason`, and `places.py` defines
+partition, place, turn and *passed over*. A *taken* call is one with a `RUNNING` row. A `due_at` of
+0 makes the next `Partitions.take` handle the row, and `next_start` is the time at which the rate of
+its partition allows another start.
 """
 
 from __future__ import annotations

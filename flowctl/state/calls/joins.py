@@ -7,6 +7,14 @@ gets the same input.
 
 Values are processed in batches. Those that meet in one batch never become rows. Waiting values are
 read for all joins of the batch in a few statements, and no more of an argument than it can use.
+
+The *key* of a join is what its values have in common: nothing (empty), their run, the digest of a
+field (after `FIELD_KEY`), or the call that forked or yielded them. Values of the last kind have the
+mode `gather`, and `gathers.py` counts them in the table `gathering`: under the key for a gather,
+and under the key and `/` for the join of a fork.
+
+`join_values.py` defines `fresh`, `fired` and `spent`; `model/calls/tickets.py` defines fork,
+ticket, absence and surplus.
 """
 
 from __future__ import annotations
@@ -312,6 +320,7 @@ def _is_of_one_run(slot: Any, call: Any) -> Any:
 
 
 def _no_gather() -> Any:
+    """Return the condition that a value does not wait in a gather."""
     same = (GatheringRow.socket == SlotRow.socket) & (GatheringRow.key == SlotRow.key)
     return ~fn.EXISTS(GatheringRow.select(SQL("1")).where(same))
 
@@ -419,7 +428,10 @@ def _waiting_values(database: Database, arrivals: Iterable[Arrival]) -> Queues:
 
 
 def _places_with_optional(database: Database, names: Mapping[Place, set[str]]) -> set[Place]:
-    """Return the joins with waiting values of optional arguments."""
+    """Return the joins with waiting values of optional arguments.
+
+    These have other names than the known ones, so the index is searched between those.
+    """
     looks = [(*place, *gap) for place, known in names.items() for gap in _gaps(known)]
     return set(look_up(database, _BETWEEN, looks))
 

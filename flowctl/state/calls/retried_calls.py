@@ -1,4 +1,9 @@
-"""Reopens the records of failed and purged calls before their messages are sent back."""
+"""Reopens the records of failed and purged calls before their messages are sent back.
+
+A failure is retried in one of two ways. Either its own message returns, and the same record becomes
+`queued` again. Or a new call in the same run names it in `replays`, and the failed record stays. An
+*unrun* call is one that ended without a worker (`unrun_calls.py`).
+"""
 
 from __future__ import annotations
 
@@ -122,6 +127,7 @@ class RetriedCalls(Repository):
 
     @reading
     def _find_awaited(self, calls: Sequence[Call]) -> list[Call]:
+        # The event has the time at which its call ended, so that of an earlier failure is ignored.
         ends = set(look_up(self.database, _AWAITED, [(call.id,) for call in calls]))
         awaited = [
             call

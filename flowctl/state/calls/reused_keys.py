@@ -6,6 +6,10 @@ first ID to it.
 
 The fingerprint of the input of each call with a key is an entry in `task_entry`. It exists while
 the call is only queued, and accounts with hidden payloads cannot read it.
+
+For example, the idempotency key `order-7` gives the ID A. Call A is cancelled while it is queued.
+The next send gets B, and the row is A -> B; after another cancellation it is A -> C. The *keys* in
+the table `dropped` are something else: `cancels.py` explains them and their positions.
 """
 
 from __future__ import annotations
@@ -213,6 +217,7 @@ def _cancellation_keys(network: str, call_id: CallId, run_id: str) -> list[str]:
 
 
 def _may_have_key(call: Call) -> bool:
+    """Return whether the ID of a call has the form of those that are derived from keys."""
     if call.plug or call.replays or not is_id(call.id):
         return False
     return is_keyed_id(call.id, call.parent) if call.parent else UUID(call.id).version == 5

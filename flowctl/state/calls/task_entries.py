@@ -1,4 +1,12 @@
-"""The entries of Celery's result backend; a chord is counted in the commit of each of its parts."""
+"""The entries of Celery's result backend; a chord is counted in the commit of each of its parts.
+
+An *entry* is the state of a task, a saved group, or a *member* of a chord, whose ID is `CHORD/...`
+(`portable/celery/entries.py`). The row `CHORD` has the sum of the numbers of its members, each
+counted once. The size of a chord of three adds `SIZED + 3`, and each finished part adds -1. So the
+sum is `SIZED` only when the size and all parts have arrived, in any order.
+
+`0` follows `/` in the order of characters, so the members are the IDs from `CHORD/` to `CHORD0`.
+"""
 
 from __future__ import annotations
 
@@ -109,8 +117,8 @@ class TaskEntries(Repository):
     def claim(self, network: str, sends: Sequence[tuple[str, bool]]) -> list[CallId]:
         """Note sends of tasks, and return the IDs of their calls.
 
-        Each is given by the `own_call_id` of its task, and whether it may have that if no call had
-        it before.
+        Each send is the `own_call_id` of its task, and whether its call may get that ID. It gets it
+        only if no call has had it; all other calls get new IDs.
         """
         keys = {
             task_id: f"{sends_id(task_id)}/{task_id}" for task_id, may_have in sends if may_have

@@ -122,6 +122,7 @@ class Timers(Repository):
     @reading
     def due_times(self, ids: Iterable[str]) -> dict[str, datetime]:
         """Return the due times of those of these calls that have a timer outside of the trash."""
+        # The sum keeps the planner from using the index of all timers outside of the trash.
         query = "SELECT message_id, due_at FROM timer WHERE message_id = {0} AND in_trash + 0 = 0"
         rows = look_up(self.database, query, [(id_,) for id_ in ids])
         return {id_: moment(due_at) for id_, due_at in rows}
@@ -232,7 +233,7 @@ class Timers(Repository):
 
 
 def cancelled_names(keys: Iterable[str]) -> Iterator[tuple[str, list[str], list[str]]]:
-    """Group the keys of the table `dropped`.
+    """Group the keys of the table `dropped`, whose forms `cancels.py` lists.
 
     Yield each network (empty for all), its calls, and its runs and canvases.
     """

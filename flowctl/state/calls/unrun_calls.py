@@ -42,6 +42,7 @@ class Consequences(NamedTuple):
     outgoing: list[Outgoing]
     """These are in the outbox; those with a delay are timers."""
     answers: list[tuple[Message, Answer]]
+    """The reply for each message, in case its sender waits for one."""
 
 
 class UnrunCalls(Repository):
