@@ -1,4 +1,9 @@
-"""The SQL conditions that the rights of many tables share; `accounts/` defines their functions."""
+"""The SQL conditions that the rights of many tables share; `accounts/` defines their functions.
+
+A *limited* account has rights in some networks only. A *caller* is a limited account that may only
+call some sockets. A *person* is any account except those of agents and schedulers. Records keep the
+names of their time, so a name counts only within its *period* (`accounts/account_names.py`).
+"""
 
 from __future__ import annotations
 
@@ -12,6 +17,7 @@ NO_PERSON = "NOT (SELECT flowctl_is_person())"
 """Whether the account is that of an agent or scheduler, or the role has no account."""
 
 RUNS_CALLS = f"{NO_PERSON} AND (SELECT flowctl_may('agent') OR NOT flowctl_may('scheduler'))"
+"""Whether the account is that of an agent, or the role has no account."""
 ENDS_CALLS = (
     f"(SELECT flowctl_may('scheduler') OR flowctl_may('administer') AND {NETWORKS} IS NULL)"
 )

@@ -10,4 +10,4 @@ ALL: tuple[type[tables.Table], ...] = tuple(
     for name, table in vars(module).items()
     if name.endswith("Row")
 )
-"""All tables, parents before children."""
+"""All tables, parents before children: dumps are written and loaded in this order."""

@@ -98,7 +98,7 @@ class Driver(Protocol):
     place: str
     """Where the database is, without its password, for people."""
     shared: bool
-    """Whether all threads use one connection."""
+    """Whether all threads use one connection; callers also take it for "this is Postgres"."""
     errors: type[Exception]
     """The base class of the driver's errors."""
     words: dict[str, str]
@@ -141,7 +141,7 @@ class Driver(Protocol):
         return
 
     def begin(self, cursor: Any, mode: Mode) -> str:
-        """Begin a transaction and return its id for `transaction_outcome`."""
+        """Begin a transaction; return its id for `transaction_outcome`, or "" if none is needed."""
         ...
 
     def end(self, cursor: Any) -> None:

@@ -1,6 +1,10 @@
 """Helpers for repositories: read, find, write, and record events.
 
 Each function runs in the present unit of work.
+
+The *revision* counts the changes of the desired state, and daemons read that state again when it
+grows. A *receipt* is an ID that is new after each change of a row by a user, so that a writer
+notices another's change. A *term* is the number of one scheduler's time as the leader.
 """
 
 from __future__ import annotations
@@ -311,7 +315,7 @@ def bump_revision(database: Database, network: str = "") -> None:
 
 
 def check_term(database: Database, term: int | None) -> None:
-    """Ensure that the leader of `term` leads until this transaction ends.
+    """Ensure that the leader of `term` leads until this transaction ends; None checks nothing.
 
     Raises:
         Conflict: another term has begun.

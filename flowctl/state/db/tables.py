@@ -3,6 +3,9 @@
 Columns have the names of the fields they store, so a row becomes a value by name. The models are
 not bound to a database: each query runs on the store that received it. Keys, references and indexes
 are declared only in migrations/. A table is defined after those that it refers to.
+
+The values of the same names in `flowctl/model` explain most columns: `Processor` those of
+`ProcessorRow`.
 """
 
 from __future__ import annotations
@@ -63,7 +66,11 @@ class Table(Model):
 
 
 class CounterRow(Table):
-    """Counters."""
+    """Numbers by name.
+
+    They are the `revision` of the desired state, pauses of sockets (`paused/`), totals of calls
+    (`calls/`), learned sends (`sends/`) and the positions of the readers of events.
+    """
 
     name = TextField(primary_key=True)
     value = BigIntegerField()
@@ -204,6 +211,7 @@ class ProcessorRow(Table):
     closed = BooleanField()
     rollout = TextField(default="")
     stable = ProcessorSpecColumn(ProcessorSpec, null=True)
+    """During a rollout, the previous `spec`; else null."""
 
 
 class RolloutRow(Table):
@@ -374,12 +382,14 @@ class WorkerRow(Table):
     heartbeat_at = TimeColumn()
     status = EnumColumn(WorkerStatus)
     doomed = BigIntegerField(default=0)
+    """The process ID if a user has requested to kill it; else 0."""
     generation = BigIntegerField(default=-1)
     requested_restarts = BigIntegerField(default=-1)
     canary = TextField(default="")
     canary_error = TextColumn(default="")
     call_report = JsonColumn(CallReport, null=True)
     superseded = BigIntegerField(default=0)
+    """The process ID if it is to be replaced after its running calls; else 0."""
 
 
 def table_name(table: type[Table]) -> str:

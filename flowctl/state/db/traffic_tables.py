@@ -1,4 +1,9 @@
-"""Tables of calls, events, schedules, the lease and other operational data."""
+"""Tables of calls, events, schedules, the lease and other operational data.
+
+The modules of `state/calls/` explain the tables of calls: `outbox.py`, `timers.py`, `partitions.py`
+and `places.py` (`held_call`), `cancels.py` (`dropped`), `join_values.py` (`slot`, `firing`),
+`gathers.py` (`gathering`) and `call_owners.py`.
+"""
 
 from __future__ import annotations
 
@@ -62,7 +67,8 @@ CallRow: Any = type(
 )
 """Calls: the fields of `Call`, the input, and columns for searches.
 
-`error` is the failure in one line.
+`error` is the failure in one line, and `at` the time by which calls are listed and expire.
+An empty `input_type` means that the input is not recorded.
 """
 
 
@@ -318,7 +324,7 @@ class CallOwnerRow(Table):
 
 
 class FireRow(Table):
-    """Fired due times."""
+    """Handled due times of schedules; `call_id` is empty if one was skipped, or waits."""
 
     socket = TextField()
     due_at = TimeColumn()
@@ -425,6 +431,7 @@ class WorkerReportRow(Table):
     plugs_checksum = BigIntegerField(null=True)
     release = TextField(default="")
     release_expires_at = TimeColumn(default=0)
+    """Equals `expires_at` from 0.6.0 on; `old_processes.py` knows older workers by that."""
 
     class Meta:
         primary_key = CompositeKey("network", "deployment")

@@ -3,6 +3,9 @@
 Events are ordered by the transaction that wrote them, and are shown when no earlier one can be
 running. The IDs of a new server begin low again, so the moved events would not be shown for a long
 time. They get the ID 0 instead, which puts them before all events of the new server.
+
+The position of a reader (`Mark`) is a transaction ID, `writer`, and the ID of an event. It is
+stored in the counters `NAME.writer` and `NAME.id`. A `writer` of 0 needs no correction.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Tables of stored values."""
+"""Tables of large values; `records/stored_values.py` explains the life of one."""
 
 from __future__ import annotations
 
