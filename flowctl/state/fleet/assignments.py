@@ -1,4 +1,11 @@
-"""Assignments: what a host needs in order to serve its deployments."""
+"""Assignments: what a host needs in order to serve its deployments.
+
+An assignment has a deployment with its processor, sockets, plugs and secrets; `Assignment` explains
+each field. They are read once for each network, and then divided among its deployments.
+
+During a rollout a processor has two *sides*: the *stable* one with the previous code, and the
+*canary* with the new code. The stored `spec` is that of the canary (`networks/rollouts.py`).
+"""
 
 from __future__ import annotations
 
@@ -120,6 +127,7 @@ def _sides(
             rollout=rollout.id,
             share=rollout.share,
             serving_at=rollout.serving_at,
+            # The generation that the processor gets if the canary is promoted.
             processor=replace(new, generation=new.generation + 1, network_version=rollout.version),
         )
     return stable, canaries

@@ -1,4 +1,11 @@
-"""The leader's lease, fired schedules and samples of metrics."""
+"""The leader's lease, fired schedules and samples of metrics.
+
+The *term* grows with each new holder of the lease. Writes of a leader carry its term, so that a
+former leader cannot write.
+
+A *fire* is a row for one due time of a schedule. With a `call_id`, its call was sent. Without one,
+it waits if `waiting_since` is set, and was skipped otherwise.
+"""
 
 from __future__ import annotations
 
