@@ -1,4 +1,10 @@
-"""The journal of users' changes, written in the same transaction as the change."""
+"""The journal of users' changes, written in the same transaction as the change.
+
+An entry has the `differences` of the desired state, or the `shift` of messages between queues, and
+an undo reverts these. A `shift` of `"null"` is JSON for none. A change of a recipe also makes a
+*version* of its network; other entries have the version 0. The recipe of a version follows from the
+present one and the later entries. The *trash* consists of the queues that hold purged messages.
+"""
 
 from __future__ import annotations
 
@@ -229,6 +235,7 @@ class Journal(Repository):
         changed.sort(key=place, reverse=True)
         known = [entry.version for entry in changed if entry.version]
         first = number - len(of_version)
+        # The versions must have no gap, or the recipe cannot be derived.
         if known != [*range(first + len(known), first, -1)] or not all(map(_is_version, changed)):
             raise _no_version(network, number)
         if number and not of_version:

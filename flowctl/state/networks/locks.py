@@ -1,6 +1,8 @@
 """Locks of networks and processors, checked in the transaction of every change by a person.
 
 The change log has an entry for each of these changes, so all interfaces pass this check.
+
+A lock with an empty `name` is that of the whole network.
 """
 
 from __future__ import annotations
@@ -93,6 +95,7 @@ def refuse(database: Database, broken: Sequence[Lock], who: str, *, force: bool 
     from flowctl.state.accounts.accounts import Accounts  # only now: most changes need no accounts
 
     account = Accounts(database).current()
+    # Only such an account may act for a token, which `who` then names.
     is_server = account is None or account.role is Role.API or account.may(Right.ADMINISTER)
     if is_server and (token := _token(database, who)):
         is_permitted = token.role is Role.ADMIN

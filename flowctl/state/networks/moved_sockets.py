@@ -1,4 +1,10 @@
-"""Applies the changes of a network so that moved or restored sockets keep their identity."""
+"""Applies the changes of a network so that moved or restored sockets keep their identity.
+
+A socket *moves* if its task gets another processor. The changes show that as a removal and an
+addition, but here its row is only renamed. So it keeps its ID, to which its pause, its webhook and
+the tickets of gathers refer, and its *key scope*, from which the IDs of its calls with keys derive.
+The table `socket_identity` keeps both after a removal, for an undo.
+"""
 
 from __future__ import annotations
 
@@ -46,6 +52,7 @@ def carry_out_all(database: Database, changes: Changes, as_of: datetime | None =
     network = changes.network
     moved = moves(changes)
     homes = {processor_of(SocketName(name)) for name in moved.values()}
+    # A socket can move only to a processor that exists.
     first = [change for change in changes.of("processor", "add") if change.name in homes]
     _prepare(database, changes, is_restored=as_of is not None)
     removes = changes.of("socket", "remove")

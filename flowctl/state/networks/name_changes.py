@@ -3,6 +3,11 @@
 Its model is `model/networks/name_history.py`.
 It does not expire. Work that waits in the database gets the new name at once; messages at the
 broker and timers are moved afterwards (`services/networks/renamed_queues.py`).
+
+Names are those of queues. One that ends with a dot stands for all that begin with it: `shop.` for a
+network, `shop.price.` for a processor. A row renames `old` to `new`; with an empty `new`, another
+object has taken the name. A *span* is a name with its period. The *key scope* of an object is the
+text from which the IDs of its calls with keys derive, and lasts through renamings.
 """
 
 from __future__ import annotations
@@ -80,9 +85,8 @@ def socket_names(database: Database, network: str) -> SocketNames:
 def rename(database: Database, old: QueueName, new: QueueName, *, merges: bool = False) -> None:
     """Record the new name of a queue, or of all that begin with a name and a dot.
 
-    Waiting work follows.
-    Unless it `merges` into a queue that exists, it inherits only the messages of a removed object
-    of that name.
+    Waiting work follows. A removed object may have left due times and used values of joins under
+    the new name. These are deleted, unless the queue `merges` into one that exists.
     """
     network = network_of(new)
     former_network = network_of(old)

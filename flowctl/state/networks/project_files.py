@@ -1,4 +1,8 @@
-"""The files of uploaded projects. Each network has its own blobs, so its rights apply to them."""
+"""The files of uploaded projects. Each network has its own blobs, so its rights apply to them.
+
+A *blob* is the content of a file or the listing of a folder, stored under its digest. A *snapshot*
+is one state of a project, and is named by the digest of its top folder.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""What senders have used in each queue (priorities, `expires`), so that the rest costs nothing."""
+"""The *traits* of each queue: the priorities that its senders have used, and `expires`.
+
+A priority gets a separate queue only when it is used, and the scheduler searches only queues with
+`expires` for expired messages. So other queues cost nothing.
+"""
 
 from __future__ import annotations
 

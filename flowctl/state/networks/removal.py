@@ -43,7 +43,8 @@ IS_LEFT = (
 )
 """The SQL condition that a row of `slot` was unused when its socket was removed.
 
-A move first reopens its call.
+`end_waits` has cancelled its call and emptied `worker`. The call is `queued` while a user moves the
+value to another queue.
 """
 
 
@@ -107,7 +108,7 @@ def detach_held_calls(database: Database, queues: Sequence[QueueName]) -> None:
 
 
 def retire(database: Database, *where: Any) -> None:
-    """Retire deployments: their hosts finish them; on a dead host the claim is released at once."""
+    """Request that agents end these deployments; those of dead agents are deleted at once."""
     alive = AgentRow.select(AgentRow.name).where(AgentRow.status.in_(sorted(ALIVE)))
     delete(database, DeploymentRow, *where, DeploymentRow.agent.not_in(alive))
     update(
