@@ -1,4 +1,10 @@
-"""Retention times of records, shared by all processes, and counts of expired records."""
+"""Retention times of records, shared by all processes, and counts of expired records.
+
+`expired_calls` and `event_may_expire` also decide what `Calls.expire` and `Events.expire` delete. A
+record stays while its message can return, or while open work needs it. The *trash* holds purged
+messages for an undo, and a *key* is an idempotency key, whose repeats are known by the record of
+its call. An empty `who` marks a retention time of the scheduler.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,13 @@
-"""Stored values: their rows, their content if the database stores it, and what refers to them."""
+"""Stored values: their rows, their content if the database stores it, and what refers to them.
+
+A large value is kept in a *store*, and messages have only a reference to it. Its row is written
+first (`begin`), and `is_complete` after its content. `unused_since` is null while it is in use,
+else the time since which searches have found no reference (`services/values/collection.py`).
+`EPOCH` there means that it was given up: its content is to be deleted, and no reference revives it.
+
+`networks` has the IDs of the networks whose accounts may read it, each followed by a space, and
+`@NAME ` for the caller that stored it, an account that may only call some sockets.
+"""
 
 from __future__ import annotations
 
