@@ -3,6 +3,10 @@
 The main thread runs the planner. Separate threads renew the lease, fire schedules and timers,
 publish the outbox, run slow tasks and delete old records, so that a slow broker never costs the
 lease and a slow database never blocks a stop.
+
+Only the holder of the lease leads. A *term* is its time as the leader, and the database refuses the
+writes of an earlier term with `Conflict`; this process then steps down. `_act` runs each task of a
+leader, and its last error appears in the status line until it succeeds again.
 """
 
 from __future__ import annotations

@@ -2,6 +2,10 @@
 
 The evidence and its position in the events are one value in the row of the rollout. Nothing is kept
 between looks, so the next leader continues without missing a call or counting one twice.
+
+The *canary* is the new version of some processors, which gets a share of the runs from `serving_at`
+on; `previous` has the versions of the other side. The *evidence* is what was counted of the calls
+of both, and `flowctl/planning/verdict.py` decides from it.
 """
 
 from __future__ import annotations
@@ -130,6 +134,7 @@ def _carry_out(
 ) -> None:
     rollouts = control.store.rollouts
     (action, reason) = decision
+    # After its time limit only a user promotes a canary; it can still be withdrawn here.
     if action is Action.PROMOTE and rollout.state is RolloutState.UNDECIDED:
         action = Action.WAIT
         reason = f"after its time limit it proved {reason}"

@@ -47,6 +47,7 @@ class Leadership:
         self._closed = False
         self._held: HeldLease | None = None
         self._origin: tuple[datetime, float] | None = None
+        """The database's time when the lease was last written, and the monotonic time then."""
 
     def term(self) -> int | None:
         """Return the term in which this process leads, or None."""

@@ -1,6 +1,8 @@
 """Calls the placement strategies and scaling policies of installed packages.
 
-Their faults are recorded.
+Each runs in a separate process. If it fails, the default, which is the first built-in one, decides
+instead, and the fault is recorded in the database. A *run* is one pass of the planner or of
+autoscaling. If a run exceeds `BUDGET`, the next one skips the processors that had their turn.
 """
 
 from __future__ import annotations

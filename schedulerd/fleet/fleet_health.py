@@ -1,4 +1,10 @@
-"""Monitors agents, cleans up after lost hosts, and records the health of processors."""
+"""Monitors agents, cleans up after lost hosts, and records the health of processors.
+
+An agent without heartbeats is first *suspect* and gets no new work, then *lost*, and its work is
+placed elsewhere. One that sends heartbeats but cannot work, as without the broker, is *stalled*;
+after a grace period it is *cut off*, and its work moves to agents with room. A *retired* deployment
+is one that is to be removed.
+"""
 
 from __future__ import annotations
 

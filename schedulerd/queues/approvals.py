@@ -16,7 +16,10 @@ FORGET_INTERVAL = 600.0
 
 
 class DecidedCalls:
-    """Without an approval in any network, it only deletes the decisions that are left, once."""
+    """Releases the calls of approvals, and deletes the decisions of those that have ended.
+
+    Without an approval in any network, it only deletes the decisions that are left, once.
+    """
 
     def __init__(self, control: Control, flow_cache: FlowCache) -> None:
         self._control = control

@@ -1,6 +1,10 @@
 """Publishes messages left in the outbox by crashed senders.
 
 It also returns calls with expired leases to their queues.
+
+The *outbox* is the table of messages that are committed, but not confirmed by the broker. A
+*repeat* is marked so that its receiver checks for duplicates. A *claim* holds the message of a long
+call in the database while its worker renews a lease (`flowctl/state/calls/call_owners.py`).
 """
 
 from __future__ import annotations
@@ -183,7 +187,7 @@ def _park(
     messages: Sequence[Outgoing],
     refused: Mapping[str, str],
 ) -> set[str]:
-    """Move messages of deleted queues to the lost queue, or to that of a new name.
+    """Move messages of deleted queues to `<network>.unroutable`, or to that of a new name.
 
     Returns their IDs.
     """

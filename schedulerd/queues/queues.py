@@ -1,4 +1,9 @@
-"""Declares all queues of the flows, and replaces those whose arguments have changed."""
+"""Declares all queues of the flows, and replaces those whose arguments have changed.
+
+A queue that exists with other arguments is *outdated* until `replace_queue` succeeds; its messages
+are *moved aside* meanwhile. *Quiet* queues are empty ones of processors without calls
+(`QuietQueues`); only a part of them is declared again in each period.
+"""
 
 from __future__ import annotations
 
@@ -80,6 +85,7 @@ class QueueSync:
         if model.revision != self._revision:
             self._was_renamed = renamed_queues.are_recent(self._control)
             desired = {spec.name: spec for spec in model.queues}
+            # Each priority has a separate queue, so a queue with a new one is declared again.
             divided = {name for name, _ in model.priorities.items() - self._priorities.items()}
             undeclared = [
                 spec

@@ -3,6 +3,10 @@
 The database records what fired: each due time is written together with its message in one
 transaction, checked against the leader's term. The message is published from the outbox.
 Due times that wait, for the previous run or as part of a backfill, are recorded without a message.
+
+A *fire* is the record of one due time. `catchup` first decides which of the times since the last
+check run at all (`_decide`). `overlap` then decides whether these are sent, wait or are skipped
+while the previous run has not ended (`_plan`). A *backfill* makes up for past times.
 """
 
 from __future__ import annotations
@@ -79,6 +83,7 @@ class Cron:
         self._revision = -1
         self._known: dict[QueueName, _ScheduleState] = {}
         self._active: dict[QueueName, _ScheduleState] = {}
+        """Those of the known schedules that are not paused, and whose sockets are to run."""
         self._sockets: dict[QueueName, Socket] = {}
         self._served: set[QueueName] = set()
         """The sockets whose processors are requested to run."""
