@@ -1,4 +1,9 @@
-"""List the calls that wait for a decision, and decide about them."""
+"""List the calls that wait for a decision, and decide about them.
+
+Such a call is *held*: its message waits in the database. A decision is stored beside it, and it
+stays held until the scheduler or a worker has seen that decision. A *link* is a URL with a secret
+token, with which a person without an account decides one call.
+"""
 
 from __future__ import annotations
 

@@ -83,6 +83,7 @@ def request(control: Control, address: str, start: str, end: str = "") -> Backfi
     store = control.store
     assert schedule is not None
     last = store.scheduling.last_fire(socket.queue)
+    # The time from which the scheduler counts: the last fire, or the start of the schedule.
     anchor = max(last, socket.timed_at) if last else socket.timed_at
     times = _due_times(schedule, anchor, *_range(schedule, start, end, control.clock.now()))
     # The scheduler counts from the latest recorded time, and must find all those that it owes.

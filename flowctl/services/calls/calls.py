@@ -1,4 +1,12 @@
-"""Send calls to sockets, and find and delete their records."""
+"""Send calls to sockets, and find and delete their records.
+
+A *key* is the idempotency key of a send. The IDs of its calls are derived from it
+(`records/keys.py`), so a repeated send has the same IDs, and workers run each ID once. A call is
+*on record* if it has a row in the database; a queued call usually has none. It is *superseded* if a
+debounce ran a later call instead, and *joined* if another call has received its value in a join.
+
+`replies.py` recognizes the state of a call by comparing it with the sentences here.
+"""
 
 from __future__ import annotations
 
@@ -187,6 +195,7 @@ def reuse_key(
     # Messages are accepted while the database is unavailable; workers check the key in any case.
     with suppress(StateUnavailable), within(keys.TIMEOUT):
         ended = traffic.calls.ended_calls(ids)
+        # A cancellation is stored under the ID of a run, or under `alone(ID)` for a single call.
         cancel_keys = [key for message in made for key in (message.run_id, alone(message.id))]
         failed = {call.id: call.run_id for call in ended if call.status is CallStatus.FAILED}
         dropped = traffic.cancels.are_dropped(
@@ -214,6 +223,7 @@ def reuse_key(
 
 
 def _has_waited(call: Call) -> bool:
+    """Return whether a value timed out in a join; a repeat of its key does not reopen it."""
     return call.failure is not None and call.failure.type == JOIN_TIMEOUT
 
 

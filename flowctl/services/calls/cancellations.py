@@ -2,6 +2,9 @@
 
 A cancellation has two steps, so that many of them wait only once: request all, then
 `await_workers`.
+
+A request is a row in the database, which each worker confirms when it has read it. The *silent*
+workers are those that have not confirmed in time, and so may still start the call.
 """
 
 from __future__ import annotations
@@ -33,6 +36,7 @@ CONFIRM_TIMEOUT = 10.0
 """Seconds within which workers must confirm a cancellation."""
 
 _TOO_LATE = (TERMINAL - {CallStatus.CANCELLED}) | {CallStatus.WAITING}
+"""The statuses of a call that was not cancelled; a waiting one counts only if it is not held."""
 
 
 def cancel(control: Control, name: str) -> CancelledCall:
@@ -72,6 +76,7 @@ def request(control: Control, name: str, *, interrupts: bool = True) -> CallId:
         call = calls.find(control, name)
     call_id = call.id if call else CallId(name)
     traffic = control.store.traffic
+    # A held call or a value in a join waits too; for these, `cancel_canvas` returns False.
     is_canvas = call is not None and call.status is CallStatus.WAITING
 
     def act() -> None:

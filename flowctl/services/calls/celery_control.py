@@ -71,6 +71,7 @@ def answer(
     elif method not in _REPLIES:
         instead = _INSTEAD.get(method, "see `flowctl status`")
         raise Refused(f'flowctl\'s workers have no command "{method}"; {instead}')
+    # Celery adds a ticket to a command whose sender waits for replies.
     if not command.get("ticket"):
         return {}
     names = command.get("destination")
@@ -94,6 +95,7 @@ def _open_calls(control: Control, network: str, task_id: str) -> list[CallId]:
     former = control.store.renaming.history().former([queue_prefix(network)])
     names = [network, *(name_in_prefix(name) for name in former)]
     ids = {own_call_id(name, task_id) for name in names}
+    # One task ID may be sent several times; the entry `sent-ID/CALL` names each of its calls.
     sends = [
         send for call_id in ids for send in traffic.entries.members(network, sends_id(call_id))
     ]

@@ -26,6 +26,7 @@ from flowctl.services.records import call_pages
 MOST = 2_000
 """The maximum number of failures that are grouped, newest first."""
 ALL = 100_000
+"""The limit where all failures of a group are requested."""
 _ANY = CallFilter()
 MOST_EXPLAINED = 10
 """Kinds of errors that one request explains."""

@@ -1,4 +1,9 @@
-"""Reads the outcomes of calls from their records, or finds out that a call will never get one."""
+"""Reads the outcomes of calls from their records, or finds out that a call will never get one.
+
+A queued call has no record, and neither has one that was lost or never sent. `MissingCall`
+distinguishes them by searching the queues. A message that is on its way can escape one search, so a
+wait ends only after two in a row have missed it.
+"""
 
 from __future__ import annotations
 
@@ -48,7 +53,8 @@ def on_record(control: Control, ended: Call) -> Answer:
 def _failure_of(control: Control, call: Call) -> Failure | None:
     """Return the failure of a call.
 
-    A task that sends a cancelled key again gets the ID of the cancelled call.
+    If it was cancelled before it ran and its key was sent again, the message names the new call: a
+    task that sends the key again knows only the ID of the cancelled one.
     """
     if call.status is not CallStatus.CANCELLED or call.failure is None or call.duration:
         return call.failure
@@ -115,6 +121,7 @@ class MissingCall:
         self._was_missing = False
         self._times_found = 0
         self._is_unknown: bool | None = None
+        """The last result of `is_unknown` in `refuse_unknown`; None before the first search."""
 
     def cancelled_outcome(self, control: Control, *, at_once: bool = False) -> Answer | None:
         """Return the outcome if the calls were cancelled.

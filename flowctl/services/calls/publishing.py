@@ -1,4 +1,9 @@
-"""Publishes the messages of a sender to the queue of a socket, in confirmed batches."""
+"""Publishes the messages of a sender to the queue of a socket, in confirmed batches.
+
+After an error, each message is *accepted* (the broker has confirmed it), *unconfirmed* (it may have
+arrived) or unsent; the error reports which. To *offer* a message is to give it directly to a
+consumer, which is faster than the queue (`Broker.offer`).
+"""
 
 from __future__ import annotations
 

@@ -48,6 +48,7 @@ RECORDED_WITHIN = sum(_SEARCHES)
 """Seconds after which a call that has left its queue has a record."""
 EXPIRED = "records are deleted after a while: `flowctl gc --dry-run` reports when"
 UNSEARCHED = "it may still be queued: this account may not search queues"
+"""`outcomes.py` recognizes by this remedy that a `NotFound` does not prove a call missing."""
 
 
 class QueuedCall(Struct, frozen=True, kw_only=True):
@@ -57,6 +58,7 @@ class QueuedCall(Struct, frozen=True, kw_only=True):
     waits: str = ""
     """Where it waits, and why; empty if it runs or has ended."""
     given: Value | None = None
+    """The input in its message; None if only the record was read, or the input is hidden."""
 
 
 def find(control: Control, name: str) -> QueuedCall:
@@ -164,7 +166,7 @@ def _find_delayed(control: Control, timer: Timer) -> QueuedCall:
 
 
 def _outputs(control: Control, call: Call) -> list[Call]:
-    """Return the calls that a call has sent, itself or by a relay."""
+    """Return the calls that a call has sent, itself or by a relay (`Call.is_relay`)."""
     outputs: list[Call] = []
     children, _ = calls.page(control, CallFilter(parent=call.id, ascending=True, all_records=True))
     for child in children:

@@ -6,6 +6,11 @@ A failed call whose message is a dead letter is retried as the same call. If an 
 the failure, or the dead letter is gone, it is retried as a new call of the same run, with the
 recorded input; only a step of a canvas, and a stream, remain the same call. A failure that only
 reports others stands for these; see `reported_failures`.
+
+A failed call is *awaited* if a gather or join waits for its retry. Only its dead letter has its
+*tickets*, its shares of what these wait for (`model/calls/tickets.py`). Without that letter the
+call is *stranded*, and cannot be retried. A call that is sent again from its record gets *late*
+tickets, for which no gather or join waits.
 """
 
 from __future__ import annotations
@@ -373,6 +378,7 @@ def _send_from_records(
         value = _input_of(control, call, edited)
         due = schedules.due_of(control, call)
         message = new_message(control, call, value, due, run_id=call.run_id, once=once)
+        # A value that timed out returns to its join; other records have the whole input.
         argument = call.argument if _type(call) == JOIN_TIMEOUT else ""
         message = structs.replace(message, parent=call.parent, plug=call.plug, argument=argument)
         if pointer := pointers.get(call.id):

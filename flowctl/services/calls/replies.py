@@ -61,6 +61,7 @@ class PendingCall:
     ) -> None:
         self.ids = tuple(ids)
         self._is_sent = is_sent
+        """Whether this process has sent the calls; otherwise they may never have existed."""
         self._socket = socket
         self.expects_reply = expects_reply
         """Whether a reply is expected."""

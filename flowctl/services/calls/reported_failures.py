@@ -3,6 +3,9 @@
 When a step fails, so do the call of its canvas, the call of `complete` if the canvas is a
 processor, and the canvases around it. A gather or join fails as `incomplete`. To run one of these
 again would repeat what succeeded.
+
+These are the *reports*. A *breakage* is the stored place at which a canvas failed, with the call
+that caused it (`model/calls/canvas.py`).
 """
 
 from __future__ import annotations

@@ -1,4 +1,8 @@
-"""Reads and writes the states of Celery tasks for the result backend."""
+"""Reads and writes the states of Celery tasks for the result backend.
+
+An *entry* is a state that Celery stores itself, such as progress or a saved group
+(`portable/celery/entries.py`). A *record* combines it with the outcome of the task's call.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,9 @@
-"""Reads which calls of a run result from which, and so to which of its tags a call belongs."""
+"""Reads which calls of a run result from which, and so to which of its tags a call belongs.
+
+A tag belongs to a run, but one call, its *receiver*, got it. If a task sends a call for each order,
+one run has the tags of all orders; the descendants of a receiver belong to its order.
+`planning/tagged_calls.py` has the rules.
+"""
 
 from __future__ import annotations
 

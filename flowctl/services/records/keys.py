@@ -1,4 +1,9 @@
-"""The IDs of the calls that a send with an idempotency key starts, or repeats."""
+"""The IDs of the calls that a send with an idempotency key starts, or repeats.
+
+The *first* ID of a call is derived from the key, its scope (usually the socket) and the position in
+the send. Workers drop every message with a cancelled ID, so a key that is used again needs another
+one. `keys.present` leads from the first ID to the latest (`state/calls/reused_keys.py`).
+"""
 
 from __future__ import annotations
 
@@ -54,6 +59,7 @@ def ids_of_send(
         cancelled = keys.cancelled_unstarted(network, list(present.values()))
         # A worker that has not confirmed the cancellation may have started the call.
         unconfirmed = control.store.worker_reports.unconfirmed_workers
+        # `position` is that of a cancellation among all; 0 if its call has ended.
         open_ = {
             position for position in {*cancelled.values()} if position and unconfirmed(position)
         }

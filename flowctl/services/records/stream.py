@@ -1,4 +1,8 @@
-"""The event stream of all hosts, read from a mark or followed."""
+"""The event stream of all hosts, read from a mark or followed.
+
+A stored *event* unpacks into *documents*, such as one for each call of a commit. A *mark* is a
+position in the stream: an event, and with `nth` a document in it (`model/calls/call_events.py`).
+"""
 
 from __future__ import annotations
 
@@ -68,6 +72,7 @@ def read(
     `limit` counts events; one event contains all calls that were committed together.
     """
     after = control.store.events.relocate(after)
+    # A mark inside of an event: read that event again for its remaining documents.
     begin = after._replace(id=after.id - 1) if after.nth else after
     network = scope(control, event_filter.network)
     events = control.store.events.stream(begin, network=network, limit=limit)

@@ -1,4 +1,8 @@
-"""Records the tags of sent messages, and finds the runs that match a selector."""
+"""Records the tags of sent messages, and finds the runs that match a selector.
+
+Tags are either given with a send, or taken from the input by the paths in the socket's `tags`. A
+*selector* is a list of terms such as `order=4711`; a term without a name may also be a key.
+"""
 
 from __future__ import annotations
 
@@ -63,6 +67,7 @@ def recording(
         with_inputs = _with_inputs(control, socket, made)
         add = tags.add if made[0].keyed or str(made[0].run_id) != made[0].id else tags.add_new
         add(_rows(socket, made, with_inputs), at)
+        # `tagged` lets the worker skip the tags of an input; with 0 it records them itself.
         checksum = paths_checksum(socket.spec.tags)
         complete = {m.id for m in made if m.id in with_inputs and not ids_in(m.body)}
         made = [structs.replace(m, tags=(), tagged=checksum * (m.id in complete)) for m in made]

@@ -1,4 +1,9 @@
-"""The runs that match a selector, and where each of them is now."""
+"""The runs that match a selector, and where each of them is now.
+
+A *selector* has tags such as `order=4711`, or a key. A *place* is a socket at which the run has
+unfinished or failed work, with a status; a run without any gets the place `DONE`. Queued messages
+have no records, so their places are inferred from the outputs of the recorded calls.
+"""
 
 from __future__ import annotations
 
@@ -64,6 +69,7 @@ def describe(control: Control, match: Match) -> FoundRun:
         is_superseded = last.status is CallStatus.SUPERSEDED
         places = [_place(RunStatus.DONE, last, "a later call ran instead" if is_superseded else "")]
     places = _with_present_names(control, places, run_calls)
+    # `RunStatus` is declared by precedence: the first place gives the run its status.
     places.sort(key=lambda place: [*RunStatus].index(place.status))
     of_run = [call for call in run_calls if call.run_id == match.run_id]
     first = next((call for call in of_run if not call.parent), None)

@@ -1,4 +1,9 @@
-"""Gives up failed calls: deletes their dead letters, and notifies waiting gathers and joins."""
+"""Gives up failed calls: deletes their dead letters, and notifies waiting gathers and joins.
+
+`remove` serves `flowctl errors rm`, and frees the keys of the calls, so that they can be sent
+again. `cancel` serves cancellations by tag, and keeps the records. `calls/replays.py` defines
+ticket and stranded, and `calls/reported_failures.py` the reports of canvases.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,9 @@
-"""Cancels by tags: the whole runs that have them, or only the calls that received them."""
+"""Cancels by tags: the whole runs that have them, or only the calls that received them.
+
+One run may have several values of a tag: a task sends one call with `order=11` and one with
+`order=12`. To cancel that run for `order=12` would end *other work*, so the user must choose
+between the whole run and only the tagged calls. `planning/tagged_calls.py` has the rules.
+"""
 
 from __future__ import annotations
 
@@ -171,6 +176,7 @@ def _tagged(
     by_term = []
     for term, with_key in keyed.items():
         ids = [CallId(id_) for tag, id_ in receivers if tagged_calls.matches(tag, term)]
+        # An earlier release recorded tags without the call that received them.
         if "" in ids:
             return None
         # A function gives its tag to the first ID of a key, which may have been used again.

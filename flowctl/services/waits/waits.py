@@ -1,4 +1,10 @@
-"""Who waits for what: held calls, values in joins and delayed messages, by socket or by call."""
+"""Who waits for what: held calls, values in joins and delayed messages, by socket or by call.
+
+A call is *held* if a worker has stored its message in the database, to wait for a limit, its turn,
+a debounce, a retry or a decision. A `Wait` sums up what waits at one socket for one reason. Its
+*groups* are its joins or its *partitions*; a partition is the calls with one value of the field by
+which a socket limits, takes turns or debounces.
+"""
 
 from __future__ import annotations
 
@@ -43,6 +49,7 @@ GROUPS = 5
 _MOST_EXPLAINED = 200
 """Calls of a trace whose held messages, timers and joins are read."""
 DELAYED = "delayed until"
+"""`runs/found_runs.py` recognizes a delayed call by this beginning of its sentence."""
 
 
 def list_waits(
