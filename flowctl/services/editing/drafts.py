@@ -1,4 +1,8 @@
-"""Edit, plan and apply drafts of networks, and find the code of their processors."""
+"""Edit, plan and apply drafts of networks, and find the code of their processors.
+
+A *draft* is a network with edits that a user has made in the cockpit and not applied yet
+(`recipe/editing/draft.py`). `rebase` merges it with what others have changed since it began.
+"""
 
 from __future__ import annotations
 

@@ -148,6 +148,7 @@ def save(
     description = description or " ".join(filter(None, (p.description for p in valid.processors)))
     entry = LibraryEntry(
         name=name,
+        # The store takes a higher number, so none that a processor names is used again.
         version=_last_used(control, name),
         description=description,
         recipe=valid,

@@ -1,6 +1,10 @@
 """`flowctl plan --against`: runs changed functions on recorded inputs, and compares results.
 
 The cluster is only read. Each version of a processor gets a private home, as a trial run does.
+
+The new code, and the applied code if it can, run on a sample of each socket's calls in a separate
+process, which appends a *finding* for each call to a file. If the applied code does not run, the
+recorded results stand for it, and `against_records` has the reason.
 """
 
 from __future__ import annotations
@@ -127,6 +131,7 @@ class _Socket:
     calls: list[Call]
     findings: list[CallFinding] = field(default_factory=list)
     stopped: str = ""
+    """Why the process tried no further calls; empty if it did not stop early."""
 
     def total(self) -> SocketComparison:
         """Return the report; calls without a finding were not tried."""

@@ -3,6 +3,9 @@
 The process runs `agentd.local`, which follows the rules of workers. This module starts it and
 collects the recorded results. The process uses the terminal, or its output is captured into the
 records of the calls.
+
+One file serves both directions: this module writes the *order* (`LocalRunOrder`) into it, and the
+process replaces that with its `Ending`.
 """
 
 from __future__ import annotations
@@ -108,7 +111,11 @@ def _begin(
     *,
     is_trial: bool,
 ) -> tuple[Outgoing, ...]:
-    """Return the first messages; in a trial, one within a scatter is its only value."""
+    """Return the first messages.
+
+    A trial may start between a generator and its gather. Its message then gets a ticket as the only
+    value of that generator, so that the gather runs.
+    """
     feeds = run_recipe.feeds(spec, given) or _fires(spec)
     outgoing = []
     for feed in feeds:

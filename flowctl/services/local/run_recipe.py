@@ -1,4 +1,10 @@
-"""`flowctl run`: runs a recipe in a private instance to its end, and collects the results."""
+"""`flowctl run`: runs a recipe in a private instance to its end, and collects the results.
+
+A *private instance* is a cluster for one command or test, with its database and broker in a folder,
+its *home*. It shares only the cache with the user's cluster. `flowctl dev`, `demo`, trial runs and
+comparisons create theirs here too. A *feed* is the inputs for one socket, and `seeds` counts the
+first messages of the run.
+"""
 
 from __future__ import annotations
 
@@ -309,6 +315,7 @@ def _await_end_of_run(
     try:
         waiting.until(look, control.clock, timeout=timeout, longest=0.25)
     except TimedOut:
+        # Without seeds only schedules make calls, and the timeout is the regular end.
         if seeds:
             raise
     return last[0]

@@ -1,6 +1,10 @@
 """What a change of a network affects.
 
 These are the queues that lose their consumer, and the work of changed processors.
+
+`Changes` use the names that processors have after the change, whereas queues and records still have
+the *present* ones. *Copies* are the processors of another network that this one uses as a processor
+(`model/networks/embedding.py`).
 """
 
 from __future__ import annotations

@@ -1,4 +1,9 @@
-"""Networks that are used as processors: calls of their open sockets."""
+"""Networks that are used as processors: calls of their open sockets.
+
+The network that uses another one has *copies* of its processors (`model/networks/embedding.py`);
+the `user` is the processor that stands for them. A call enters at a copied socket, the *entry*. Its
+result is the first one of an *exit*, a socket whose results leave the used network.
+"""
 
 from __future__ import annotations
 

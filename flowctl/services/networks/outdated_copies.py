@@ -1,4 +1,8 @@
-"""Outdated copies of networks that are used as processors: why they are, and their update."""
+"""Outdated copies of networks that are used as processors: why they are, and their update.
+
+A network has *copies* of the processors and plugs of each network that it uses
+(`model/networks/embedding.py`).
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,9 @@
-"""Read, plan, apply and export recipes."""
+"""Read, plan, apply and export recipes.
+
+Reading needs no cluster. `plan` compares a recipe with the stored network, and notes the *revision*
+of that network, a number that each change increases. `apply` stores the changes only if the
+revision is still the same. Commands go through `applying.py`, which adds warnings and waiting.
+"""
 
 from __future__ import annotations
 

@@ -42,7 +42,7 @@ from flowctl.text.formatting import first_of
 GRACE_PERIOD = timedelta(minutes=10)
 """After this time nothing in an old queue is unacknowledged.
 
-Workers hold longer calls by a claim.
+A worker acknowledges the message of a longer call, and claims the call in the database instead.
 """
 _FOLLOWED = timedelta(days=1)
 """Time for which old queues are searched for messages.
@@ -240,6 +240,7 @@ def times(control: Control) -> list[datetime]:
     Between these times, a name in records has one meaning.
     """
     changes = control.store.renaming.history().changes
+    # A change without a new name records that another object took the old one.
     return sorted({change.at for change in changes if not change.new})
 
 

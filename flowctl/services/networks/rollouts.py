@@ -1,4 +1,8 @@
-"""Rollouts for users: the defaults of recipes; finding, deciding and awaiting a rollout."""
+"""Rollouts for users: the defaults of recipes; finding, deciding and awaiting a rollout.
+
+`canaries.py` defines rollout, canary, promote and withdraw. A rollout is *undecided* if its time
+limit has passed without a verdict.
+"""
 
 from __future__ import annotations
 

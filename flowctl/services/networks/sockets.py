@@ -86,7 +86,7 @@ def present_address(control: Control, address: str) -> str:
         spans = history.spans(queue_prefix(network))
         earlier = {history.present(QueueName(span.name + inner), span.until) for span in spans}
         candidates = {new for new in earlier if new.startswith(queue_prefix(network))} - former
-    # Without a network, only a new name inside of one tells something.
+    # An address without a network stays valid if only its network was renamed.
     candidates = {new for new in candidates if network or socket_of(new) != inner}
     return name_in_prefix(address_of_queue(candidates.pop())) if len(candidates) == 1 else address
 

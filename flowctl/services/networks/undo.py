@@ -1,4 +1,10 @@
-"""Undo and redo changes: only the objects that they changed, and never later changes."""
+"""Undo and redo changes: only the objects that they changed, and never later changes.
+
+An entry of the change log (`model/cluster/journal.py`) has either the *differences* of objects
+before and after, or a *shift*: messages that were moved between queues, or into the trash. The
+entries of one command share a *batch*. An undo is itself an entry, and the two name each other in
+`undoes` and `undone_by`. `again` means redo throughout.
+"""
 
 from __future__ import annotations
 
@@ -192,6 +198,7 @@ def _reverse(control: Control, entry: Entry, *, again: bool, force: bool) -> Non
 
 
 def _is_operated(change: Difference) -> bool:
+    """Return whether the right to operate suffices to reverse a difference, as for `scale`."""
     if change.kind != "processor" or change.before is None or change.after is None:
         return change.kind in _OPERATED
     before, after = (

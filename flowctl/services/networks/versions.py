@@ -125,6 +125,7 @@ def find(control: Control, text: str) -> Version:
     place = _versioned_address(control, text)
     if not place.number:
         raise NotFound("version", str(place), remedy=f"flowctl versions {place.network}")
+    # Newest first: the last entry is the change that made the version.
     present, changed = control.store.journal.since_version(place.network, place.number)
     before, after = (_without(place.network, present, part) for part in (changed, changed[:-1]))
     return Version(

@@ -1,4 +1,4 @@
-"""The code of processors outside the recipe: git sources and images."""
+"""The code of processors: projects, git sources, images, and Celery or Django applications."""
 
 from flowctl.lazy_modules import load_on_first_use
 

@@ -49,6 +49,7 @@ def choose(control: Control, source: Source, description: Description) -> Networ
     certain = {
         name for name, other in applied.items() if other.tasks <= tasks or folder in other.folders
     }
+    # The networks that probably run this application: it has most of their tasks.
     running = {
         name for name, other in applied.items() if 2 * len(other.tasks & tasks) > len(other.tasks)
     }

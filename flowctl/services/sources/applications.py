@@ -1,4 +1,11 @@
-"""Finds the tasks of a Celery or Django application, where they run, and what executors need."""
+"""Finds the tasks of a Celery or Django application, where they run, and what executors need.
+
+`probes.py` imports the application in a separate process, and returns a `Report`. The tasks then
+run either *in place*, in the project's directory and with its interpreter, or in a *copy* that is
+uploaded to the hosts. A recipe chooses by its source (`path` or `project`); without one, `_choose`
+does. The import *at home* is that in the project's directory, with which a trial import in a copy
+is compared. `keys` are recipe keys that the application's processors get.
+"""
 
 from __future__ import annotations
 
@@ -387,7 +394,8 @@ def _try_copy(
 def _as_at_home(spec: ProcessorSpec, first: HomeImport, shell: list[str]) -> HomeImport:
     """Return an import without the variables of the files that the application loads itself.
 
-    The application loads them by its own rules.
+    The application loads these files by its own rules, and variables that are already set would
+    hide their effect.
 
     The import gets only those without which it fails: the application needs them before it
     loads a file.

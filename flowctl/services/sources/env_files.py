@@ -1,4 +1,9 @@
-"""The values of `env_file`: read when a recipe is planned, stored as secrets when it is applied."""
+"""The values of `env_file`: read when a recipe is planned, stored as secrets when it is applied.
+
+Each file becomes one secret, with its variables as JSON. An entry with `shell` instead of a path
+takes the named variables from this process. A planner may be unable to decrypt the secret, so it
+detects a change by the *fingerprint*, a salted hash that is stored beside it.
+"""
 
 from __future__ import annotations
 

@@ -2,6 +2,8 @@
 
 A branch or tag becomes a commit when the plan is made. It is stored in the source, so versions and
 plans contain it, and all workers run it whenever they start.
+
+To *fix* a source is to give it its commit, or for a project its snapshot (`project_code.py`).
 """
 
 from __future__ import annotations

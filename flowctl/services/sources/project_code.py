@@ -1,6 +1,10 @@
 """The snapshots of project sources.
 
 They are chosen when a plan is made, and read for plans, trials and displays.
+
+A *snapshot* is the ID of the uploaded files of a directory; equal files give the same ID. *Blobs*
+are stored contents by their digest (`model/networks/snapshots.py`). To *fix* a processor is to
+write the snapshot into its source, so that all hosts run the same files.
 """
 
 from __future__ import annotations
