@@ -1,6 +1,7 @@
 """Operations on the cluster, used by all interfaces and daemons.
 
-There is one module for each kind of object.
+Most functions take a `Control` (`control.py`). There is one folder for each subject; the modules
+beside them serve several subjects.
 """
 
 from flowctl.lazy_modules import load_on_first_use

@@ -4,6 +4,10 @@ Others can read the changes, and most can be undone.
 
 A service passes its change as a function, with the objects that it changes. The change and its
 entry are one transaction.
+
+An *entry* (`model/cluster/journal.py`) has the differences from which `networks/undo.py` reverts
+the change. Writing an entry also checks locks: the store refuses it if another person has locked
+one of its `objects`. Daemons have no `control.author`, and most of their changes have no entry.
 """
 
 from __future__ import annotations

@@ -3,6 +3,10 @@
 The broker connection is opened at its first use, as many commands only read the state. Interfaces
 and daemons get a `Control` from `open_control`. Interfaces only pass it to services, and never use
 its store or broker: tests/house/test_interfaces.py checks this.
+
+Two things can limit a user: a *token* of the HTTP API, which only this process checks, and an
+*account* at Postgres and RabbitMQ, which these servers enforce too. The `may_...` methods check
+both, and raise `Denied` instead of returning False.
 """
 
 from __future__ import annotations
@@ -207,12 +211,12 @@ class Control:
         # Only the servers limit daemons: their roles include more than these rights.
         if account is None or account.role in DAEMONS:
             return
-        # No query for each message: the broker refuses those of an account that has lost the right.
         if account.role is Role.CALLER:
             raise Denied(
                 f"{account.name} may only call {', '.join(account.sockets)}",
                 remedy=f"an administrator can change that: flowctl user update {account.name}",
             )
+        # No query for each message: the broker refuses those of an account that has lost the right.
         if right is Right.SEND and all(account.may(right, network) for network in networks):
             return
         if account := self.store.accounts.current():

@@ -1,6 +1,7 @@
-"""The one way to send a request to agents, workers or the scheduler.
+"""Sends a request to agents, workers or the scheduler, waits for responses, and responds.
 
-It also waits for responses, and responds.
+A request is a row in the database, which the daemons read, and to which they add their responses.
+It expires after its lifetime, also if its sender has died.
 """
 
 from __future__ import annotations

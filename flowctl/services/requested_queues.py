@@ -1,4 +1,10 @@
-"""A broker for accounts that may only publish: the leading scheduler does the rest for them."""
+"""A broker for accounts that may only publish: the leading scheduler does the rest for them.
+
+RabbitMQ does not let most accounts read, move or declare queues (`context_of` in
+`access/accounts.py` decides). Such an account writes a request into the database
+(`daemon_requests.py`), and the scheduler carries it out. Other services recognize this broker by
+`is_requested`.
+"""
 
 from __future__ import annotations
 

@@ -4,6 +4,10 @@ Each change is a transaction of the database, whose last step changes RabbitMQ. 
 commit fails, RabbitMQ gets its previous state back. After a crash in between, the same command
 completes the change. Roles and users belong to their whole server: those of other installations are
 never changed.
+
+The *manager* of an account is another installation on the same server that owns its role.
+`store.accounts.current()` is None for a user without an account, such as the owner of the tables;
+only the servers limit such a user.
 """
 
 from __future__ import annotations
@@ -116,6 +120,7 @@ def update(control: Control, account: Account, management: str = "") -> bool:
 
     _change(control, users, account, "", write)
     users.disconnect(account.name)
+    # The broker URL of a context names the kind of exchange to publish to; see `context_of`.
     if (account.role is Role.CALLER) != (before.role is Role.CALLER):
         return False
     return is_unlimited(account) or not is_unlimited(before)
@@ -400,7 +405,10 @@ def _change(
     password: str,
     write: Callable[[], None],
 ) -> None:
-    """Change an account in the database by `write`, then its user at RabbitMQ."""
+    """Change an account in the database by `write`, then its user at RabbitMQ.
+
+    An empty `password` keeps the present one.
+    """
     saved: list[SavedUser | None] = []
 
     def work() -> None:

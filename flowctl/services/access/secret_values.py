@@ -1,4 +1,9 @@
-"""Set, list and delete secrets, and create the keys that encrypt them."""
+"""Set, list and delete secrets, and create the keys that encrypt them.
+
+The database has only public keys, so any client can encrypt; `secret_keys.py` has the private ones.
+`provide` and `renew` serve the private instances of `flowctl run` and `dev`, which take their
+secrets from environment variables.
+"""
 
 from __future__ import annotations
 
@@ -114,6 +119,7 @@ def list_secrets(control: Control, network: str = "") -> list[ListedSecret]:
     """
     network = scope(control, network)
     users = defaultdict[tuple[str, str], list[str]](list)
+    # During a rollout, the previous code still runs and needs its secrets.
     stable = control.store.secrets.of_stable_sides(network)
     for processor in control.store.flows.processors(network):
         previous = stable.get((processor.network, processor.name), ())

@@ -41,6 +41,7 @@ def at_database(control: Control, planned: Sequence[NetworkSpec] = ()) -> Findin
     fleet = control.store.fleet.snapshot()
     most = most_workers(fleet, planned)
     agents = max(1, _agents(fleet))
+    # The least that workers need: those of one agent can share one connection.
     workers = min(most, agents)
     limit = control.store.connections.tightest_limit()
     if limit is None:

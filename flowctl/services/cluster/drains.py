@@ -1,4 +1,9 @@
-"""The progress of `agent drain --move`."""
+"""The progress of `agent drain --move`.
+
+The scheduler moves the deployments to other agents, and records an event `STAYS` with the reason
+for each one that it cannot move. The last argument of a blocked `ConditionState` is the number of
+seconds after which the wait gives up.
+"""
 
 from __future__ import annotations
 

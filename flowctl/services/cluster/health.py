@@ -1,4 +1,9 @@
-"""Compares processors and networks with their desired state, and waits until they reach it."""
+"""Compares processors and networks with their desired state, and waits until they reach it.
+
+A wait ends early if an *obstacle* lasts, such as a missing scheduler or a lack of slots; see
+`ConditionState.grace`. The *live* status of a processor is derived from its deployments and
+workers, because the stored one may be older than the last change.
+"""
 
 from __future__ import annotations
 
@@ -52,6 +57,7 @@ class Before(Struct, frozen=True, kw_only=True):
     """The state of processors before a change."""
 
     versions: dict[tuple[str, str], tuple[int, int]]
+    """Generation and restarts by network and processor; a change of either needs new executors."""
     workers: frozenset[tuple[str, int]]
     """Names and process IDs."""
 

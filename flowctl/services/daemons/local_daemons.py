@@ -250,6 +250,7 @@ def _spawn(
 def _end_with_parent() -> None:
     """Let the kernel stop this child when its parent ends for any reason."""
     if sys.platform == "linux":
+        # 1 is PR_SET_PDEATHSIG.
         ctypes.CDLL(None).prctl(1, signal.SIGTERM)
 
 

@@ -1,4 +1,8 @@
-"""Cache of all flows, read again only when the revision changed."""
+"""Cache of all flows, read again only when the revision changed.
+
+The *flows* are the processors, sockets and plugs of all networks. The *revision* is a number in the
+database that increases with each change of the desired state.
+"""
 
 from __future__ import annotations
 
@@ -50,9 +54,10 @@ class FlowCache:
         self._lock = threading.Lock()
         self._model: CachedFlows | None = None
         self._noted = (0, float("-inf"))
+        """The revision that `revision` read last, and the monotonic time of that read."""
 
     def revision(self) -> int:
-        """Return the present revision, at most `REVISION_MAX_AGE` old."""
+        """Read the present revision from the database, and note it for `fresh`."""
         revision = self._store.revision()
         self._noted = (revision, self._clock.monotonic())
         return revision

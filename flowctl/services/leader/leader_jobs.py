@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 
 class FeatureJobs(NamedTuple):
-    """The jobs of a feature in one term; the scheduler decides when each runs."""
+    """The jobs of a feature for one term of a leader; the scheduler decides when each runs."""
 
     by_name: Mapping[str, Callable[[datetime], int]]
     """Each gets the present time, and returns how much it has done."""

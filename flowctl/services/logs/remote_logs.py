@@ -47,6 +47,7 @@ class Report(msgspec.Struct, frozen=True, kw_only=True):
     """The log directory; agents of one host may share it."""
     lines: tuple[Line, ...] = ()
     came: int = 0
+    """With `dropped`, as in `Piece`; only the last report of a batch has them."""
     dropped: int = 0
     whole: bool = True
     """Whether all existing lines have been sent."""

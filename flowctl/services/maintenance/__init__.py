@@ -1,4 +1,4 @@
-"""Administration of an installation: backups, the database, diagnosis and incident reports."""
+"""Administration of an installation: its database, dumps, and unused container images."""
 
 from flowctl.lazy_modules import load_on_first_use
 

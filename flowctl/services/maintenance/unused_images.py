@@ -3,6 +3,9 @@
 Agents remove an image after a week without use. Every account may send requests to agents, so they
 only list the images, unless there is an order for the request among the retention times, which only
 administrators can write.
+
+The *order* is a temporary retention time of the kind `images REQUEST_ID`. `collect` writes it, and
+the agent looks it up with `ordered_age`.
 """
 
 from __future__ import annotations

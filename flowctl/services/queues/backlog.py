@@ -1,9 +1,12 @@
 """The backlog: counts, lists, moves and ends the messages of queues.
 
-The messages may wait in any of the `places`.
+The messages may wait in any of the `places`: *ready* ones at the broker, and in the database
+*delayed* ones (timers) and *held* calls, which wait for a limit, a turn or a decision.
 
 Other services read and change waiting messages only through this module, so that none misses a
 place. Calls end when their messages are deleted, and are reopened when these return from the trash.
+
+`ids` None means all messages. Except in `peek`, `limit` 0 means no limit.
 """
 
 from __future__ import annotations

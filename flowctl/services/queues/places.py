@@ -1,6 +1,9 @@
 """The places in which the messages of a queue wait, behind one interface.
 
 Only the backlog uses them.
+
+The *outbox* is a table of messages that are yet to be published. A message leaves the database
+through it, so that the scheduler sends it if this process dies before the broker has confirmed it.
 """
 
 from __future__ import annotations
@@ -110,6 +113,7 @@ class BrokerMessages(Place):
         before = self._without_bodies(queue)
         if ids is None:
             count = broker.purge(queue)
+            # Workers take from the front, so the purged messages are the last ones.
             gone = before[max(0, len(before) - count) :]
         else:
             removed = [message_id for message_id in ids if broker.remove(queue, message_id)]

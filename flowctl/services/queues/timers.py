@@ -3,6 +3,9 @@
 The leading scheduler does this for all queues. Workers do it for their own, so that delays and
 retries go on while no scheduler leads. If a process dies while it publishes, the scheduler sends
 the messages from the outbox.
+
+A *timer* is the row of a delayed message. To *fire* it moves the message to the outbox, from which
+it is published.
 """
 
 from __future__ import annotations
@@ -54,6 +57,7 @@ class Dispatcher:
         monotonic = self._control.clock.monotonic
         for queue in [queue for queue, at in self._full.items() if at <= monotonic()]:
             del self._full[queue]
+            # One message tests whether the queue has room again.
             self._publish(timers.fire(1, [queue]))
         left = timers.seconds_left(queues, without=self._full)
         pause = inf if left is None else left + overdue

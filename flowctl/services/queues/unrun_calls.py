@@ -5,6 +5,10 @@ Whatever waits for such a call then gets the reason.
 Whoever removes messages at the broker calls this; for accounts that may only publish, that is the
 scheduler. It also finds the messages that expired or lost their consumer
 (`schedulerd/queues/unrun_calls.py`).
+
+To *end* a call is to record it as failed or cancelled, and to send what a worker would have sent
+then: the reply, and the messages for error plugs, gathers and joins. A `Destination` has what that
+needs to know about the socket, which may no longer exist.
 """
 
 from __future__ import annotations
@@ -296,6 +300,7 @@ class _Destinations:
         """Return the socket in the name of a queue: its own, or the target of a removed plug."""
         name = queue.removeprefix(queue_prefix(self._network))
         targets = [socket for socket in self.sockets if f"-{socket}." in f"{name}."]
+        # A socket is `price.total`; the derived name of a plug is `parse.rows-price.total`.
         if name.count(".") < 2:
             return name
         return max(targets, key=len, default=target_in_name(name))

@@ -108,6 +108,7 @@ def contents_outside(control: Control) -> list[tuple[ValueStore, StoredValue]]:
 
     They are for `delete_contents`, after their rows are gone.
     """
+    # The schema is not that of this program, so the table of values may be unreadable.
     if len(set(control.store.schema())) > 1:
         return []
     contents = []
@@ -141,5 +142,6 @@ def _search(control: Control) -> list[StoredValue]:
 
 
 def _pause(control: Control) -> None:
+    """Wait for `LEAST_AGE` seconds."""
     for _ in poll(LEAST_AGE, attempts=2, clock=control.clock):
         pass

@@ -1,4 +1,9 @@
-"""Reads the fields that paths name inside stored values."""
+"""Reads the fields that paths name inside stored values.
+
+Tags, joins and limits name a field of an input by a path. If the input is a large value, its
+message has only a reference (`portable/formats/references.py`); the field is then read from the
+store, and noted in that reference.
+"""
 
 from __future__ import annotations
 

@@ -2,6 +2,9 @@
 
 Their methods raise `FileNotFoundError` for a missing value, and `OSError` or `Unavailable`
 otherwise.
+
+A `url` names a store: a path, `s3://...`, `DATABASE`, or `HOME` for the directory of the embedded
+back end. `DEFAULT` stands for one of the last two.
 """
 
 from __future__ import annotations
