@@ -39,7 +39,7 @@ def with_position(app: App, problem: Problem, plugs: int) -> Problem:
 
 
 def _position(file: str, line: int, module: str) -> str:
-    """Return a line of a file, with as many folders as its module has packages."""
+    """Return a position such as `shop/tasks.py:12`, for the module `shop.tasks`."""
     path = PurePath(file)
     depth = module.count(".") + (2 if path.stem == "__init__" else 1)
     return f"{PurePath(*path.parts[-depth:])}:{line}"

@@ -12,7 +12,9 @@ from flowctl.model.networks.naming import nearest
 
 _JSON_TYPES = {str: "string", bool: "boolean", int: "integer", float: "number", type(None): "null"}
 _Reasons = dict[tuple[int, int], str]
-"""By the identities of two schemas. A type may contain itself, so a pair fits while it is compared.
+"""Why each compared pair of schemas does not fit, by their identities; empty if it fits.
+
+A type may contain itself, so a pair counts as fitting while it is being compared.
 """
 
 

@@ -1,6 +1,8 @@
 """Finds the mistakes that an `App`'s annotations reveal: in types across plugs, and in paths.
 
 They are warnings, because an app may work although some values would not fit.
+
+A *path* names a field of the input of a task, such as `order.customer` in `limit.by`.
 """
 
 from __future__ import annotations
@@ -165,6 +167,7 @@ def _path_obstacle(path: str, parameters: Mapping[str, Converter]) -> str:
     if steps and steps[0] in schemas:
         reasons.insert(0, obstacle(schemas[steps[0]], steps[1:]))
     elif len(schemas) != 1:
+        # This reason is the one to report: the first step names none of the parameters.
         fields: dict[str, Any] = {name: {} for name in schemas or [""]}
         reasons.insert(0, obstacle(Schema({"type": "object", "properties": fields}), steps))
     return reasons[0] if all(reasons) else ""
