@@ -2,7 +2,8 @@
 
 A task ID that Celery has just generated becomes the ID of its call, without any query. Celery does
 not distinguish these from the IDs that an application chooses, so its generator is wrapped. All
-other IDs are claimed in the database.
+other IDs are *claimed*: the database notes the send, and returns a call ID that is not in use. For
+example, the first send of a UUID gets its digits as the call ID, and the second gets a random ID.
 """
 
 from __future__ import annotations
@@ -28,8 +29,9 @@ from flowctl.services.outages import needing_database
 _MOST_UNSENT = 50_000
 """Limit of `_unsent`: the IDs of groups and of later steps of chains are never sent from here."""
 _unsent: set[str] = set()
+"""The task IDs that Celery has generated in this process, until their first send."""
 _sent: deque[str] = deque(maxlen=10_000)
-"""The last new IDs: their calls have no record while they wait."""
+"""The last IDs that were sent without a claim; the database lacks them while their calls wait."""
 
 
 def _noted_uuid(*arguments: Any) -> str:
@@ -79,7 +81,8 @@ def _claim(control: Control, network: str, task_ids: Sequence[str]) -> list[Call
     sends = []
     for task_id in task_ids:
         call_id = own_call_id(network, task_id)
-        # Tasks send other texts than UUIDs under their own call IDs, without regard to claims.
+        # A send may get `call_id` itself only for a UUID that is not in `_sent`. For other texts,
+        # sends from within tasks use `call_id` without a claim.
         sends.append((call_id, call_id == call_id_of(task_id) and task_id not in sent))
     try:
         return traffic.entries.claim(network, sends)

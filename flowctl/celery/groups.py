@@ -28,13 +28,13 @@ class Send(NamedTuple):
 
     socket: Socket
     message: Message
-    """Its ID is empty if it must be claimed."""
+    """Its ID is empty if the database must choose one; see `call_ids.py`."""
     delay: float
     task_id: str
 
 
 class GroupSender:
-    """Replaces `release` of a connection until that is called."""
+    """Publishes one group. It stands in for `release` of the connection, so the pool calls it."""
 
     def __init__(self, connection: Any, app: Any) -> None:
         self._connection = connection
@@ -127,6 +127,7 @@ class GroupSender:
 
     def _publish(self, sends: list[Send]) -> None:
         def batch_of(send: Send) -> tuple[str, str, float]:
+            # The last item is the delay in units of `_SAME_DELAY`, rounded up.
             return send.socket.queue, send.message.priority, -(-send.delay // _SAME_DELAY)
 
         control = CLUSTER.session.control

@@ -1,4 +1,13 @@
-"""The kombu transport of senders: each task becomes a call in the cluster of flowctl's settings."""
+"""The kombu transport of senders: each task becomes a call in the cluster of flowctl's settings.
+
+After `Unconfirmed`, kombu connects again and repeats the send. Two attributes of its connection
+(`client`) carry state from one attempt to the next:
+
+- `flowctl_unconfirmed`: the message that may have been published. The next attempt publishes it
+  with the same call ID, so the task runs once.
+- `flowctl_outage`: the error, and the `release` of the connection, which identifies the send. While
+  that send is repeated, connecting fails until the server answers again.
+"""
 
 from __future__ import annotations
 
