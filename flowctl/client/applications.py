@@ -1,4 +1,17 @@
-"""The connection of a process to its cluster, and the Celery or Django applications there."""
+"""The connection of a process to its cluster, and the Celery or Django applications there.
+
+Their senders name only a task and a queue, so this module chooses the network. A network that the
+settings name is used. Otherwise it is the one that has the task, and of several the home.
+
+- `title`: the name of the sender's application, as in `Celery("shop")`; empty for Django.
+- `parent`: the network of the task that sends; empty outside of tasks.
+- *home*: the network that the sender prefers. Usually that is `parent`, or outside of tasks the
+  network that is named after `title`.
+- *copy*: another network with more than half of the tasks of the home, such as staging. Having the
+  task does not make it a candidate.
+- *report*: the name of its application, which the workers of a network store once they have loaded
+  it. A choice that needs a missing report is *undecided*, and waits for it.
+"""
 
 from __future__ import annotations
 

@@ -228,9 +228,9 @@ class Handle(handles.Handle[T_co]):
         return answer is not None and answer.failure is not None
 
     def _refresh(self, timeout: float | None) -> None:
-        """Check that the failure still holds.
+        """Forget the known failure if the call was queued again.
 
-        It does if the flow is closed or the database is unavailable.
+        The failure stays if the flow is closed or the database is unavailable.
         """
         with suppress(Refused, Unavailable, TimedOut), within(timeout):
             self._pending.refresh(self._session.control)
@@ -320,6 +320,7 @@ class Handle(handles.Handle[T_co]):
     @property
     def done(self) -> bool:
         """Whether the call has ended, successfully or not."""
+        # A joined or superseded call waits for the outcome of the call that runs in its place.
         return self.status in TERMINAL - {CallStatus.JOINED, CallStatus.SUPERSEDED}
 
     def trace(self) -> Trace:

@@ -1,4 +1,9 @@
-"""Divides the arguments of a socket's call into those of its function and client options."""
+"""Divides the arguments of a socket's call into those of its function and client options.
+
+`key`, `delay` and `timeout` are options of the client, but may also name parameters. Such a keyword
+goes to the function only if that cannot run without it. With `def read(key)`, `send(key="a")`
+passes an argument. With `def read(key="")`, it sets the idempotency key, and warns.
+"""
 
 from __future__ import annotations
 

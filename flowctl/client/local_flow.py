@@ -1,4 +1,8 @@
-"""`LocalFlow`: what replaces the cluster in a test."""
+"""`LocalFlow`: what replaces the cluster in a test.
+
+`SharedFlow` (`agentd/local/shared_flow.py`) runs the calls, with a temporary database. Its clock
+moves ahead instead of waiting; `skipped` is the number of seconds that it has moved so far.
+"""
 
 # ruff: noqa: SLF001 - its handles and its dispatcher are parts of LocalFlow
 

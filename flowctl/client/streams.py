@@ -1,4 +1,8 @@
-"""Concurrent calls for many values, with results in order."""
+"""The calls of `map`: concurrent calls for many values, with results in order.
+
+The outcome of each call arrives as a *reply* over the broker. A reply can be lost, so outcomes are
+also read from the database while the next one is missing.
+"""
 
 from __future__ import annotations
 

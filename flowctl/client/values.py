@@ -31,6 +31,7 @@ _encode = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",",
 Duration = float | str | timedelta | datetime
 """Text is as in recipes, such as `1h30m`. A `datetime` without a time zone is local time."""
 INSTANT = 1e-6
+"""The timeout in seconds when no time is left; 0 would mean no limit."""
 
 
 def payload(value: object, argument: str = "") -> Payload:
