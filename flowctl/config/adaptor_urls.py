@@ -1,4 +1,7 @@
-"""The secrets in URLs of adaptors: passwords, and the paths of webhooks."""
+"""The secrets in URLs of adaptors: passwords, and the paths of webhooks.
+
+An *adaptor* is a URL in the setting `adaptors`, to which the scheduler sends events or alerts.
+"""
 
 from __future__ import annotations
 
@@ -20,6 +23,7 @@ def split_url(url: str) -> SplitResult | None:
         return None
     _, colon, port = parts.netloc.rpartition("@")[2].rpartition("]")[2].partition(":")
     names = [pair.partition("=")[0] for pair in parts.query.split("&")]
+    # An unescaped `/`, `?` or `#` in a password ends the host early, so the `@` comes after it.
     is_cut = ":" in parts.netloc and "@" in "".join((parts.path, parts.fragment, *names))
     is_valid = parts.scheme and (parts.netloc or "@" not in parts.path or parts.path[0] == "/")
     return parts if is_valid and not is_cut and (not colon or port.isdecimal()) else None

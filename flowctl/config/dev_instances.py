@@ -1,4 +1,8 @@
-"""The instances of `flowctl dev`, which senders in the same project find without a setting."""
+"""The instances of `flowctl dev`, which senders in the same project find without a setting.
+
+An *instance* is a private cluster for one network. While it runs, it holds a lock on the file
+`lock` in its folder, which contains the path of its project.
+"""
 
 from __future__ import annotations
 

@@ -289,6 +289,7 @@ def _read_sources(environ: Mapping[str, str], overrides: Mapping[str, str], give
     name = _from_file("context", str(name).strip(), chosen)
     context = find(contexts_in(document, user_paths.config), name, chosen)
     home = Path(context.home) if context and context.home else None
+    # `--context` also overrides the variables that move single folders, such as FLOWCTL_DATA.
     kept = {} if chooser == "line" else environ
     moved = find_paths({**kept, "FLOWCTL_HOME": str(home)}) if home else user_paths
     beside = _plain(_read_file(home / "config.toml")) if home and context else {}
@@ -413,6 +414,8 @@ def _check_private(config: Path) -> None:
 
 def _check_one_cluster(origin: Mapping[str, str]) -> None:
     """Refuse to combine the state of one cluster with the broker of another."""
+    # The file in the home of a context has the origin `context NAME, FILE`, and counts as the
+    # context.
     pair = [origin[name].partition(",")[0] for name in ("state", "broker")]
     if pair[0] != pair[1] and any(source.startswith("context ") for source in pair):
         raise Misconfigured(

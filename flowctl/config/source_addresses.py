@@ -68,6 +68,7 @@ def _read_url(address: str, *, is_pattern: bool) -> SourceAddress:
     if match := _SCP.fullmatch(address):
         address = f"ssh://{match[1]}/{match[2]}"
     parts = urlsplit(address)
+    # The address of a package may end with `@REF`, which is no part of the path.
     path = parts.path.rpartition("@")[0] or parts.path if is_package else parts.path
     host = (parts.hostname or "").rstrip(".")
     is_local = parts.scheme == "file" and host in ("", "localhost") and path.startswith("/")
