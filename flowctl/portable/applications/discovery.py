@@ -1,6 +1,7 @@
 """Imports an application on its project's Python; reports its tasks and what the import used.
 
-It runs in a separate process, which `services/sources/probes.py` starts.
+It runs in a separate process, which `services/sources/probes.py` starts. `Report` there describes
+the keys of the report.
 """
 
 from __future__ import annotations
@@ -123,6 +124,8 @@ def _watch_variables() -> set[str]:
     Copying all variables does not count.
     """
     names: set[str] = set()
+    # A copy iterates over the names and then looks each up, with the object that it got. These
+    # objects are kept here, and recognized by their identity.
     listed: dict[int, str] = {}
     environ: Any = type(os.environ)
     get = environ.__getitem__
@@ -165,6 +168,7 @@ def _watch_imports() -> set[str]:
     folder = os.path.join(os.getcwd(), "")
 
     def watched(name: str, *arguments: Any, **options: Any) -> Any:
+        # An `import` statement passes globals, locals, fromlist and level.
         is_absolute = arguments[3:] == (0,) and isinstance(arguments[0], dict)
         file = str(arguments[0].get("__file__")) if is_absolute else ""
         if file.startswith(folder) and "site-packages" not in file:

@@ -1,4 +1,10 @@
-"""Finds the settings of an imported application. Part of `discovery`."""
+"""Finds the settings of an imported application. Part of `discovery`.
+
+`services/sources/trial_imports.py` imports the application again in a copy of its project, as a
+host would, and compares the two reports. So each setting is split into single values, whose names
+and texts are the same in every process. Paths are also listed apart, since they may point into the
+copy.
+"""
 
 from __future__ import annotations
 

@@ -3,6 +3,9 @@
 A schedule calls it every few seconds, never twice at once. It either checks some entries of
 `beat_schedule`, or gives a turn to the application's own scheduler, such as that of
 django-celery-beat.
+
+A *turn* is the work of one call: it checks repeatedly, during most of the interval between two
+calls. A *rest* is the time until the next check.
 """
 
 from __future__ import annotations
@@ -125,6 +128,7 @@ def register(app: Any, records: Records, raise_refusal: Callable[[], None]) -> N
     They only log a send that is refused, so `raise_refusal` fails the call with it.
     """
 
+    # `names` are the entries to check, from the payload of the schedule; None for a scheduler.
     def check(names: list[str] | None) -> list[str] | None:
         if names is not None:
             return _check_entries(app, records, names)

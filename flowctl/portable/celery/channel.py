@@ -24,6 +24,9 @@ from flowctl.portable.celery.publishing import (
 
 _CONTROL = ".pidbox"
 _REPLIES = "reply."
+"""kombu's remote control ends the names of its exchanges and queues with the first of these, and
+those for replies also contain the second.
+"""
 _replies: dict[str, list[Any]] = {}
 """By the queue of the thread that has sent the command; it receives them over another connection.
 """

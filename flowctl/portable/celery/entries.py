@@ -1,9 +1,11 @@
 """What the result backend stores beside the records of calls, and what it reads about a task. Pure.
 
 The entry of a task has the ID of its call. A chord has an entry for its size, its body and each
-finished part, whose IDs begin with that of the chord. Their numbers add up to `SIZED` when it is
-complete. A task ID that may be sent more than once has an empty entry for each of its calls, so
-that `revoke` finds them.
+finished part. These are its *members*, and their IDs begin with that of the chord. Their numbers
+add up to `SIZED` when it is complete: with two parts, the size has `SIZED + 2` and each part -1.
+
+A task ID that may be sent more than once has an empty entry for each of its calls, so that `revoke`
+finds them.
 """
 
 from __future__ import annotations
@@ -19,8 +21,8 @@ NO_RESULT = b'{"$celery":"ignored"}'
 `replace`.
 """
 DETAILS, FORGOTTEN, DELETED = "$details", "$forgotten", "$deleted"
-"""States: the entry adds to the result of the call; it hides the record; it removes an entry or a
-chord.
+"""States of entries beside Celery's own. `DETAILS` adds to the result of the call, `FORGOTTEN`
+hides the record of the call, and writing `DELETED` removes an entry or a chord.
 """
 BEAT = "$beat"
 """The state of the records of `flowctl.beat`, which last as long as their network."""
@@ -43,6 +45,7 @@ class Entry(NamedTuple):
     body: str = ""
     """See `to_text`."""
     number: int = 0
+    """What a member adds to the count of its chord."""
 
     @property
     def chord(self) -> str:

@@ -92,7 +92,8 @@ def as_arguments(value: Any, call: dict[str, Any], names: list[str]) -> Any:
     """Return any input as an object of arguments; `names` are the parameters of the task.
 
     An object is read as arguments if it has only their names; any other value is the first
-    argument.
+    argument. `call` is what the worker sent with the input: with `named`, the value is an object of
+    arguments already, and with `args` a list of positional ones.
     """
     if call.get("named") or (type(value) is dict and (CELERY in value or REST in value)):
         return value

@@ -1,4 +1,7 @@
-"""Converts a message that Celery publishes into the input of a call, and back."""
+"""Converts a message that Celery publishes into the input of a call, and back.
+
+`messages.py` describes that input, and its entry `$celery`, which is `entry` here.
+"""
 
 from __future__ import annotations
 
@@ -148,7 +151,8 @@ _decode = json.JSONDecoder(parse_constant=json_values.refuse_constant).decode
 def _strict_json(body: str | bytes) -> Any:
     """Return the value of a JSON text; None if a call would change it.
 
-    It would change NaN, half a surrogate, or a reference.
+    It would change NaN, half a surrogate pair, or a text that begins with `$flowctl`, which marks
+    the references to large values.
     """
     try:
         text = body if isinstance(body, str) else body.decode()

@@ -143,6 +143,7 @@ def _cron(times: Any) -> str:
     if weekday == "0-6":
         weekday = "*"
     elif day != "*":
+        # Celery requires both the day and the weekday to match; without `+`, cron takes either.
         weekday = f"+{weekday}"
     return f"{minute} {hour} {day} {month} {weekday}"
 

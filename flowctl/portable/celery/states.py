@@ -40,8 +40,8 @@ _PORTION = 500
 _SHORTEST_PAUSE = 0.0005
 _LONGEST_PAUSE = 0.2
 STORED_AT, RESULT_OF = "$at", "$result_of"
-"""Keys of a stored state: the time from which it replaces the outcome of the task's own call; the
-call with its value.
+"""Keys of a stored state. From the time `STORED_AT` on, the state replaces the outcome of the
+task's call. `RESULT_OF` names another call, whose result is the value of the state.
 """
 _REVOKED = ("cancelled", "expired", "purged", "removed", "superseded")
 
@@ -156,6 +156,11 @@ class RecordBackend(BaseBackend):  # type: ignore[misc]
         return {task_id: {**meta, "task_id": task_id} for task_id, meta in metas if meta}
 
     def _meta(self, record: TaskRecord) -> Meta | None:
+        """Return the state of a task from the outcome of its call and its entry; None if pending.
+
+        A result prevails over the entry, and so does a failure unless the entry has a final state.
+        An outcome from before the `STORED_AT` of the entry is ignored.
+        """
         if record.state == FORGOTTEN:
             return None
         stored = self.value(record.body, record.content_type) if record.state else {}

@@ -85,8 +85,9 @@ class _Compiler:
         if isinstance(hint, typing.ForwardRef):  # left by the evaluation of a recursive alias
             name = hint.__forward_arg__
             raise Mismatch(f"the alias {name} contains itself; use `type {name} = ...`, or Any")
-        if hasattr(hint, "__metadata__"):
+        if hasattr(hint, "__metadata__"):  # `Annotated`
             return library_types.constrained(hint) or self.compile(hint.__origin__, variables)
+        # A `NewType` or a qualifier is converted as the type inside it.
         if hasattr(hint, "__supertype__") or getattr(origin, "_name", "") in _QUALIFIERS:
             return self.compile(parts[0] if parts else hint.__supertype__, variables)
         if getattr(origin, "_name", "") == "Literal":
@@ -97,6 +98,7 @@ class _Compiler:
         compiled = [self.compile(part, variables) for part in (parts[:1] if is_open else parts)]
         key = (origin, is_open, *compiled)
         if key not in self._known:
+            # A type that contains itself finds this stand-in while it is compiled.
             compiled_later: list[Converter] = []
             self._known[key] = _later(getattr(origin, "__name__", ""), compiled_later)
             compiled_later.append(
@@ -345,6 +347,11 @@ def _literal(values: tuple[Any, ...]) -> Converter:
 
 
 def _union(members: list[Converter]) -> Converter:
+    """Return the converter of a union.
+
+    The first member that accepts a JSON value reads it, which need not be the member that wrote it.
+    So `dump` also loads what it has written, and checks a value that another member would take.
+    """
     members = sorted(members, key=lambda member: member is ANY)
     name = " | ".join(member.name for member in members)
     exact = {

@@ -1,4 +1,9 @@
-"""Compares a value that is sent with what its receiver would construct."""
+"""Compares a value that is sent with what its receiver would construct.
+
+`sent` is the value of the sender, and `arrived` the result of loading its JSON in the same process.
+The converters refuse a difference, or warn of it. `is_table` means a class of SQLModel; the tables
+of pandas, polars and Arrow are compared cell by cell.
+"""
 
 from __future__ import annotations
 
@@ -14,6 +19,7 @@ from flowctl.portable.converters.table_rows import is_table
 
 SEQUENCES = (list, tuple, collections.deque)
 _ROUNDINGS = 64
+"""Float arrays are equal within so many rounding errors of their largest value."""
 _SETS = (set, frozenset)
 _COLLECTIONS = (dict, *_SETS, *SEQUENCES)
 _T = TypeVar("_T")
@@ -134,6 +140,7 @@ def _has_own_equality(cls: type) -> bool:
     if not all(field.compare for field in getattr(cls, "__dataclass_fields__", {}).values()):
         return True
     method = cls.__eq__
+    # The methods that `dataclass` generates have the file name `<string>`.
     is_written = hasattr(method, "__code__") and method.__code__.co_filename != "<string>"
     return is_written and not method.__module__.startswith("pydantic")
 

@@ -1,6 +1,10 @@
 """Converters of the types of pydantic and msgspec.
 
-The library writes and checks a value; what it would change is refused.
+The library writes and checks a value. `dump` then loads the JSON as the receiver will, and compares
+the `arrived` value with the `sent` one. A difference is refused, unless the declarations of the
+model cause it and a second trip would change nothing more. Such a difference causes a warning.
+
+A *row* is an object of a *table*, a class of SQLModel with `table=True`; see `table_rows.py`.
 """
 
 from __future__ import annotations
@@ -100,6 +104,7 @@ def _without_file_copies(dump: Callable[[Any], Any], codec: _Codec) -> Callable[
 
     @lru_cache(maxsize=1)
     def has_paths() -> bool:
+        # pydantic gives paths the formats `path`, `file-path` and `directory-path`.
         return 'path"' in json.dumps(_schema(codec.schema), default=str)
 
     def checked(value: Any) -> Any:

@@ -1,4 +1,8 @@
-"""Converters of classes with fields: dataclasses, named tuples and typed dicts."""
+"""Converters of classes with fields: dataclasses, named tuples and typed dicts.
+
+The receiver constructs a dataclass from its fields, so `__post_init__` runs a second time. The
+sender tries this first: it refuses a value that would change, and warns of parts that are not sent.
+"""
 
 from __future__ import annotations
 
@@ -45,10 +49,10 @@ def record(cls: Any, compile_field: _CompileField) -> Converter:
         return _Record(
             cls, [field.name for field in init_fields], required, compile_field
         ).converter()
-    if hasattr(cls, "_field_defaults"):
+    if hasattr(cls, "_field_defaults"):  # a named tuple
         required = [name for name in cls._fields if name not in cls._field_defaults]
         return _Record(cls, cls._fields, required, compile_field).converter()
-    if hasattr(cls, "__total__"):
+    if hasattr(cls, "__total__"):  # a typed dict
         return _Record(
             cls, list(cls.__annotations__), _required_keys(cls), compile_field
         ).converter()

@@ -43,6 +43,7 @@ def prepare(row: Any) -> None:
         getattr(row, name, None)
     is_stored = vars(row)["_sa_instance_state"].has_identity
     for name in cls.__sqlmodel_relationships__:
+        # A relationship that is not loaded may have rows, if this row is in its database.
         if vars(row).get(name, is_stored):
             warn_sender(
                 f"{cls.__name__}.{name} is a relationship, so it is not sent and arrives empty; "

@@ -1,4 +1,7 @@
-"""Lets a webhook ignore fields that its task does not declare; senders add them unannounced."""
+"""Lets a webhook ignore fields that its task does not declare; senders add them unannounced.
+
+The sizes of the ignored fields let a union choose the member that loses the least of a value.
+"""
 
 from __future__ import annotations
 

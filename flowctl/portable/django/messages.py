@@ -41,7 +41,7 @@ class Enqueued(NamedTuple):
 
 
 class Attempt(NamedTuple):
-    """One attempt of a call; the entry `attempt_id` has each one that failed."""
+    """One attempt of a call. A failed one is stored under its `attempt_id`."""
 
     worker: str
     exception: str = ""

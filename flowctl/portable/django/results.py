@@ -57,7 +57,8 @@ def parameters_of(task: Any) -> list[inspect.Parameter]:
 def result_of(call_id: str, state: TaskState, form: dict[str, Any]) -> Any:
     """Return the result of a call.
 
-    An input that Django did not send is read in the `form` of its head.
+    An input that Django did not send, as from a plug, is read by `as_arguments`. `form` is what the
+    worker sent with that input; it is empty where no call is being run.
 
     Raises:
         UnknownTask: the code does not have its task.

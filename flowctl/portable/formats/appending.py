@@ -2,6 +2,8 @@
 
 A journal beside the file (`.NAME.flowctl`) has a table of the last 100,000 or so writes, and after
 it the write in progress. The next writer completes that one if its process ended in the middle.
+
+The library entries for CSV and JSON Lines (`flowctl/recipe/library/`) call this.
 """
 
 from __future__ import annotations
@@ -22,6 +24,7 @@ _RECORD = struct.Struct("<16sQII")
 _BUCKET, _BUCKETS = 4096, 1024
 """The digest selects a bucket, which has its newest records first."""
 _PENDING = _BUCKET * _BUCKETS
+"""The offset in the journal of the write in progress: its record, then its bytes."""
 
 if TYPE_CHECKING:  # Python 3.8 cannot evaluate it
     Lines = Callable[[], Iterator[str]]
@@ -64,6 +67,7 @@ def _content(file: BinaryIO, path: str, make: Callable[[Lines], str], encoding: 
     last = os.pread(file.fileno(), 4, max(size - 4, 0))
     ends = tuple(charsets.encode(end, start, encoding, appended=True) for end in "\r\n")
     if next(lines(), "") and not last.endswith(ends):
+        # The last line of the file has no end, so it gets the one that the new text has.
         text = text[len(text.rstrip("\r\n")) :] + text
     try:
         return charsets.encode(text, start, encoding, appended=True)

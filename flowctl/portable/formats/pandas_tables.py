@@ -2,6 +2,15 @@
 
 The conversion of pyarrow rounds or shifts mixed cells, and cannot read all labels and dtypes that
 it writes. So each column is converted alone, and a note in the metadata of the table describes it.
+
+The table has the columns of the frame, and after them the levels of its index. The note of a column
+has one of these forms:
+
+- `dtype`: the name of its dtype, or `arrow`
+- `categories`: the note of its categories
+- `missing` and `arrays`, for Python objects that Arrow keeps: the type of its missing cells, and
+  whether the others are numpy arrays
+- `json`, for other Python objects: each cell is a JSON text, as `pandas_cells.py` writes it
 """
 
 from __future__ import annotations

@@ -1,8 +1,11 @@
 """References: JSON objects that stand for a value that is large, or that JSON cannot carry.
 
-`{"$flowctl": ID, "type": "numpy", "size": 8000128, "shape": [1000, 1000], "dtype": "float64"}`
+`{"$flowctl": ID, "type": "numpy.ndarray", "size": 800128, "shape": [100000], "dtype": "float64"}`
 names a stored value. A small one has an empty ID, and its bytes as base64 in `data`. As references
 are JSON, joins, canvases, arguments and failures contain them like any other value.
+
+A reference to a chunk of a stored list has `items`: the index of its first item, and that after its
+last.
 """
 
 from __future__ import annotations
@@ -102,7 +105,7 @@ def split_list(reference: Reference, size: int) -> list[Reference] | None:
         return None
     count = reference["shape"][0]
     first = items[0]
-    if count > reference["size"]:
+    if count > reference["size"]:  # it is invalid: each item takes at least one byte
         return None
     spans = ((start, min(size, count - start)) for start in range(0, count, size))
     return [

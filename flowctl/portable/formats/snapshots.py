@@ -38,7 +38,7 @@ class Snapshot:
         weakref.finalize(self, _remove, self._source, os.getpid())
 
     def write(self, file: IO[bytes]) -> dict[str, Any]:
-        """Write it as its format has, and return the same facts."""
+        """Write the content, and return the facts for its reference, as `Format.write` does."""
         with open_source(self._source) as content:
             shutil.copyfileobj(content, file, _BLOCK)
         return self._facts

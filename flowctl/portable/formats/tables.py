@@ -185,6 +185,8 @@ def _best(lines: Callable[[], Iterator[str]], name: str, marks: Iterable[str]) -
             errors.append(error)
             continue
         if len(table.names) > 1:
+            # The lowest rank wins: any separator before `|`, then even rows, then the earliest
+            # header.
             ranked.append(((mark == "|", is_ragged, table.line), table))
     if not ranked:
         if errors:  # the separator that was read furthest is the likeliest
@@ -253,7 +255,10 @@ def _width(cells: Sequence[str]) -> int:
 
 
 def _title(records: Sequence[_TableRecord], name: str) -> int:
-    """Return how many lines with a single value are above a line of different names and a table.
+    """Return the number of records that are a title above the header; 0 if there is none.
+
+    A title has lines with a single value, and a header has different names. They count as such
+    if an empty line is between them, or if other signs agree, such as a column of numbers below.
 
     Raises:
         ValueError: these lines may as well be the beginning of a table with one column.

@@ -1,4 +1,8 @@
-"""Python values as JSON with references, and the files that these refer to."""
+"""Python values as JSON with references, and the files that these refer to.
+
+`references.py` describes a reference, and `value_formats.py` the files of values that are not JSON.
+The *marks* of unset fields are explained in `unset_marks.py`.
+"""
 
 from __future__ import annotations
 
@@ -70,7 +74,7 @@ class ValueWriter:
             raise
 
     def _shrink(self, value: Any, body: bytes, depth: int) -> Any:
-        """Store large JSON.
+        """Store large JSON, and return its reference, or an object with references as members.
 
         Small members of an object stay, for the cockpit and for keys such as `limit`.
         """
@@ -78,6 +82,7 @@ class ValueWriter:
             texts = self._members(value)
             large = {key: text for key, text in texts.items() if len(text) > SMALL}
             rest = len(body) - sum(map(len, large.values()))
+            # What stays may take a quarter of `LARGE`, divided by 16 for each level of nesting.
             if 0 < len(large) <= _MOST_STORED_MEMBERS and rest <= LARGE // 4 >> 4 * depth:
                 stored = {key: self._shrink(value[key], large[key], depth + 1) for key in large}
                 return {**value, **stored}
@@ -88,6 +93,7 @@ class ValueWriter:
         reference = {KEY: value_id, "type": kind, "size": len(body), "shape": [len(value)]}
         if UNSET_MARK in body:
             reference[HAS_MARKS] = True
+        # The message must also name the stored values that the file refers to, for `ids_in`.
         inside = [{KEY: other} for other in ids_in(body)]
         return {**reference, "inside": inside} if inside else reference
 
@@ -150,6 +156,7 @@ def _is_small(value: Any) -> bool:
     """Return whether a value is known to need no file."""
     if isinstance(value, (bytes, bytearray)):
         return len(value) <= SMALL
+    # 256 bytes are left for the header of `.npy`.
     return type(value).__name__ == "ndarray" and value.nbytes <= SMALL - 256
 
 

@@ -65,6 +65,7 @@ def request(
     repeatable = repeatable or method in IDEMPOTENT
     deadline = time.monotonic() + timeout
     sent = dict(headers or {})
+    # Whether a server has processed the request, and answered with 303.
     has_run = False
     for _ in range(_REDIRECTS + 1):
         try:

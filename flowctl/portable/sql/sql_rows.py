@@ -1,4 +1,7 @@
-"""Parameters and rows of DB-API drivers as JSON values."""
+"""Parameters and rows of DB-API drivers as JSON values.
+
+The library entries for SQL queries (`flowctl/recipe/library/`) call this.
+"""
 
 from __future__ import annotations
 

@@ -442,6 +442,7 @@ class App:
             _check_function(function, context)
             task: Task[..., Any] = Task(self, function, name, processor, context, options)
             other = self.tasks.get(task.socket, task)
+            # A module that runs as a script and is also imported declares its tasks twice.
             if _title(other) != _title(task) and "__main__" not in (
                 _title(other)[0],
                 _title(task)[0],

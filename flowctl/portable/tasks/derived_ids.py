@@ -1,6 +1,8 @@
 """The format of IDs, and the IDs that follow from others.
 
-Workers, executors and the scheduler derive the same ones.
+An ID has 32 hexadecimal digits. In most, the first `ERA` digits are a time, which keeps the rows of
+a run close together in indexes; see `flowctl/model/ids.py`. Workers, executors and the scheduler
+derive the same IDs, so that a repeated send is recognized.
 """
 
 from __future__ import annotations

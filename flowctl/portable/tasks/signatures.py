@@ -41,8 +41,9 @@ if sys.version_info >= (3, 14):
 class Signature:
     """The converters of a function, compiled once. Its methods raise `Mismatch`.
 
-    The first `skipped` parameters, and those named in `offered`, are not part of the input. A
-    function that `is_batch` takes and returns lists, and the converters are those of their items.
+    The first `skipped` parameters, and those named in `offered`, are not part of the input: the
+    executor fills them, as with the `Context`. A function that `is_batch` takes and returns lists,
+    and the converters are those of their items. Unless it `is_typed`, annotations are ignored.
     """
 
     def __init__(
@@ -157,6 +158,7 @@ class Signature:
         if values.keys() != steps.keys() or self._kwargs_name:
             check_names(values, values if self._kwargs_name else steps, self._required, "argument")
         try:
+            # With `**kwargs`, `steps` is a `defaultdict`, which would keep each further name.
             return convert_each(values, steps.copy() if self._kwargs_name else steps)
         except RecursionError:
             raise Mismatch("a value is nested too deeply, or contains itself") from None
