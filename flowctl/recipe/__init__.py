@@ -7,13 +7,14 @@ A recipe describes one network. `parse` reports all problems at once, with line,
 `dump` writes the shortest recipe with the same values. The package reads no files and no clock;
 only `parse` and `dump` use the YAML library.
 
-- `schema` is the grammar, built from `kinds`, `scalars` and the fields of the model
-  (`struct_keys`); `describe` returns it as JSON Schema
-- `document` is the tree of a text; `read` converts it to values by the grammar, `build` to specs
-- `validate` applies all of this to a network that was not read from text
-- `check`, with `wiring`, `schedules` and `tasks`, contains the checks that involve several keys
-- `functions` finds the functions and parameters of a module in its source code, `safe_arguments`
-  refuses text that git and pip would read as options, `units` converts durations, sizes and rates
-- `requirements` checks the lines for pip, for builds as well; `imports` finds the packages that
-  code needs
+- `syntax/`: `schema` is the grammar, built from `kinds`, `scalars` and the fields of the model
+  (`struct_keys`); `document` is the tree of a text
+- `load/`: `read` converts a tree to values by the grammar, and `build` these to *specs*, the
+  structs of the model such as `NetworkSpec`; `check` has the checks that involve several keys;
+  `validate` applies all of this to a network that was not read from text
+- `changes/`: the differences between two networks
+- `editing/`: edits that are not applied yet
+- `dependencies/`: the packages that a project needs
+- `pyfi/`: conversion of the files of PYFI, the predecessor of flowctl
+- `library/`: ready-made processors
 """

@@ -1,4 +1,10 @@
-"""Which changes can have two sides in a rollout, and which apply to both."""
+"""Which changes can have two sides in a rollout, and which apply to both.
+
+In a *rollout*, new code (the canary) gets a share of the runs, and the previous code gets the
+others. These are the two *sides* of a processor. Only the `CODE_FIELDS` can differ between them;
+everything else, such as sockets and plugs, applies to both. `names` are the processors that are to
+have two sides.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""Which functions a plan changes, and whether their applied version can still run."""
+"""Which functions a plan changes, and whether their applied version can still run.
+
+`flowctl plan --against` uses this to try changed functions on recorded calls. `edited` has what
+changed outside of the recipe, in the words of the reports, such as `variables`.
+"""
 
 from __future__ import annotations
 

@@ -47,7 +47,10 @@ TYPES: dict[str, Any] = {
     "lock": Lock,
     "serving": Desired,
 }
-"""The type of each kind of object, in the order in which objects can be created."""
+"""The type of each kind of object, in the order in which objects can be created.
+
+Those from `requested` on are no part of a recipe; `Difference.kind` explains them.
+"""
 _ORDER = {kind: place for place, kind in enumerate(TYPES)}
 _RESTARTING = frozenset(
     {"source", "requirements", "env", "env_file", "python", "memory", "run_as", "container"}

@@ -1,4 +1,8 @@
-"""Renamed plugs and moved tasks, whose messages follow to the queue of the new name."""
+"""Renamed plugs and moved tasks, whose messages follow to the queue of the new name.
+
+A plan has these as one removed and one added object, so this module finds such pairs. For example,
+a task that gets another processor is the removed `tasks.price` and the added `fast.price`.
+"""
 
 from __future__ import annotations
 
@@ -137,9 +141,8 @@ def with_new_argument(changes: Changes) -> list[tuple[PlugSpec, PlugSpec]]:
 def _replaced_plugs(changes: Changes, moved: Mapping[str, str]) -> list[tuple[PlugSpec, PlugSpec]]:
     """Pair each removed plug with an added one that differs only in its name.
 
-    Plugs that remain unpaired may also differ in their argument.
-
-    Its ends may be sockets that have `moved`.
+    A second pass pairs those that also differ in their argument. The ends of a removed plug are
+    compared by their new names in `moved`.
     """
     removed = _changed_plugs(changes, "remove")
     added = _changed_plugs(changes, "add")

@@ -52,6 +52,7 @@ def required_python(source: Source, read: Read) -> str:
                 lock = dependencies.table(f"{folder}/pylock.toml".removeprefix("./"))
                 text = lock.get("requires-python", "")
             if text:
+                # Only for its error, if the range is invalid.
                 pyproject.allows(text, "3")
                 return str(text)
     return ""
@@ -123,6 +124,7 @@ def optional_parts(
         table = dependencies.table(file)
         extras = [*dig(table, "project", "optional-dependencies"), *dig(table, *_POETRY, "extras")]
         groups = [*dig(table, "dependency-groups"), *dig(table, *_POETRY, "group"), "dev"]
+    # `dev` comes last, so that a narrower group with the package is suggested instead.
     for key, names in (("extras", extras), ("groups", sorted(groups, key="dev".__eq__))):
         if not lacking:
             return

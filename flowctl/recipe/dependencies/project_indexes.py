@@ -13,6 +13,7 @@ from flowctl.recipe.dependencies import pyproject, unlocked
 from flowctl.recipe.dependencies.collected import Dependencies, Table, Tool, dig
 
 _PLACES = ("index", "index-url", "extra-index-url", "find-links", "no-index")
+"""The settings of uv that decide where packages come from."""
 _CHOICES = re.compile(
     r"(override|constraint|build-constraint|exclude)-dependencies|dependency-metadata|prerelease"
     r"|resolution|require-hashes|no-deps|torch-backend|only-binary"

@@ -1,4 +1,9 @@
-"""Find the local packages and the addresses of a project of uv or Poetry that has no lock file."""
+"""Find the local packages and the addresses of a project of uv or Poetry that has no lock file.
+
+A *local package* is a folder or archive in the project. *Addresses* are the indexes, repositories
+and outside folders that packages may come from. A *source* is the table in which uv or Poetry gives
+a package a path, a repository or another setting.
+"""
 
 from __future__ import annotations
 
@@ -34,6 +39,7 @@ def tool_of(dependencies: Dependencies, folder: str) -> Tool:
     """Return the tool for which the pyproject.toml in a folder has settings."""
     table = dependencies.table(pyproject.file_in(folder))
     if dig(table, "tool", "poetry", "source") or any(pyproject.poetry_lists(table)):
+        # A project that has moved from Poetry to uv may still have the tables of Poetry.
         is_moved = dig(table, "tool", "uv") and dig(table, "project", "dependencies")
         return Tool.UV if is_moved else Tool.POETRY
     has_settings = dig(table, "tool", "uv") or dependencies.exists(f"{folder}/uv.toml")
@@ -63,6 +69,7 @@ def add_sources(
     dependencies: Dependencies, folder: str, extras: Sequence[str] = (), groups: Sequence[str] = ()
 ) -> None:
     """Add the requirements of the package in a folder, and the local packages that it leads to."""
+    # Each folder with whether it is imported; the list grows in the loop.
     pending = [(folder, True)]
     for place, is_used in pending:
         selected = (extras, groups) if place == folder else ((), ())

@@ -141,6 +141,7 @@ def _check_names(present: NetworkSpec, names: Mapping[str, str]) -> None:
 
 def undo_edit(draft: Draft) -> Draft:
     """Return the draft without its last edit."""
+    # Not by its differences: the first step may stand for several edits; see `_open_steps`.
     if len(draft.steps) == 1:
         return begin(draft.base, draft.revision)
     if names := draft.steps[-1].renamed:
@@ -202,6 +203,7 @@ def _merge(
     sockets = {name for kind, name in available if kind == "socket"}
     users = _network_users(spec, written)
     edits = []
+    # The changes of other users, for the message; one without `after` reads as a removal.
     clashes = []
     for change in changes:
         present = objects.get((change.kind, change.name))

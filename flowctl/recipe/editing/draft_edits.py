@@ -110,6 +110,7 @@ def renamed_live(
     `kept` limits this to the plugs of these names: functions cannot send to others yet.
     """
     joins = wait_all_sockets(spec.processors)
+    # The processors that stand for another network; see `load/embedding.py`.
     users = {processor.name for processor in spec.processors if processor.network}
 
     def plug(present: PlugSpec) -> PlugSpec:

@@ -2,6 +2,16 @@
 
 The recipe overrides what was found, key by key. A source with a `snapshot`, as exports have, is
 complete.
+
+The import of an application gives one processor for each of its *queues*, and a socket for each
+task.
+
+- A *head* is a processor whose source is an application to import, or the `source` at the top of
+  the recipe. If it is one of the queues, the others take only `_OF_CODE` from it. Otherwise all its
+  keys apply to all queues.
+- A processor without `source`, `type` and `network` *refines* the queue of its name:
+  `mail: {concurrency: 8}` changes only that key.
+- The *home* of a socket is the queue to which the application routes its task.
 """
 
 from __future__ import annotations

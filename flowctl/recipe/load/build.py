@@ -1,6 +1,10 @@
 """Construct specs from the values that `read` returns, with defaults that depend on other values.
 
 `Built` contains the paths of plugs for error messages, because most plugs have no name.
+
+`pinned` is the concurrency that the `deployments` of a recipe give a processor. Problems are added
+to `notes`, and building continues. `notes.has` avoids a second report: `read` leaves out an invalid
+value, which would look like a missing one.
 """
 
 from __future__ import annotations

@@ -1,7 +1,8 @@
 """Checks of a network that involve several keys. All problems are reported at once.
 
 The checks use specs, so that they also apply to networks that do not come from a recipe. Places are
-given by path: `processors.parse.concurrency`, `plugs[3].to`.
+given by path: `processors.parse.concurrency`, `plugs[3].to`. `notes.has` skips a check of a value
+that is reported as invalid already, because the spec has a default in its place.
 """
 
 from __future__ import annotations

@@ -1,5 +1,9 @@
 """Names of the plugs of copies that stay as they are when processors are renamed. Pure.
 
+With `vat: {network: tax}`, the *user* `vat` gets *copies* of the processors and plugs of `tax`,
+whose names begin with `vat-`. A *carrier* is a plug to or from a copy, which carries out a plug
+that the recipe declares at `vat`. See `embedding.py`.
+
 The name of such a plug is derived from those of processors. But values in a gather, and at a socket
 with `wait: all`, are matched by the name of their plug, also by workers that have not seen a
 renaming yet. So these plugs keep the name that they have in the database, as long as only its

@@ -1,6 +1,11 @@
 """Values that would leave a network over the plug of an entry that they did not pass. Pure.
 
-Messages do not carry their entry: a plug from an entry is a plug from each exit behind it.
+A network that is used as a processor has *entries*, the sockets to which none of its plugs leads,
+and *exits*, whose results none of them takes. See `embedding.py`.
+
+Messages do not carry their entry: a plug from an entry is a plug from each exit behind it. So if
+the entries `a` and `b` both lead to the exit `c`, a plug from `a` also gets the values that entered
+at `b`. That is a *crossing*.
 """
 
 from __future__ import annotations
@@ -32,6 +37,7 @@ class Ways:
 
         With `requests`, the plugs for requests of approvals are followed too.
         """
+        # The empty name is one start that leads to all of `starts`.
         edges = defaultdict[str, set[str]](set, {"": set(starts)})
         for plug in self._plugs:
             if requests or plug.kind is not PlugKind.REQUEST:
@@ -58,6 +64,7 @@ class Ways:
             delivers = plug.source in running and (not plug.gather or plug.gather in running)
             place = plug_name(plug) if socket in self._waiting else plug.argument
             filled[place] |= delivers
+        # A plug without an argument starts a call alone.
         return filled.pop("", False) or (bool(filled) and all(filled.values()))
 
 

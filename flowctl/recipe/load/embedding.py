@@ -1,7 +1,16 @@
 """Networks that are used as processors: their open sockets, and the copies that do the work. Pure.
 
-A socket is open if no plug of its network leads into it (values can enter) or if no plug takes its
-results (they leave the network). See `model.embedding`.
+An open socket is an *entry* if no plug of its network leads into it, and an *exit* if no plug takes
+its results. Suppose that the network `tax` is `rate.find -> sum.add`, and a recipe has
+`vat: {network: tax}`:
+
+- `vat` is the *user* of `tax`. It runs nothing itself.
+- Its *copies* `vat-rate` and `vat-sum` are added to the network of the recipe. Together they are a
+  `Part`.
+- The *declared* plug `vat.find -> mail.send` becomes the *carrier* `vat-sum.add -> mail.send`.
+  There is one carrier for each exit behind the entry.
+
+`crossings.py` explains *crossings*. `flowctl/model/networks/embedding.py` removes the copies again.
 """
 
 from __future__ import annotations
@@ -39,6 +48,7 @@ Networks = Callable[[str], NetworkSpec | None]
 """Returns a network with its copies of others, or None if there is none of this name."""
 
 _DECIDED = (PlugKind.RESULT, PlugKind.REJECT)
+"""The kinds of plugs that a value takes only after an approval has decided."""
 
 
 class OpenSockets:

@@ -35,6 +35,7 @@ from flowctl.recipe.syntax.json_schema import schema_problem
 
 Values = Mapping[str, Any]
 Placed = Sequence[tuple[str, PlugSpec]]
+"""Plugs with their paths in the recipe."""
 _WITHOUT_TASKS = CANVASES | {ProcessorType.SCHEMA, ProcessorType.APPROVAL}
 _LONGEST_BATCH_WAIT = 300.0
 """Seconds; RabbitMQ takes back deliveries that are not acknowledged within 30 minutes."""

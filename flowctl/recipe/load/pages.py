@@ -1,4 +1,7 @@
-"""The key `pages` of a recipe. Pure."""
+"""The key `pages` of a recipe. Pure.
+
+A *page* is a named list of charts in the monitor of the cockpit, and a `Pin` is one of its charts.
+"""
 
 from __future__ import annotations
 

@@ -88,6 +88,7 @@ def _read_plain(kind: Plain, node: Node, path: str, notes: Notes) -> Any:
         return kind.convert(node)
     except ValueError as error:
         why = str(error)
+        # A message such as "not a duration" is less precise than `expects`.
         message = "" if why.startswith("not a ") else why
         mismatch = f"expected {kind.expects}, found {name_of(node)}"
         notes.add(path, message or mismatch, _suggest_spelling(kind, node), place=node.place)

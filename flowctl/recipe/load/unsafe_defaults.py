@@ -22,6 +22,8 @@ def _gather_warnings(spec: NetworkSpec) -> Iterator[str]:
     for plug in declared_spec(spec).plugs:
         if plug.gather and not plug.on_failure:
             yield _gather_warning(plug, "to the plug")
+    # Copies of a network that is used as a processor (`embedding.py`) have its plugs too. A plug
+    # with all ends in the copies of one user is declared in that network.
     originals = {
         processor.name: processor.original for processor in spec.processors if processor.original
     }

@@ -152,6 +152,7 @@ def _check_queues(spec: NetworkSpec, placed: Placed, notes: Notes) -> None:
             owners[queue] = owners[dead_queue(queue)] = (
                 f"socket {socket_name(processor.name, socket.name)}"
             )
+    # The queues and the plugs so far. A plug that occurs twice is left to `_check_repeats`.
     edges = set()
     for path, plug in placed:
         queue = named_queue(spec.name, plug_name(plug))

@@ -1,4 +1,7 @@
-"""Values of a PYFI network description. What is not read is reported as having no equivalent."""
+"""Values of a PYFI network description. What is not read is reported as having no equivalent.
+
+A *description* is the YAML file of a network for PYFI, the predecessor of flowctl.
+"""
 
 from __future__ import annotations
 
@@ -88,8 +91,8 @@ class Section:
     def close(self, reasons: Mapping[str, str], defaults: Collection[str] = ()) -> None:
         """Report the keys that were not read, with the known reasons.
 
-        `defaults` are those whose usual values, such as `clean: false`, are what flowctl does
-        anyway.
+        `defaults` are lines such as `clean: false` that need no report, because flowctl does
+        that anyway.
         """
         for key, entry in self._unread.items():
             is_usual = isinstance(entry.value, Scalar) and (

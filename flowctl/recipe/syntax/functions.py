@@ -192,6 +192,7 @@ def _flat(body: Sequence[ast.AST]) -> Iterator[ast.AST]:
 
 
 def _module(body: Sequence[ast.AST], lines: Sequence[str], bound: int) -> Module:
+    """Return the names in a module or class; `bound` is 1 for a class, to skip `self`."""
     defined = tuple(_function(node, lines, bound) for node in body if isinstance(node, _Def))
     others = frozenset(name for node in body for name in _bindings(node))
     is_open = "*" in others or any(function.name == "__getattr__" for function in defined)

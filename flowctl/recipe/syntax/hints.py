@@ -132,6 +132,7 @@ _WORDS = {
         "labels": "tags node_labels",
     },
 }
+"""By the `title` of a record: each key of flowctl, with the words that users may write for it."""
 _MEANT = {
     title: {word: key for key, words in known.items() for word in words.split()}
     for title, known in _WORDS.items()

@@ -1,6 +1,10 @@
 """The formats of single values in recipes: names, numbers, durations, addresses and others.
 
-Each is a `Plain` with a description, a conversion and a JSON Schema.
+Each is a `Plain` with a description, a conversion and a JSON Schema. A conversion that raises
+`ValueError` without a message is reported as "expected DESCRIPTION, found ...".
+
+The model names formats as text, in lower case: `RecipeKey(..., "named")` means `NAMED`.
+`struct_keys` looks them up, so a constant without a visible use may still be needed.
 """
 
 from __future__ import annotations

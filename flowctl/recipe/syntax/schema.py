@@ -2,6 +2,9 @@
 
 The parser uses these tables, and `describe` converts them to a JSON Schema for editors and
 `flowctl explain`. Rules across keys (plugs to unknown sockets, cycles) are in `check`.
+
+`keys` derives the keys of a struct of the model, in the order of its fields. The assignments that
+unpack its result depend on that order.
 """
 
 from __future__ import annotations

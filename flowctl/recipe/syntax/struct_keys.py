@@ -2,6 +2,9 @@
 
 For a struct such as `Retry`, `keys` returns the grammar by which its part of a recipe is read,
 `construct` makes the struct from what was read, and `to_recipe_keys` is the way back.
+
+A field declares its key with a `RecipeKey` in its annotation, which is `field.key` here. Its
+`format` names constants of `scalars`.
 """
 
 from __future__ import annotations
