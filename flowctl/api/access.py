@@ -53,6 +53,7 @@ def token_of(session: ClientSession, request: Request, known: KnownAccess | None
     try:
         return find(session.control, secret.strip())
     except Denied as error:
+        # A subclass such as `StateDenied` concerns the login of this server, not the token.
         if isinstance(error, Unauthorized) or type(error) is not Denied:
             raise
         raise Unauthorized(error.message, remedy=error.remedy) from error
@@ -60,6 +61,8 @@ def token_of(session: ClientSession, request: Request, known: KnownAccess | None
 
 def check(token: Token, right: Right, network: str) -> None:
     """Refuse what a token does not permit; networks outside of its scope do not exist for it.
+
+    To check only the role, pass any network of the token, or "" if it is not limited to some.
 
     Raises:
         Denied: its role lacks the right.
@@ -75,7 +78,7 @@ def check(token: Token, right: Right, network: str) -> None:
 
 
 def check_socket(token: Token, right: Right, network: str, socket: str) -> None:
-    """Refuse as `check` does, but let a caller call its sockets and read their results."""
+    """Refuse as `check` does; a token of the role `caller` may use only its listed `sockets`."""
     if address_of(network, socket) in token.sockets:
         return
     if token.sockets:

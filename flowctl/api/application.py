@@ -188,7 +188,7 @@ class _Guard:
                 message["headers"] = [*(_HEADERS | dict(message["headers"])).items()]
             await send(message)
 
-        if scope["path"] == _STREAM:
+        if scope["path"] == _STREAM:  # `Streams` has a separate limit
             await self._app(scope, receive, send_guarded)
             return
         is_health = scope["path"] == _HEALTH

@@ -82,6 +82,7 @@ class ApprovalHandlers:
     async def decide(self, request: Request) -> Response:
         """Approve or reject a call, by the last part of the address."""
         token = await asyncio.to_thread(token_of, self._session, request)
+        # Only the role is checked here, for any network of the token; `limit_to` hides the others.
         # First: the refusals of `decide` name the socket, and who has decided with which comment.
         check(token, Right.APPROVE, next(iter(token.networks), ""))
         call_id = call_id_of(request)

@@ -1,4 +1,9 @@
-"""Call sockets, and read the results of calls."""
+"""Call sockets, and read the results of calls.
+
+A call that is still queued has no record, so its network is unknown. Then `check` gets any
+network of the token, and so checks only its role; `control.limit_to(token)` hides the objects of
+other networks.
+"""
 
 from __future__ import annotations
 
@@ -76,6 +81,7 @@ class CallHandlers:
         self._streams = streams
         self._limits = limits
         self._known = known
+        # Kept between requests: only two searches in a row show that a message is lost.
         self._missing = lru_cache(_FOLLOWED)(lambda call_id: MissingCall([call_id]))
 
     async def call(self, request: Request) -> Response:
@@ -203,7 +209,7 @@ class CallHandlers:
 
         def look() -> Answer | None:
             token = token_of(self._session, request)
-            if token.role is Role.METRICS:
+            if token.role is Role.METRICS:  # refused here; a `caller` lacks READ too, but may go on
                 check(token, Right.READ, next(iter(token.networks), ""))
             control = self._session.control
             try:
@@ -229,11 +235,11 @@ class CallHandlers:
         calls.refuse_failed(answer)
         headers = {"Flowctl-Call": answer.id}
         result = answer.result or NULL
-        if MARK not in result.body:
+        if MARK not in result.body:  # it has no reference to a large value
             body = unmarked_value(result).body
             return Response(body, headers=headers, media_type=result.content_type)
         kind, chunks = await asyncio.to_thread(content, self._session.control, result)
-        if is_recorded:  # as in the record of a small result
+        if is_recorded:  # the record of a small result hides the secrets of approval links, too
             chunks = hide_links_in_chunks(chunks)
         first = await asyncio.to_thread(next, chunks, b"")  # its errors still decide the status
         return StreamingResponse(chain([first], chunks), headers=headers, media_type=kind)

@@ -258,6 +258,7 @@ def _of_objects() -> dict[str, Schema]:
 
 
 def _read_operation(name: str, summary: str, responses: Schema, *parameters: Schema) -> Schema:
+    """Return an operation of any method; the caller adds its `requestBody`, if it has one."""
     return {
         "operationId": name,
         "summary": summary,

@@ -1,4 +1,8 @@
-"""The body of a request as the input of a call. What is refused here is never sent."""
+"""The body of a request as the input of a call. What is refused here is never sent.
+
+An input is one `Payload` with an empty `argument`, or with `?named` one for each argument.
+Likewise, the empty key among the values and schemas of a socket stands for the whole input.
+"""
 
 from __future__ import annotations
 
@@ -24,6 +28,7 @@ _MAX_NAME = 250
 
 def refuse_unknown_arguments(socket: Socket, payloads: Sequence[Payload]) -> None:
     """Raise `RejectedInput` for an argument that the function lacks, as its workers reported it."""
+    # If `known` is empty, any name is accepted.
     known = () if socket.spec.wait_all or not socket.task else takes(socket.task.arguments)
     for name in (payload.argument for payload in payloads):
         if name and known and name not in known:
@@ -56,6 +61,7 @@ def _values(socket: Socket, payloads: Sequence[Payload]) -> dict[str, object]:
     arguments = socket.task.arguments
     if "" in given:
         return dict(input_checks.values_by_name(spec, arguments, given[""], is_named=False))
+    # The schema of the whole input applies only if no further argument has to arrive.
     is_whole = not spec.wait_all and set(needs(arguments)) <= given.keys()
     return {**given, "": given} if is_whole else given
 

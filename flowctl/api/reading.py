@@ -177,6 +177,7 @@ def scope_control(control: Control, token: Token, network: str) -> Control:
         Denied: the token does not include the right to read.
         NotFound: it is limited to other networks.
     """
+    # Without a network, only the role is checked.
     check(token, Right.READ, network or next(iter(token.networks), ""))
     control = control.limit_to(token)
     network = network or control.settings.network

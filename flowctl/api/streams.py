@@ -1,4 +1,9 @@
-"""Server-sent events: those of the cluster, and the values of a call that streams."""
+"""Server-sent events: those of the cluster, and the values of a call that streams.
+
+A client that connects again sends the ID of its last event: the position of a value, or a `Mark`,
+which is a position in the events of the cluster. A line that begins with `:` is a comment, which
+only keeps the connection open.
+"""
 
 from __future__ import annotations
 
@@ -123,7 +128,7 @@ class Streams:
                     start = reader.position - len(values)
                     async for events in self._value_events(values, start):
                         yield events
-                else:
+                else:  # an empty page: the call has ended
                     answer = await asyncio.to_thread(reader.outcome)
                     calls.refuse_failed(answer)
                     yield _event(await self._self_contained(answer.result or NULL), END, END)

@@ -1,6 +1,9 @@
 """`POST /hooks/ID`: deliveries to webhooks.
 
 They have no token, so answers reveal nothing of the cluster.
+
+A *delivery* is a request of another service, such as GitHub, that becomes a call. A *verification*
+only tests the address, and makes no call.
 """
 
 from __future__ import annotations
@@ -68,6 +71,7 @@ class WebhookHandler:
             with sending(), within(_TIMEOUT), send_warnings.shown_by(_log.warning):
                 return await asyncio.to_thread(self._accept, socket, dict(request.headers), body)
         except FlowError as error:
+            # An unknown address gets the ordinary 404.
             if socket is None and isinstance(error, NotFound):
                 raise
             await self._report(socket, _reason(error))
@@ -84,6 +88,7 @@ class WebhookHandler:
             return PlainTextResponse(delivery.text, headers=delivery.headers)
         inputs.refuse_violations(socket, [delivery.payload])
         delivery.check(control, socket)
+        # A repeated delivery has the same key, and so the same IDs unless `errors rm` freed it.
         ids = keys.latest_ids(control, socket.network, delivery.options.key, delivery.ids)
         with suppress(calls.CancelledKey):  # a repeat of a delivery that was accepted
             calls.send(control, socket, [delivery.payload], delivery.options, ids=ids)
