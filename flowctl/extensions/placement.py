@@ -72,5 +72,5 @@ def emptiest(name: str, slots: int, free: int) -> Rank:
 
 
 def fullest(name: str, slots: int, free: int) -> Rank:
-    """Return the rank of a host for `efficient`."""
+    """Return the rank of a host for `efficient`; the 0 puts hosts in use before unused ones."""
     return (0, free, name) if free != slots else (1, -slots, name)

@@ -1,4 +1,8 @@
-"""Runs an extension in a separate process, so that it cannot stop or change the daemon."""
+"""Runs an extension in a separate process, so that it cannot stop or change the daemon.
+
+`__main__.py` is that process. It writes one line of JSON, a `Reply`, after the import and for each
+request.
+"""
 
 from __future__ import annotations
 
@@ -32,6 +36,7 @@ class Reply(msgspec.Struct, frozen=True):
 
     result: Any = None
     fault: str = ""
+    """Why there is no result; empty after a success."""
 
 
 class ExtensionFailed(Exception):
@@ -59,6 +64,7 @@ class ExtensionProcess:
         self._failures = 0
         self._failed_at = 0.0
         self._cause = ""
+        """Why the last process failed; it is reported until another one is ready."""
 
     def __del__(self) -> None:
         self.close()
@@ -69,6 +75,7 @@ class ExtensionProcess:
         Raises:
             ExtensionFailed: the last process failed, and no other is ready yet.
         """
+        # The process writes nothing between calls, so a readable pipe means that it has ended.
         if (
             self._process
             and self._is_imported

@@ -1,4 +1,10 @@
-"""A turn that other threads may take while its owner waits; waking the owner takes longer."""
+"""Lets other threads do the work of an event loop while its thread waits.
+
+The *owner* is the thread of an event loop, such as the main thread of a worker. Only the thread
+with the *turn* may use the state of that loop. While the owner waits for events, it *lends* the
+turn. Another thread can then *borrow* it and run its work, an *act*, itself. That is faster than
+waking the owner to run it.
+"""
 
 from __future__ import annotations
 

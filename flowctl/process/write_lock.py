@@ -89,7 +89,9 @@ class TimedLock:
         self._file = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
         self._changed = threading.Condition()
         self._waits = False
+        """Whether the helper thread is in `flock`, perhaps still for a `take` that timed out."""
         self._is_requested = False
+        """Whether a `take` waits for the helper, which resets this to hand over the lock."""
 
     def take(self, timeout: float) -> bool:
         """Acquire the lock; return False after the timeout."""
