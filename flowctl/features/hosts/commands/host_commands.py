@@ -1,4 +1,8 @@
-"""Parameters and steps that the `host` commands share."""
+"""Parameters and steps that the `host` commands share.
+
+`how` has the options by which a host is reached, by the field of `HostAddress` that they set:
+`key`, `path` and `python`. An empty text means that the option was not given.
+"""
 
 from __future__ import annotations
 
@@ -84,6 +88,7 @@ def with_options(hosts: list[HostAddress], how: dict[str, str]) -> list[HostAddr
     given = {name: text for name, text in how.items() if text}
     if "key" in given:  # stored for commands run from other folders
         given["key"] = str(expand(given["key"]).absolute())
+    # A path that the user has typed needs no check of its owners; see `host_access.check_owners`.
     return [
         replace(host, **given, unconfirmed=tuple(set(host.unconfirmed) - set(given.values())))
         for host in hosts

@@ -1,4 +1,8 @@
-"""`resident`: commands that `flowctl host` runs on a host; they print one line of JSON."""
+"""`resident`: commands that `flowctl host` runs on a host; they print one line of JSON.
+
+An *order* (`HostConfig`) has the URLs and options for the daemons of a host. The calling flowctl
+may be of another version, so the names of the commands and their JSON keys must stay.
+"""
 
 from __future__ import annotations
 

@@ -10,6 +10,9 @@ release is built beside the old one while the old workers continue:
     /opt/flowctl/order.earlier.json     those to return to, while a change is incomplete
     /opt/flowctl/certificates/          copies of the files that the URLs name
     /opt/flowctl/home/                  state of daemons that do not run under systemd
+
+An *order* (`HostConfig`) has the URLs and options for the daemons of a host. The name of a
+*release* consists of the version, a digest of its wheel, and a random suffix.
 """
 
 from __future__ import annotations
@@ -71,7 +74,10 @@ print(json.dumps(dict(
     built=sorted(os.path.basename(os.path.dirname(file)) for file in built),
 )))
 """
-"""Runs on the python of the host, which may be an old version."""
+"""Prints the `HostFacts`; its digest of the URLs must equal that of the function `cluster`.
+
+It runs on the python of the host, which may be an old version.
+"""
 
 LOGIN = f"""
 is() {{ if "$@"; then echo true; else echo false; fi; }}
@@ -97,20 +103,20 @@ class DaemonOptions(Struct, frozen=True, kw_only=True):
     """Options of the daemons of a host."""
 
     slots: int = msgspec.field(default=0, name="cpus")
-    """0 means all."""
+    """0 means one for each core."""
     labels: tuple[str, ...] = ()
     scheduler: bool = False
 
 
 class HostConfig(DaemonOptions, frozen=True, kw_only=True):
-    """The same with the URLs of the servers, which contain passwords: stored in a private file."""
+    """An order: the options and the servers' URLs. It has passwords, so its file is private."""
 
     state: str
     broker: str
 
 
 class InstalledConfig(DaemonOptions, frozen=True, kw_only=True):
-    """The same as reported by a host: the servers only as a digest."""
+    """An order as a host reports it: the URLs only as a digest, in `cluster`."""
 
     cluster: str
     database: str = ""

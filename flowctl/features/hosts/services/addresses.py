@@ -36,7 +36,10 @@ class HostAddress(Host, frozen=True, kw_only=True):
 
     key: str = ""
     unconfirmed: tuple[str, ...] = ()
-    """Its `path` and `python`, as far as this user has them only from the database."""
+    """The values of `path` and `python` that this user has only from the database.
+
+    Daemons can write there, so `host_access.check_owners` checks these before they are run.
+    """
 
 
 class _Entry(HostAddress, frozen=True, kw_only=True):
@@ -119,7 +122,10 @@ def note(control: Control, hosts: Sequence[HostAddress]) -> None:
 
 @contextmanager
 def installing(control: Control, host: HostAddress, *, is_last: bool = True) -> Iterator[None]:
-    """Record a host when its last step has succeeded; until then, a new one is incomplete."""
+    """Run a step of an installation; `is_last` is False if further steps follow.
+
+    A new host is listed with a `failure` until its last step has succeeded.
+    """
     complete = {known.name for known in known_addresses(control) if not known.failure}
     if host.name not in complete:
         note(control, [replace(host, failure=INTERRUPTED)])

@@ -2,6 +2,8 @@
 
 The name of a copy is a digest of its content. So a new certificate changes the URLs of the host,
 and is tried, introduced and taken back like any other change of them.
+
+An *order* (`HostConfig`) has the URLs and options for the daemons of a host.
 """
 
 from __future__ import annotations
@@ -64,12 +66,13 @@ def _files_in_use(facts: HostFacts) -> tuple[str, ...]:
 
 
 def _has_own(shell: Shell, facts: HostFacts, file: NamedFile) -> bool:
-    """Return whether the host uses a file of this path already, or has another identity in it."""
+    """Return whether the host uses this path already, or has other client credentials in it."""
     if file.path in _files_in_use(facts):
         return True
     if not file.is_of_client or not file.path.startswith("/"):
         return False
     there = shell.run(["sh", "-c", _DIGEST, "sh", file.path]).split()
+    # sha256sum prints `DIGEST -`; start-up files of the shell may print other words before.
     return there[-1:] == ["-"] and there[-2] != sha256(_read(file)).hexdigest()
 
 

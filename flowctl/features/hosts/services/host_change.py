@@ -1,5 +1,8 @@
 """Gives one host a release and an order: they are tried first, and taken back if the daemons fail.
 
+An *order* (`HostConfig`) has the URLs and options for the daemons of a host, and a *release* is one
+installed version of flowctl; `rules/host_install.py` shows their files.
+
 The earlier order stays on the host until the change is complete. So the next run knows that a
 change was interrupted, and that workers may still have the old URLs.
 """
@@ -39,6 +42,7 @@ class HostChange:
     release: str
     order: HostConfig
     needs_new_workers: bool
+    """Whether its workers may have other URLs or another release; they outlive their agent."""
     was_interrupted: bool
     """Whether an earlier change is incomplete."""
     adds_api: bool = False

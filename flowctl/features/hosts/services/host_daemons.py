@@ -4,6 +4,11 @@ These functions run on the host, over SSH.
 
 For root they are systemd services, if systemd is running. Otherwise they are background processes
 as with `flowctl up`, which only the next `flowctl host install` restarts.
+
+An *order* (`HostConfig`) has the URLs and options for the daemons of a host, and a *release* is one
+installed version of flowctl; `rules/host_install.py` shows their files. This code runs from a
+release, so `sys.prefix` is the folder of that, and its parent `place` is the folder of the
+installation.
 """
 
 from __future__ import annotations
@@ -48,7 +53,7 @@ _OWN_FILES = (
 
 
 class Resident(Struct, frozen=True, kw_only=True):
-    """The agent of this machine."""
+    """The agent of this machine, as JSON for a flowctl that may be of another version."""
 
     agent: str
     keeper: str
@@ -86,6 +91,7 @@ def activate(clock: Clock, *, adds_api: bool = False) -> Resident:
     content = (release / host_install.ORDER).read_bytes()
     order = decoding.decode(content, HostConfig)
     before = _order(place)
+    # This file remains after an interrupted activation, so that the next one restarts the daemons.
     begun = release / "begun"
     earlier = (place / host_install.CURRENT).resolve()
     renewed = earlier != release

@@ -1,6 +1,10 @@
 """The steps on a host that the `host` commands share: examine it, build a release, and activate it.
 
 `rules.host_install` decides on the steps; they are executed here, on several hosts in parallel.
+
+An *order* (`HostConfig`) has the URLs and options for the daemons of a host, and a *release* is one
+installed version of flowctl; `rules/host_install.py` shows their files. `flowctl resident` runs the
+functions of `host_daemons.py` on the host.
 """
 
 from __future__ import annotations
@@ -43,6 +47,7 @@ SILENCE = 30.0
 That applies also if no scheduler has noticed.
 """
 _LOOK = 5.0
+"""Seconds between two checks on the host that a starting agent still runs."""
 _LOCAL = ("localhost", "127.", "::1", "0.0.0.0")
 
 Report = Callable[[str], None]
@@ -59,6 +64,7 @@ class HostOutcome:
     status: str = ""
     release: str = ""
     keeper: str = ""
+    """What restarts its daemons: `systemd` or `nobody`."""
     message: str = ""
     error: FlowError | None = field(default=None, compare=False)
     scheduler: str = ""

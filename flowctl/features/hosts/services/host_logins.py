@@ -2,6 +2,9 @@
 
 The URLs in `order.json` and in the credential files are for daemons that start later. Running ones,
 and their workers, read `flowctl.config.passwords`.
+
+A *login* is a user at a server, such as `amqp://me@mq:5672`. The *order* is the content of
+`order.json`.
 """
 
 from __future__ import annotations

@@ -10,6 +10,9 @@ Both servers keep open connections when a password changes, so only new connecti
 
 So after any step, every process has a password that its server accepts. The next run finds the
 passwords of an interrupted one on this machine, and repeats all steps with them.
+
+A *login* is a user at a server, such as `amqp://me@mq:5672`. `flowctl.config.passwords` stores the
+passwords of each; it has more than one only while a change is incomplete.
 """
 
 from __future__ import annotations
@@ -86,6 +89,7 @@ class PasswordChange:
         self._file = settings.paths.passwords
         configured = {"state": settings.state, "broker": settings.broker}
         self._account = "" if account == passwords.user_of(settings.state) else account
+        """The account of daemons whose passwords change; empty for the users of the settings."""
         self.urls = {
             name: with_login(url, account, "") if self._account else url
             for name, url in configured.items()
@@ -238,6 +242,7 @@ class PasswordChange:
     def _daemons(self) -> Iterator[tuple[str, str]]:
         """Yield the daemons that may use the logins, with their hosts; no standby schedulers."""
         store = self._control.store
+        # An empty `account` is the owner of the tables, whose login daemons without an account use.
         account = self._account or store.accounts.current_name
         bound = store.accounts.hosts()
         for agent in store.fleet.agents():

@@ -1,4 +1,8 @@
-"""Examines a host before an installation, and describes what that will change. Only reads."""
+"""Examines a host before an installation, and describes what that will change. Only reads.
+
+An *order* (`HostConfig`) has the URLs and options for the daemons of a host, and a *release* is one
+installed version of flowctl; `rules/host_install.py` shows their files.
+"""
 
 from __future__ import annotations
 
@@ -79,6 +83,7 @@ def describe(surveyed: SurveyedHost, order: HostConfig, package: str) -> Iterato
         kind = "under systemd" if surveyed.has_services else "in the background"
         place = f" in {facts.path}" if facts else ""
         yield f"install flowctl{place}, and run {daemons} {kind}"
+        # The lines below name what differs from the defaults; the scheduler is named already.
         before = InstalledConfig(cluster="", scheduler=order.scheduler)
     elif not plans.same_release(facts.release, package):
         yield f"replace {facts.release} by {package}, then its workers"

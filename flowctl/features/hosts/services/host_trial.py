@@ -1,6 +1,8 @@
 """Tries the URLs of an order on this machine, before any daemon gets them.
 
 It runs on the host, over SSH.
+
+An *order* (`HostConfig`) has the URLs and options for the daemons of a host.
 """
 
 from __future__ import annotations

@@ -8,6 +8,9 @@
    ones as they are.
 
 Every step can be repeated.
+
+An *order* (`HostConfig`) has the URLs and options for the daemons of a host, and a *release* is one
+installed version of flowctl; `rules/host_install.py` shows their files.
 """
 
 from __future__ import annotations

@@ -144,6 +144,7 @@ class Shell:
         self._program = program
         self._prefix = prefix
         self.report = report
+        # Fabric never connects, so "host" is a placeholder: each session is a process of `ssh`.
         # Without configuration files: fabric reads only a part of ~/.ssh/config, and `ssh` all of
         # it.
         self._connection: Any = fabric.Connection("host", config=fabric.Config(lazy=True))

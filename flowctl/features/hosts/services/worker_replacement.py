@@ -87,6 +87,11 @@ def _progress(
 def _is_replaced(
     before: Worker, now: Worker | None, deployment: Deployment, was_broken: bool
 ) -> bool:
+    """Return whether the wait for the successor of the worker `before` is over.
+
+    `now` is the present worker of the deployment. A new one must be ready, unless the deployment
+    was in error before, or should not run.
+    """
     if now is None:
         return deployment.requested_status in HALTED or deployment.status not in SERVING
     if now.pid == before.pid:
