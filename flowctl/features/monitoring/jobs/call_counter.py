@@ -2,6 +2,9 @@
 
 The totals and the position in the events are stored in one transaction, so that the next leader
 continues without missing a call or counting one twice.
+
+Each event lists the attempts in one commit of a worker, and a `Mark` is a position in the events.
+The counter also passes the attempts to its `meters`, which read no events themselves.
 """
 
 from __future__ import annotations
@@ -18,7 +21,7 @@ from flowctl.services.records.commit_events import batches_after
 
 
 class CallCounter:
-    """The totals in one term."""
+    """The totals, while this scheduler leads; `term` numbers that time."""
 
     def __init__(
         self, control: Control, term: int | None, meters: Sequence[TrafficMeter | SendLearner] = ()
@@ -31,7 +34,7 @@ class CallCounter:
         """Processors and tasks whose totals are not stored yet."""
         self._mark: Mark | None = None
         self._revision: int | None = None
-        """The desired state in which removed processors were looked for."""
+        """The revision of the desired state at the last search for removed processors."""
 
     def run(self) -> None:
         """Count the calls that ended since the last run.

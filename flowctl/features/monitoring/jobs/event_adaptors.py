@@ -3,6 +3,10 @@
 Each has a cursor in the state database and a separate thread, so a failing or hanging adaptor
 affects neither the scheduler nor other adaptors. If an adaptor is too slow, old events are dropped
 and counted. Adaptors for alerts follow only the changes of alerts, and drop none.
+
+*Channel* has two meanings here. After the `#` of an ordinary adaptor's URL, channels select the
+events. The channel of an `AlertAdaptor` is its receiver, such as a mail server. A *term* is the
+time for which one scheduler leads; writes with an earlier one raise `Conflict`.
 """
 
 from __future__ import annotations
@@ -67,6 +71,7 @@ class Adaptor:
         self._term = term
         self._url = bare
         self.place = redact_url(url)
+        """Its URL without secrets, by which logs, alerts and users name it."""
         self._secrets = [*secrets_in(url)]
         self._name = derived_id("adaptor", url)
         self._filter = EventFilter(channels=tuple(filter(None, channels.split(","))))
@@ -75,6 +80,7 @@ class Adaptor:
         self._failures = 0
         self._next = -inf
         self._since = 0.0
+        """When it last made progress, or began a delivery after a successful one."""
         self.error = ""
 
     def turn(self) -> None:
@@ -217,6 +223,7 @@ class AlertAdaptor(Adaptor):
         name = channel.identity
         options = channel.options
         channel.catch_up()
+        # IDs of changes: those up to `sent` have arrived, and those up to `sending` may have.
         sent, sending = alerts.position(name) or alerts.add_channel(name, term=term)
         if self._delivered > sent:
             sent = sending = self._delivered
@@ -240,9 +247,10 @@ class AlertAdaptor(Adaptor):
             alerts.advance(name, end, end, term=term)
 
     def _send(self, channel: Channel, group: Sequence[AlertChange], start: int | None) -> None:
-        """Send a group.
+        """Send a group; `start` is the position before a new one, and None for a repeated one.
 
-        A new one that has not arrived is reopened from `start`, to take later changes.
+        If a new group certainly has not arrived, the position returns to `start`, so that the next
+        attempt includes later changes. After `RuntimeError` or `Unavailable`, it may have arrived.
         """
         from flowctl.features.alerts.services.alert_messages import compose
 

@@ -1,4 +1,8 @@
-"""The work of monitoring in one term of the leading scheduler."""
+"""The work of monitoring in one term of the leading scheduler.
+
+A *term* is the time for which one scheduler leads. `schedulerd/daemon.py` decides when each job
+runs.
+"""
 
 from __future__ import annotations
 

@@ -54,6 +54,7 @@ def adaptors(variables: Mapping[str, str]) -> tuple[str, ...]:
     if why := _obstacle(endpoint, variables):
         log.warning("no traces are exported: %s%s", _PREFIX, why)
         return ()
+    # After `#`, the URL of an adaptor selects its events: here those of calls.
     return (f"otlp+{endpoint}#task",)
 
 
@@ -92,6 +93,7 @@ def span_of(document: Mapping[str, Any]) -> Span | None:
         return None
     if document["parent"]:
         parent = span_id(document["parent"])
+    # The last attempt gets the span ID of the call, which its children name as their parent.
     is_repeated = document["status"] == CallStatus.RETRYING
     ended = _nanoseconds(document["at"])
     span: Span = {

@@ -1,4 +1,9 @@
-"""Learns which socket sends or leads to which from the events of the workers, for the graph."""
+"""Learns from the events of workers which socket sends to which, for the graph.
+
+No recipe declares that the function of `receive` calls `price.send()`. The call of `price` shows
+it: it has a parent, but came over no plug. So the *pair* (`receive`, `price`) is stored. The
+*links* of a composition, each a socket and one that follows it, are stored as pairs too.
+"""
 
 from __future__ import annotations
 
@@ -19,11 +24,12 @@ Place = tuple[str, str]
 
 
 class SendLearner:
-    """The pairs of sockets in one term."""
+    """The pairs of sockets, while this scheduler leads."""
 
     def __init__(self, control: Control) -> None:
         self._store = control.store.learned_sends
         self._stored: dict[tuple[str, str], int] | None = None
+        """When each pair of socket IDs was last written, in Unix time; None if it must be read."""
         self._senders: dict[str, Place] = {}
         """Network and socket of the calls with outputs since the last run.
 

@@ -1,6 +1,10 @@
 """Measures for how long the work of each processor has not moved.
 
 `features/monitoring/rules/stalls.py` and `queue_waits.py` judge it.
+
+Work *moves* when a call ends. Two kinds of work are *held*. A user holds processors and queues, for
+example by a pause; these never stall. Held *calls* wait in the database: for a limit (`LIMIT`), or
+only for an executor (`FAIR`).
 """
 
 from __future__ import annotations
@@ -64,7 +68,7 @@ class _Look(NamedTuple):
 
 
 class StallMeter:
-    """The last movement of each processor with waiting calls, in one term."""
+    """The last movement of each processor with waiting calls, while this scheduler leads."""
 
     def __init__(self, control: Control) -> None:
         self._control = control
@@ -212,6 +216,7 @@ def _look(work: DueWork, before: _Look | None, now: float, stalled_for: float) -
     # Messages also leave without a call, for joins and approvals.
     is_draining = calls < before.calls and not long_calls(work.workers)
     has_excuse = any(map(is_excused, work.workers))
+    # A new entry in `ended` means that a worker has ended a call; a vanished one does not.
     has_moved = ended - before.ended or is_draining or has_excuse
     return _Look(ended, calls, now if has_moved else before.moved_at)
 

@@ -1,6 +1,10 @@
 """Samples measurements of all objects over time.
 
 A value is stored when it changed, else once a minute, so that an idle system writes almost nothing.
+
+The names of metrics are stored, and `services/metrics.py` reads them for charts; `wanted` is the
+desired concurrency. The sampler also runs the counter of calls, the meter of traffic and the
+learner of sends.
 """
 
 from __future__ import annotations
@@ -31,7 +35,7 @@ Series = tuple[str, str, str]
 
 
 class Sampler:
-    """The last value of every series, in one term."""
+    """The last value of every series, while this scheduler leads."""
 
     def __init__(
         self, control: Control, snapshots: SnapshotReader, term: int | None = None
@@ -42,6 +46,7 @@ class Sampler:
         self._learner = SendLearner(control)
         self._call_counter = CallCounter(control, term, (self._meter, self._learner))
         self._last: dict[Series, tuple[float, float]] = {}
+        """The value that was stored last, and its monotonic time."""
 
     def run(self, now: datetime) -> int:
         """Measure everything and store what changed; return the number of stored values."""

@@ -1,6 +1,10 @@
 """Measures what passes through each queue and network, for charts.
 
 Queues without traffic are skipped, so that an idle system writes nothing.
+
+`call_counter.py` passes the attempts of calls to `count`. A sample has the counts of `Traffic`
+since the previous one. Its `value` is the number of messages that left the queue; with the metric
+`BY_VERSION`, it is the number of the version.
 """
 
 from __future__ import annotations
@@ -25,7 +29,7 @@ _COMMIT = timedelta(seconds=1)
 
 
 class TrafficMeter:
-    """The traffic since the last samples, in one term."""
+    """The traffic since the last samples, while this scheduler leads."""
 
     def __init__(self, control: Control) -> None:
         self._control = control
@@ -34,7 +38,7 @@ class TrafficMeter:
         self._at: datetime | None = None
         self._lengths: dict[QueueName, int] = {}
         self._inputs: dict[tuple[str, str, str, int], Traffic] = defaultdict(Traffic)
-        """By network, socket and plug, and by the version that ran the calls."""
+        """By network, socket and plug, and by the version that ran the calls (0: none is known)."""
 
     def count(self, network: str, attempts: Iterable[Attempt]) -> None:
         """Add the calls of a commit that have ended."""

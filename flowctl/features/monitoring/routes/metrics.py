@@ -42,6 +42,7 @@ class MetricsHandler:
     def _text(self, request: Request) -> bytes:
         token = token_of(self._session, request)
         if token.role is not Role.METRICS:
+            # Any network of the token will do: this checks only its role.
             check(token, Right.READ, next(iter(token.networks), ""))
         control = self._session.control.limit_to(token)
         control = replace(control, settings=replace(control.settings, network=""))

@@ -1,4 +1,10 @@
-"""Finds the processor that limits a flow."""
+"""Finds the processor that limits a flow.
+
+A *stage* is a processor with its measurements. Its *offered* rate is what would reach it if no
+earlier stage delayed anything, and its *load* is the concurrency which that rate keeps busy. For
+example, `parse` gets 100 calls a second, finishes 10, and sends 20 messages to `store`. The *gain*
+of that plug is 2, so 200 a second are offered to `store`. At 0.1 s for each, its load is 20.
+"""
 
 from __future__ import annotations
 
@@ -93,8 +99,8 @@ class Limit(Struct, frozen=True, kw_only=True):
 def find_limit(stages: Sequence[ProcessorLoad], flows: Sequence[PlugRate]) -> Limit | None:
     """Return the processor that limits a flow, or None if all keep up.
 
-    It is the one with the most offered work in relation to its concurrency. *Offered* is what would
-    arrive if no earlier processor delayed anything: a slow processor hides those behind it.
+    It is the one with the most offered work in relation to its concurrency. The measured rates
+    would not do: a slow processor hides those behind it.
     """
     stuck = [
         stage for stage in stages if stage.depth and (not stage.serves or stage.concurrency == 0)
@@ -121,6 +127,7 @@ def _is_full(stage: ProcessorLoad, load: float) -> bool:
 
 
 def _is_held(stage: ProcessorLoad) -> bool:
+    """Return whether the waiting calls would take `HELD` seconds or more at the present rate."""
     return bool(stage.concurrency) and stage.done > 0 and stage.depth >= HELD * stage.done
 
 

@@ -1,4 +1,9 @@
-"""Pictures in which a processor that stands for a network replaces its copies. Pure."""
+"""Pictures in which a processor that stands for a network replaces its copies. Pure.
+
+A processor can *stand for* another network. *Copies* of that network's processors then do its work,
+and the processor is their *user*; see `model/networks/embedding.py`. A plug that the recipe
+declares at the user is replaced by one or more *carriers*, which are plugs at the copies.
+"""
 
 from __future__ import annotations
 

@@ -1,6 +1,9 @@
 """The numbers on the cards of a live graph.
 
 To those of `flow_graphs`, this adds recent traffic and all held work.
+
+A *card* is the box of a processor or socket in the picture. *Held* work waits for something other
+than an executor, such as a delay, a limit, a join or the end of a pause.
 """
 
 from __future__ import annotations
@@ -164,6 +167,7 @@ def _history(
             values = rates.setdefault(QueueName(sample.object), [0.0] * _STEPS)
             last = sample.at.timestamp()
             seconds = sample.traffic.seconds
+            # A sample counts the `seconds` before it; each step gets the part that it overlaps.
             for step in range(int((last - seconds) / STEP), int(last / STEP) + 1):
                 if 0 <= (index := step - end + _STEPS) < _STEPS:
                     shared = min(last, (step + 1) * STEP) - max(last - seconds, step * STEP)
@@ -266,7 +270,7 @@ def _socket(
     delayed = by_reason.pop(DELAY, None)
     retrying = by_reason.pop(HoldReason.RETRY, None)
     if not socket.spec.join.field:
-        by_reason.pop(JOIN, None)
+        by_reason.pop(JOIN, None)  # such joins count as `incomplete`
     return structs.replace(
         task,
         history=tuple(map(sum, zip(*histories, strict=True))),

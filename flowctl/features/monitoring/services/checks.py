@@ -210,6 +210,8 @@ def _joins(observation: Observation) -> Iterator[Finding]:
         if socket.join.field or socket.join.timeout
     ]
     explained: dict[str, IncompleteJoins] = {}
+    # `runs` selects joins whose run has `failed` or `ended`, and at last any (""). A later cause is
+    # reported for a socket only if it covers more joins, or older ones.
     for runs in findings.JOIN_CAUSES:
         before = now - (findings.BRIEF_JOIN if runs else findings.LONG_JOIN)
         for joins in incomplete(
@@ -325,6 +327,7 @@ def _library(observation: Observation) -> Iterator[Finding]:
 
 
 def _copies(observation: Observation) -> Iterator[Finding]:
+    """Yield the networks whose copies of another network, used as a processor, are outdated."""
     if users := {
         processor.network for processor in observation.processors if processor.spec.network
     }:

@@ -2,6 +2,10 @@
 
 Depths come from the broker, throughput from the recorded calls, and trends from the samples of the
 scheduler. Numbers without measurements are unknown.
+
+A *pace* (`InputRate`) counts the recent calls of one socket that came over one plug and have one
+status. A *stage* is a processor with the measurements from which `rules/bottleneck.py` finds the
+*limit*, the bottleneck of the network. The *overlay* has the numbers that are drawn on the graph.
 """
 
 from __future__ import annotations
@@ -221,6 +225,7 @@ class FlowMeter:
     depths: Mapping[QueueName, Depth] | None
     """The queues whose depth is known; None if the broker did not respond."""
     before: Mapping[str, tuple[datetime, float]]
+    """An earlier depth of each queue with its time, from which its growth follows."""
     workers: Sequence[Worker]
     now: datetime
     has_calls: bool = True
@@ -275,6 +280,7 @@ class FlowMeter:
     @cached_property
     def _span(self) -> float:
         """Return the measured time in seconds, without the time before the first call."""
+        # `first` is the end of the first call; the mean duration before it gives its start.
         begun = [pace.first - timedelta(seconds=pace.seconds / pace.calls) for pace in self.paces]
         seconds = (self.now - min(begun)).total_seconds() if begun else SPAN
         return min(SPAN, max(1.0, seconds))

@@ -78,6 +78,7 @@ _FORMER = {
 }
 """The levels in which schedulers before schema 26 record these rates."""
 _LEVELS = ("wanted", "running", "busy", "cpu", "memory", "disk", "load")
+"""The first three are those of the concurrency; `wanted` is the desired one."""
 
 
 class TimedValue(NamedTuple):

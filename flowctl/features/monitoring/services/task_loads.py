@@ -1,6 +1,8 @@
 """The load of each task, for `top` and the cockpit.
 
-It has the numbers of its card, with percentiles and ages.
+It has the numbers that the graph shows for the task (`card_numbers.py`), percentiles of its
+durations, and the age of its oldest waiting call. For queues, that age is estimated from samples.
+If they do not reach back far enough, the `Arrival` has `is_earlier`, and the age is a lower bound.
 """
 
 from __future__ import annotations

@@ -58,7 +58,7 @@ def span_text(chart: Chart | None, minutes: float) -> str:
     """Return the time range, with the part of it that a chart has data for."""
     seconds = (chart.end - chart.begin).total_seconds() if chart else minutes * 60
     whole = f"{minutes / 60:g}h" if minutes >= 60 and not minutes % 60 else duration(minutes * 60)
-    if seconds >= minutes * 57:
+    if seconds >= minutes * 57:  # 95 % of the range
         return f"last {whole}"
     return f"{duration(seconds // 60 * 60 or round(seconds))} of {whole}"
 

@@ -134,7 +134,7 @@ class Leaf:
 
     @property
     def key(self) -> str:
-        """Its identity in this tree."""
+        """Its identity in this tree; it begins with the key of its parent."""
         return self.shut.key
 
 

@@ -1,4 +1,7 @@
-"""Count problems and active alerts, and report new alerts, in any view."""
+"""Count problems and active alerts, and report new alerts, in any view.
+
+Each read also renews `cockpit.denied`, the actions that the account of the user may not take.
+"""
 
 from __future__ import annotations
 
@@ -30,7 +33,9 @@ class AlertNotifier:
     def __init__(self, screen: PartScreen) -> None:
         self._screen = screen
         self._known: frozenset[str] | None = None
+        """The names of the alerts at the last read; None before the first."""
         self._next = self._next_check = 0.0
+        """When the alerts are read again, and when the slower checks may run; 0 means at once."""
         self._problems: int | None = None
         self._network = ""
         self._is_reading = False
@@ -54,6 +59,7 @@ class AlertNotifier:
             self._next = now + PERIOD
             self._is_reading = True
             self._network = screen.network
+            # None skips the checks, since the overview runs them itself.
             network = None if screen.view.word == "overview" else screen.network
             screen.threads.submit(partial(self._look, network), self._fail)
 

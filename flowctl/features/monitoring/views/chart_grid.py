@@ -88,6 +88,7 @@ class ChartGrid(Dashboard):
     def place_tiles(self, area: Region) -> Mapping[Tile, Region]:
         """Scroll to the selected chart, and fill the area with those around it."""
         number = max(1, len(self.charts))
+        # `width`, `height`, `row` and `top` count charts, not characters.
         self._columns, height = stats.grid(number, area.width, area.height)
         width = self._columns
         before = (self.first, self.visible_count)
@@ -146,7 +147,7 @@ class ChartGrid(Dashboard):
         self.do_move(round(part * self.visible_count / self._columns) or (1 if part > 0 else -1))
 
     def do_edge(self, side: int) -> None:
-        """Select the first or the last chart."""
+        """Select the first chart (`side` is -1) or the last (1)."""
         self.select(side * len(self.charts))
 
     def search(self, text: str) -> None:

@@ -304,7 +304,7 @@ class OverviewView(Dashboard):
             self._go(tile, number)
 
     def do_edge(self, side: int) -> None:
-        """Go to the first or the last link of all lists."""
+        """Go to the first (`side` is -1) or the last (1) link of all lists."""
         for tile, number, _ in self._links()[::-side][:1]:
             self._go(tile, number)
 

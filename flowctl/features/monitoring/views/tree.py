@@ -1,4 +1,7 @@
-"""Collapsible trees of networks and of the upstream objects of an object."""
+"""Collapsible trees of networks and of the upstream objects of an object.
+
+The key of a row begins with that of its parent, which is how parents and children are found.
+"""
 
 from __future__ import annotations
 
