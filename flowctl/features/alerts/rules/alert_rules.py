@@ -29,7 +29,7 @@ from flowctl.text.formatting import count, duration, number_of, plural
 FILE = "alerts.toml"
 SEVERITIES = ("warning", "critical")
 NO_PROGRESS = "no-progress"
-"""The rule whose alerts are problems of the cluster, as those of its checks are."""
+"""The rule for stalled processors; `flowctl status` fails while one of its alerts is active."""
 
 DEFAULTS = (
     Rule(name="dead-letters", kind="queue", metric="dead", above=0),

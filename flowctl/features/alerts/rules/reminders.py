@@ -1,6 +1,11 @@
 """Decides when channels are reminded of an active alert. Pure.
 
 They are reminded when dead letters were added, and once a day.
+
+A *channel* receives the messages about alerts, for example by e-mail. The `value` of an alert about
+dead letters is the number that channels last received, or a lower one since. A higher reading
+causes a reminder, after a pause that grows: after a reminder at the age of 5 minutes, the next
+comes at 10 minutes at the earliest.
 """
 
 from __future__ import annotations
@@ -22,7 +27,7 @@ Below this limit, each pause equals the age of the alert at the last reminder.
 
 
 class Reminders:
-    """The times of the last reminders, in one term."""
+    """The times of the last reminders, while this scheduler leads."""
 
     def __init__(self) -> None:
         self._checked_at: datetime | None = None
@@ -56,6 +61,7 @@ class Reminders:
         return present, due
 
     def _is_next_day(self, alert: Alert, now: datetime) -> bool:
+        """Return whether the age of an alert has passed a whole day since the last check."""
         before = max(self._checked_at or now, alert.at)
         return (now - alert.at) // DAILY > (before - alert.at) // DAILY
 

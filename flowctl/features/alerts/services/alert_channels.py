@@ -1,4 +1,9 @@
-"""The built-in adaptors for alerts: e-mail, Slack-compatible webhooks, and sockets."""
+"""The built-in adaptors for alerts: e-mail, Slack-compatible webhooks, and sockets.
+
+Each is a *channel*, which is configured by a URL in the scheduler's setting `adaptors`.
+`features/monitoring/jobs/event_adaptors.py` groups the changes of alerts into messages, and repeats
+a `send` that raises an error.
+"""
 
 from __future__ import annotations
 
@@ -63,7 +68,7 @@ class Channel(ABC):
         self.options = options = _read_options(url.fragment)
         place = url._replace(netloc=url.netloc.rpartition("@")[2], fragment="").geturl()
         self.identity = derived_id("channel", place, options.severity, *sorted(options.network))
-        """The name of its position, which a new password or timing does not change."""
+        """The name under which its progress is stored; a new password or timing keeps it."""
 
     def accepts(self, alert: Alert) -> bool:
         """Return whether an alert is for this channel.
@@ -72,6 +77,7 @@ class Channel(ABC):
         """
         networks = self.options.network
         is_chosen = not networks or alert.network in ("", *networks)
+        # `warning` is the lower of the two severities, so such a channel gets all alerts.
         return is_chosen and self.options.severity in ("warning", alert.severity)
 
     @abstractmethod
@@ -112,7 +118,7 @@ class MailChannel(Channel):
         composed = self._compose(message, key)
         refused = mail.deliver(self._server, composed, skip_refused=True)
         for address, (code, _) in refused.items():
-            if code < 500:
+            if code < 500:  # SMTP refuses temporarily with 4xx
                 kept = self._deferred.setdefault(address, deque(maxlen=_MOST_DEFERRED))
                 kept.append(composed._replace(recipients=[address]))
         return _describe_refused(refused)

@@ -1,6 +1,11 @@
 """Raised alerts, their changes for channels, and the alert rules, shared by all schedulers.
 
-Changes are written while the lease is locked, so they become visible in the order of their IDs.
+A *channel* receives messages about alerts. A *change* is an event with a whole alert that was
+raised or cleared, or is due for a reminder. Its `object` is empty if it is for all channels, and
+otherwise the name of one.
+
+`term` numbers the time for which one scheduler leads. `check_term` refuses the writes of a former
+leader, and locks the leader's lease. So changes become visible in the order of their IDs.
 """
 
 from __future__ import annotations
@@ -96,7 +101,10 @@ class Alerts(Repository):
 
     @reading
     def position(self, channel: str) -> tuple[int, int] | None:
-        """Return the IDs of the last change that a channel has, and the last that it may have."""
+        """Return the IDs of the last change that a channel has, and the last that it may have.
+
+        They differ while it is unknown whether a message has arrived. A new channel has None.
+        """
         names = _counters(channel)
         fields = [CounterRow.name, CounterRow.value]
         counters = dict(select(self.database, fields, CounterRow.name.in_(names)))

@@ -184,7 +184,8 @@ def _copy(
     control: Control, names: Collection[QueueName], messages: MessageSpool, report: Progress
 ) -> None:
     count = 0
-    own = queues.model_queue_names(control)  # that of a task may end like one that is put aside
+    # The name of a task's own queue may end like that of a temporary one, and must stay.
+    own = queues.model_queue_names(control)
 
     def with_home(copy: Outgoing) -> Outgoing:
         # The scheduler moves messages aside while it replaces a queue, and then returns them.
@@ -232,7 +233,7 @@ def restore(
     control.may_write()
     former: list[QueueName] = []
     values = collection.contents_outside(control) if replace else []
-    if control.store.schema()[0]:
+    if control.store.schema()[0]:  # version 0: the database has no tables yet
         _refuse_daemons(control)
         former = queues.every_queue(control) if replace else []
 
@@ -338,6 +339,7 @@ def contents(stream: BinaryIO, name: str) -> Contents:
         reader = DumpReader(read, name)
         header = reader.header()
         line = reader.next()
+        # Each table has a header, then a JSON array for each row. The last line counts the rows.
         while not line.startswith('{"rows"'):
             part = reader.read(line, TableHeader)
             collectors = {

@@ -54,6 +54,7 @@ class WorkerSurvey:
         """
         self._report("asking workers for their messages")
         self._request = self._new_request()
+        # Answers to the previous request that came after it was read, as those of new workers do.
         late = self._request.replace_others()
         answers = self._answers()
         known = self._queues | {answer.process: answer.queues for answer in late}
@@ -84,7 +85,9 @@ class WorkerSurvey:
             TimedOut: a worker does not answer, or workers keep ending or returning the same
                 messages.
         """
+        # The queues whose last reading may have missed any message.
         unsure = set(queues)
+        # By ID, the queue of each returned message of which the backup has no copy yet.
         missing: dict[str, QueueName] = {}
 
         def look() -> ConditionState:

@@ -67,6 +67,7 @@ class Excerpts(Repository):
     ) -> TableExcerpt:
         name = declared.name
         fields = declared.table._meta.columns  # noqa: SLF001
+        # An account that may not read payloads sees a part of this column, so it is not left empty.
         part = PARTLY_VISIBLE.get(name)
         empty = set(hidden) - {part and part.column}
         columns = ", ".join("''" if column in empty else f'"t"."{column}"' for column in fields)
