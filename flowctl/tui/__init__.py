@@ -1,4 +1,4 @@
 """The cockpit, `flowctl ui`; see README.md.
 
-Only this package and `cli/commands/ui.py` use Textual.
+Only this package and the `views/` of features use Textual.
 """

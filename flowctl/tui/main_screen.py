@@ -2,6 +2,9 @@
 
 It knows neither kinds of objects nor keys: it looks up a key in the registry of actions and calls
 the action's handler with the view or with one of its own parts.
+
+The *parts* are the objects that run actions in any view, such as `Navigation`. A *panel* is a box
+over the view; while it or the prompt is open, it gets the keys.
 """
 
 from __future__ import annotations

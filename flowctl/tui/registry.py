@@ -1,4 +1,9 @@
-"""Builds the registry: the actions of all views, lists, texts and drafts, and of single views."""
+"""Builds the registry: the actions of all views, lists, texts and drafts, and of single views.
+
+The arguments of an `Action` are its ID, its default keys, its description, its section of the help,
+its scope, and the kinds of objects that it applies to; `core/actions.py` defines them. Users name
+the IDs in `keymap.toml`. Each view adds its own actions with its method `actions`.
+"""
 
 from __future__ import annotations
 

@@ -1,6 +1,10 @@
 """Run actions that change something: confirm, execute in a thread, and report.
 
 The report includes the equivalent command.
+
+`core/actions.py` defines action and effect. A *target* is an object to change. *Hidden* targets are
+marked rows that the filter hides: they are not changed, and the confirmation counts them. A
+*staged* concurrency was chosen with + and -, and waits for Enter.
 """
 
 from __future__ import annotations
@@ -35,6 +39,7 @@ class ActionRunner:
         self._screen = screen
         self.pending_changes = PendingChanges()
         self._instead: Callable[[], None] | None = None
+        """What the next undo runs instead of reversing a change; see `undo_with`."""
 
     def start(self, action: Action) -> None:
         """Run an action on the selection of the view."""
@@ -202,6 +207,7 @@ class ActionRunner:
             is_of_session = due.made.interface == "ui" and due.made.at >= screen.cockpit.begun
             question = confirmation.reversal(verb, due, control.clock.now())
             guard = screen.cockpit.guard
+            # `due.over` is a later change that cannot be undone; the user may mean that one.
             then = (
                 go
                 if is_of_session and not due.over

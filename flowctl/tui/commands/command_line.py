@@ -1,6 +1,7 @@
 """Run commands typed after `:`.
 
-Other commands of flowctl run in a process, and a view shows their output.
+`commands.py` parses a line. The cockpit itself opens views and makes the changes for which it has
+actions. Other commands of flowctl run in a process, and a view shows their output.
 """
 
 from __future__ import annotations
@@ -170,6 +171,7 @@ class CommandLine:
             ):
                 self._carry_out(meaning)
 
+        # Before the first data, a view has no cursor; `defer` runs `again` when it has one.
         again = partial(self._attempt, act)
 
         if text:

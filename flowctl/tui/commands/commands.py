@@ -3,6 +3,14 @@
 A command line of `flowctl` has the same effect as in a shell. The name of a view opens the view; a
 network and a `/filter` may follow. If a view and a command have the same name, the arguments
 decide, see `_is_shell`.
+
+`parse` returns the `Meaning` of a line, which `command_line.py` carries out:
+
+    queues shop /dead       Open
+    describe proc/parse     Look
+    scale parse=4           ChangeCommand
+    theme light             CockpitCommand
+    queue purge NAME        Shell
 """
 
 from __future__ import annotations
@@ -28,6 +36,7 @@ class Open:
     view: str
     filter: str = ""
     network: str = ""
+    """The network to switch to, or `all`; empty keeps the present choice."""
 
 
 @dataclass(frozen=True)

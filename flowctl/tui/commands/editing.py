@@ -77,6 +77,7 @@ class ObjectEditor:
         self._unapplied = None
         text = live.text
         remark = None
+        # `live.live` is the stored recipe; if that has changed, the earlier edit is outdated.
         if last and (last.name, last.live) == (live.name, live.live):
             text = last.text
             remark = Remark("This is your last edit, which was not applied.", tone=Tone.WARN)

@@ -1,4 +1,8 @@
-"""The help and the command palette, generated from the actions with their current keys."""
+"""The help and the command palette, generated from the actions with their current keys.
+
+`core/actions.py` defines action and scope. The *palette* is the list of all available actions and
+views, which the user searches by typing.
+"""
 
 from __future__ import annotations
 

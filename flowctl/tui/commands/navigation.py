@@ -1,4 +1,8 @@
-"""Navigate between views, and run the actions that change nothing: search, help, copy."""
+"""Navigate between views, and run the actions that change nothing: search, help, copy.
+
+`core/view_history.py` defines place, stop and trail. `screen.stage` holds the changes of
+concurrency that wait for Enter, and is false if there are none.
+"""
 
 from __future__ import annotations
 
@@ -30,6 +34,7 @@ INTO = {
 LIMITED = frozenset({"network", "processor", "socket", "plug", "worker", "deployment"})
 """Kinds of objects for which a bottleneck can be shown."""
 _KEPT = 4
+"""The number of views whose last data is kept."""
 _SEARCHED = frozenset({"text", "picture"})
 """The scopes of views that are searched; others are filtered."""
 
@@ -106,6 +111,7 @@ class Navigation:
         network = target.name if target.kind == "network" else target.network
         known = target.kind in ("processor", "plug") and not self.screen.view.one_network
         about = Target("network", network) if network else None
+        # A graph takes the filter of its place as the name of the item to select.
         self.go(ViewPlace(word, about, target.name if known else ""))
 
     def do_enter(self) -> None:

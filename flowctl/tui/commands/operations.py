@@ -46,7 +46,11 @@ def _change(
     warning: Callable[[Target], str] = lambda _target: "",
     preview: Callable[[Control, Target], list[Line]] | None = None,
 ) -> Action:
-    """Return the action `KIND.VERB` for the operation of this name."""
+    """Return the action `KIND.VERB` for the operation of this name in `services/operations.py`.
+
+    `argument` describes a value to prompt for. `when` limits the action to objects in some state,
+    so that pause and resume can share a key. `warning` and `preview` add to the confirmation.
+    """
     kind, _, verb = name.partition(".")
     operation = operations.find(verb, kind)
 
@@ -169,7 +173,7 @@ def _is_paused(target: Target) -> bool:
 
 
 def _may_be_webhook(target: Target) -> bool:
-    """Return False only if the view knows that it is none; the operation refuses other sockets."""
+    """Return whether a socket has a webhook; true if unknown, as the operation checks it, too."""
     return bool(target.document.get("is_webhook", True))
 
 

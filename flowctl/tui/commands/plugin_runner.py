@@ -1,6 +1,9 @@
 """Run plugins: a command of the cockpit, or a program.
 
 A program runs in a view, in the background or in the terminal.
+
+A *plugin* is a key that the user defines in `plugins.toml` (`core/plugins.py`). One with
+placeholders is *about* objects and runs once for each; any other runs once, with the target None.
 """
 
 from __future__ import annotations

@@ -1,4 +1,8 @@
-"""The actions not offered to a token or account, because the services would refuse them."""
+"""The actions not offered to a token or account, because the services would refuse them.
+
+The result becomes `Application.denied`, which only hides hints and entries of menus. Their keys
+still work, and the services then report the missing right.
+"""
 
 from __future__ import annotations
 

@@ -56,6 +56,7 @@ class SplitView(Widget, inherit_bindings=False):
         self._dismissed = False
         """Whether the user has closed it: lists then have no details below them either."""
         self._pending: tuple[object, list[ViewPlace]] | None = None
+        """The places to show, after the cluster's threads: another cluster needs new views."""
         self._timer: Timer | None = None
 
     @property
@@ -101,6 +102,7 @@ class SplitView(Widget, inherit_bindings=False):
         view = screen.view
         (width, height) = self.screen.size
         rows = self._list_height(height)
+        # Views with the scope `pick` have a cursor on an object.
         has_room = "pick" in view.scopes and not isinstance(view, Dashboard)
         target = view.target() if rows or (self.word and has_room) else None
         words = [self.word or "describe", *(["stats", "logs"] if rows and width >= _TWO else [])]

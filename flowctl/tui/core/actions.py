@@ -3,6 +3,10 @@
 Keys, help, palette, hints and the command line all use this registry. An action has either a
 `Handler`, which calls a method of the view or of a part of the main screen, or an `Effect`, which
 describes a change: one call of a service per target, and the equivalent command.
+
+A *scope* names where an action is available. Active are `global`, the name of the present view, and
+the scopes that this view declares: `object` if it shows objects, `pick` if it has a cursor on one,
+and those for its shape or state, such as `list`, `text`, `picture` (a graph) and `draft`.
 """
 
 from __future__ import annotations
@@ -90,11 +94,12 @@ class Action:
     keys: tuple[str, ...]
     """Default keys, as characters or names; presets and `keymap.toml` may replace them."""
     words: str
+    """Its description in the help and in menus."""
     group: Group
     scope: str = "global"
-    """`global`, `list`, `text`, `object`, `pick`, or the name of a view."""
+    """Where it is available."""
     kinds: frozenset[str] = frozenset()
-    """Kinds of objects it applies to; empty for all, or none."""
+    """Kinds of objects it applies to; empty if it applies to any, or needs no object."""
     danger: Danger = Danger.NONE
     handler: Handler | None = None
     effect: Effect | None = None

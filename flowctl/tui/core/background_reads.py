@@ -3,6 +3,9 @@
 Each thread of the pool has its own `Control`. A `PeriodicReader` reads the same data periodically
 and passes each `FeedReading` to the screen. The thread of the screen never uses the database or the
 broker, so neither can freeze it.
+
+A `Control` is what services take to reach the database and the broker. A *feed* is the series of
+readings of one `PeriodicReader`.
 """
 
 from __future__ import annotations
@@ -191,7 +194,7 @@ class PeriodicReader:
         self._wake.set()
 
     def _retry(self, error: FlowError) -> None:
-        """Deliver the error, and try again later."""
+        """Deliver the error of opening a `Control`, and try again later; `_run` handles others."""
         if not self._stopped:
             self._wake.clear()
             self._deliver(FeedReading(error=error))

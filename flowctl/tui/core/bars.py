@@ -1,4 +1,8 @@
-"""The bottom line with the keys for the selection, and the latest message above it. Pure."""
+"""The bottom line with the keys for the selection, and the latest message above it. Pure.
+
+A *hint* is a key with a word for its action, such as `l logs`. *Chips* are highlighted texts about
+what is not applied yet; they replace the hints.
+"""
 
 from __future__ import annotations
 
@@ -120,7 +124,7 @@ _HINTED = {
 Actions that delete or stop something have none.
 """
 _ALWAYS = frozenset({"help", "back", "quit"})
-"""Hints that are kept if room is short."""
+"""The words of the hints that are kept if room is short."""
 _RUNNING = frozenset(
     {
         "library.insert",
@@ -162,6 +166,7 @@ def hints(
         if not (key := keymap.key_label(action)) or not _is_useful(action, target):
             continue
         first = keymap.of(action)[0]
+        # Of the actions that share a key, only the one that the key would run gets a hint.
         if keymap.find(first, bound[first], target) is not action:
             continue
         if action.id == "stage.more":

@@ -1,6 +1,8 @@
 """What the failures on a screen have in common.
 
-It is computed in a thread, one error at a time, and remembered.
+An *error* is the failed calls of one socket with one exception. Its *explanation* names how they
+differ from successful calls (`failures.explain_kind`). It is computed in a thread, one error at a
+time, and remembered.
 """
 
 from __future__ import annotations

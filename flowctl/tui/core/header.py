@@ -51,14 +51,17 @@ class State:
     """The content of the header."""
 
     trail: Sequence[str]
+    """The breadcrumbs, from the top level to the present view."""
     network: str
     link: Link
+    """Whether the data of the view is current, or why not."""
     tabs: Sequence[Tab] = ()
     readonly: bool = False
     problems: int | None = None
     """None if it is unknown."""
     alerts: int = 0
     age: float = 0.0
+    """Seconds since the view got data."""
     why: str = ""
     """Why the last read failed."""
     cluster: str = ""

@@ -227,6 +227,7 @@ def clash(
 
 
 def _gives_way(action: Action, key: str) -> bool:
+    """Return whether a plugin may take this key from a built-in action."""
     return key == "h" or action.id in _NEWER or action.id.startswith(("draft.", "past."))
 
 

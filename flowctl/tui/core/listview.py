@@ -1,4 +1,9 @@
-"""Base class of views that list objects, one per row."""
+"""Base class of views that list objects, one per row.
+
+`view.py` describes the life of a view. The reader returns a `Board`, the columns and all rows; the
+widget `Grid` filters and sorts them, and has the cursor and the marks. *Selectors* are the terms of
+a filter that the database applies instead (`selector_terms.py`).
+"""
 
 from __future__ import annotations
 

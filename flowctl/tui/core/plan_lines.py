@@ -25,5 +25,6 @@ def changes_lines(changes: Changes) -> list[Line]:
 
 def _lines(text: str) -> list[Line]:
     network, *body = text.splitlines()
+    # Effects begin with `!`. The last line has the totals, and stays last.
     rows = [network, *sorted(body[:-1], key=lambda row: not row.startswith("  ! "))]
     return [*map(with_tone, rows), *(line((total, Tone.STRONG)) for total in body[-1:])]

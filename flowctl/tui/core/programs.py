@@ -35,7 +35,10 @@ class Execution:
 
 
 def environment(settings: Settings, *, readonly: bool) -> dict[str, str]:
-    """Return the environment of a program: `flowctl` uses the same cluster; it has no password."""
+    """Return the environment of a plugin's program, in which `flowctl` uses the same context.
+
+    Unlike `shell`, it adds no URLs, which may contain passwords.
+    """
     cluster = {"FLOWCTL_CONTEXT": settings.context, "FLOWCTL_CONFIG": str(settings.paths.config)}
     return {**os.environ, **cluster} | ({"FLOWCTL_READONLY": "1"} if readonly else {})
 
@@ -46,6 +49,7 @@ def answer(
     """Run a program without a terminal; return its exit code and its output, stderr last.
 
     `in_shell` is the command to suggest if the program takes too long; by default its own.
+    The exit code is 124 after that timeout, and 127 if the program cannot be started.
     """
     try:
         done = subprocess.run(

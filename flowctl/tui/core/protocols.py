@@ -1,4 +1,8 @@
-"""What views may use of the screen around them and of the application."""
+"""What views may use of the screen around them and of the application.
+
+Views cannot import those two, which import the views. `Cockpit` (`app.py`) is the `Application`,
+and `MainScreen` the `ViewScreen`; the other protocols describe their parts.
+"""
 
 from __future__ import annotations
 
@@ -54,6 +58,7 @@ class Application(Protocol):
     session_readonly: bool
     """Whether read-only mode is on until the end of the session."""
     denied: frozenset[str]
+    """The IDs of the actions that the user has no right for, and that are not offered."""
     input_history: InputHistory
     settings: Settings
     """The settings of the cluster that is shown."""
@@ -193,8 +198,11 @@ class ViewScreen(Protocol):
     """The main screen, as views use it."""
 
     network: str
+    """The network that the user has chosen to see; empty for all."""
     stage: ScaleStaging
+    """The changes of concurrency that wait for Enter."""
     drafts: DraftStore
+    """The user's edits of each network that are not applied yet."""
     trials: dict[str, Trial]
     """The trial run that the graph of each network shows."""
 

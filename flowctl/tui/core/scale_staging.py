@@ -18,6 +18,7 @@ class Staged:
 
     target: Target
     has: int
+    """The concurrency that the processor is set to now."""
     desired: int
 
     @property
@@ -105,6 +106,7 @@ def scaled_by(target: Target) -> Target:
 
 def concurrency_of(target: Target) -> int | None:
     """Return the desired concurrency from the data of a processor."""
+    # `cpus` is the key of the concurrency in documents, at their top or within `spec`.
     value: Any = target.document.get("cpus", target.document.get("spec"))
     concurrency = value.get("cpus") if isinstance(value, dict) else value
     return concurrency if isinstance(concurrency, int) else None

@@ -19,7 +19,7 @@ class Target:
     name: str
     network: str = ""
     document: Mapping[str, Any] = field(default_factory=dict, compare=False, hash=False)
-    """The data of its row."""
+    """The data of its row, by which actions decide whether they apply; empty if unknown."""
 
     @property
     def is_failing(self) -> bool:

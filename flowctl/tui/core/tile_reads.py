@@ -1,4 +1,9 @@
-"""Reads the data of panels in threads: only while visible, and only if it may have changed."""
+"""Reads the data of panels in threads: only while visible, and only if it may have changed.
+
+A view calls `poll` after each of its own readings, with `ticks=1` and a *stamp*: a value that
+changes when the panel's data may have, such as the numbers of the selected processor. With a new
+stamp, the panel reads `every` ticks after its last read; with the same one, after `QUIET` ticks.
+"""
 
 from __future__ import annotations
 
@@ -31,7 +36,9 @@ class TileFeed:
     """Whether a read has ended since `reset`."""
     _stamp: object = None
     _age: int = QUIET
+    """Ticks since the last read began."""
     _running: object = None
+    """Identifies the read in progress, so that the result of any other is dropped."""
 
     def reset(self) -> None:
         """Discard the data, and the result of a read in progress: it is about another object."""

@@ -1,4 +1,10 @@
-"""Base class of all views: what to read, how to show it, and which objects are selected."""
+"""Base class of all views: what to read, how to show it, and which objects are selected.
+
+A view is created each time that it is opened. A thread calls the function from `reader` every
+`period` seconds, and the screen's thread passes each result to `show`. When the user leaves, the
+history keeps the `memory` of the view, and gives it to `recall` of the next one for that place.
+Methods named `do_…` are the handlers of keys; `actions.py` defines their scopes.
+"""
 
 from __future__ import annotations
 
@@ -42,10 +48,10 @@ class View(Widget, inherit_bindings=False):
     scopes: ClassVar[frozenset[str]] = frozenset()
     """Scopes whose keys are active beside the global ones and its own.
 
-    They are `list`, `text`, `object` (it shows objects) and `pick` (there is a cursor on one).
+    For example `list`, `text`, `object` (it shows objects) and `pick` (there is a cursor on one).
     """
     period: float = 1.0
-    """Seconds between two reads; 0 reads once."""
+    """Seconds between two reads; with 0, it reads again only on request or after an hour."""
     needs: ClassVar[bool] = False
     """Whether it needs an object."""
     takes: ClassVar[bool] = False
@@ -77,6 +83,7 @@ class View(Widget, inherit_bindings=False):
         self.is_beside = False
         """Whether it is the second view of a split screen."""
         self._framed: object = None
+        """What the frame was last painted from, so that it is not painted again unchanged."""
         self._feed: PeriodicReader | None = None
         self._since: datetime | None = None
 

@@ -1,4 +1,10 @@
-"""The history of views. Pure."""
+"""The history of views. Pure.
+
+A *place* is a view with its object, and a *stop* one visit of a place. The stops are in the order
+of time, for going back and forward as in a browser. The *trail* is the breadcrumbs: the places that
+were opened one inside the other, such as a processor and then its logs. Going back or forward cuts
+the trail to the new place; `out` only removes its end.
+"""
 
 from __future__ import annotations
 
@@ -26,6 +32,7 @@ class ViewPlace:
     about: Target | None = None
     """The object that it shows, if any."""
     filter: str = ""
+    """The first filter of a list; in a graph the item to select, and in `past` the time."""
     execution: Execution | None = None
     """The execution of a command whose output is shown; returning does not repeat it."""
 
@@ -63,6 +70,7 @@ class History:
         self._at = 0
         self._trail = [first]
         self._before = -1
+        """The index of the stop that was shown before this one; -1 if there is none."""
 
     @property
     def here(self) -> Stop:

@@ -204,6 +204,7 @@ class Repeating(View):
                     "input unchanged: press R to run the call again as it is"
                 )
             elif text.strip():
+                # The prompt had no marks of unset pydantic fields; unchanged fields get them back.
                 edited = with_marks(event.body, text.strip().encode()).decode()
                 self.main_screen.action_runner.start_with(action, [target], argument=edited)
 
@@ -307,6 +308,7 @@ class CallsView(ListView, Repeating):
         depth = rows_to_read(
             DEPTHS, self._depth, lower_edge, len(grid.rows), is_filtered=is_filtered
         )
+        # With fewer rows than requested, there are no older calls, or they are still being read.
         if depth == self._depth or (depth > self._depth and read < self._depth):
             return
         self._depth = depth
@@ -352,6 +354,7 @@ def _about(which: CallFilter, about: Target) -> CallFilter:
         case "run":
             return replace(which, run_id=about.name)
         case "failure":
+            # A group of failures is named `SOCKET EXCEPTION`.
             socket, _, kind = about.name.partition(" ")
             return replace(which, socket=socket, status=(CallStatus.FAILED,), text=kind)
         case _:

@@ -29,7 +29,7 @@ from flowctl.tui.widgets.panels import Chooser
 from flowctl.tui.widgets.scroll import Scroll
 
 SINCE = {"1m": 60.0, "5m": 300.0, "15m": 900.0, "1h": 3600.0, "all": 0.0}
-"""The selectable start times."""
+"""The selectable start times, in seconds before now; 0 for no limit."""
 BEHIND = 1.0
 """The minimum delay in seconds that is shown."""
 _STARTED = re.compile(r"^worker \S+ started, pid \d+")
@@ -108,8 +108,11 @@ class Logs(SearchableView):
         self._meter = LineRateMeter()
         self._lag = 0.0
         self._unread: tuple[str, ...] = ()
+        """The agents whose logs are missing."""
         self._piece = None
+        """The batch of lines that was added last."""
         self._fresh = 0
+        """The number of lines that have arrived while the view is paused."""
 
     # Reading
 

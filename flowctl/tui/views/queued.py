@@ -1,4 +1,8 @@
-"""The messages of a queue, read without removing them, and the page of one message."""
+"""The messages of a queue, read without removing them, and the page of one message.
+
+The place of a message's page is named `QUEUE ID`. A group of failures is named `SOCKET EXCEPTION`,
+and stands here for all dead letters of that socket.
+"""
 
 from __future__ import annotations
 
@@ -107,6 +111,7 @@ class Peeked:
     queue: QueueName
     board: Board
     waits: int
+    """The number of messages in the queue; `board` has at most `ROWS` of them."""
 
 
 class AboutMessages(View):

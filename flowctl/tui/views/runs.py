@@ -104,6 +104,7 @@ class Trace(ListView):
         width = self.size.width or self.app.size.width
         assert about is not None
         self._width = width
+        # The key of a row is `NETWORK/ID`.
         self._selected = selected = self.grid.key.rpartition("/")[2]
 
         def read(control: Control) -> _Run:
@@ -181,6 +182,7 @@ class FoundRuns(ListView):
     def reader(self) -> Read:
         """Search; only the first read searches queues, which disturbs RabbitMQ's consumers."""
         terms = self._terms
+        # Holds the last matches: later reads may find none, as they omit the queues.
         reads = list[list[Match]]()
 
         def read(control: Control) -> Board:

@@ -135,6 +135,7 @@ class SourceView(Browser):
         begun = self._fetched
 
         def use(history: GitHistory | None, listed: Sequence[Commit], notice: Line) -> None:
+            # A newer fetch has begun; after `r` it is for an equal source, hence `is`.
             if self._fetched is not begun:
                 return
             reading = self._seen

@@ -2,6 +2,9 @@
 
 Textual's table repaints itself completely for each changed cell, which takes 12 kB instead of a few
 hundred bytes per second.
+
+A `Line` consists of spans: texts with a *tone*, a meaning such as `WARN` that the theme maps to a
+style. The `over` of a line is painted above its tones, and that of a canvas below them.
 """
 
 from __future__ import annotations
@@ -56,6 +59,7 @@ class Canvas(Widget, inherit_bindings=False):
         """Show new lines; unchanged cells are not repainted."""
         fresh = list(lines)
         width, height = self.size
+        # A size of -1 means the whole line.
         dirty = [
             Region(x, y, min(size if size >= 0 else width, width - x), 1)
             for y, x, size in changes(self.lines, fresh)

@@ -70,6 +70,7 @@ class CodePanel(Panel):
         self.area = CodeArea(page.text, is_python=page.suffix == ".py")
         self._start = self.area.text
         self._is_used = False
+        """Whether the user has pressed a key or pasted."""
         self._is_leaving = False
         """Whether the question about unsaved changes is shown."""
         self._keys: dict[str, tuple[str, Callable[[CodePanel], None]]] = {

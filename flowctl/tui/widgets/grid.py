@@ -33,11 +33,13 @@ class Grid(Scrollable):
         super().__init__()
         self.board = Board("")
         self.rows: tuple[Row, ...] = ()
-        """The visible rows, in order."""
+        """The rows of `board` that match the filter, in order."""
         self.order = SortOrder()
         self.filter: Filter = EVERYTHING
         self.wide = self.faults = self.stale = False
+        """Whether all columns are shown, only rows with problems, and outdated data (dimmed)."""
         self.at = self.top = 0
+        """The indexes in `rows` of the cursor and of the first row on the screen."""
         self.marks: dict[str, Row] = {}
         """By key; a marked row may be hidden by the filter."""
         self.chips: Mapping[str, tuple[str, str]] = {}

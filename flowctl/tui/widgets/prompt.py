@@ -84,7 +84,9 @@ class Question:
     done: Callable[[str], None]
     """Called with the text at Enter."""
     changed: Callable[[str], None] = lambda _text: None
+    """Called with the text after each edit."""
     dropped: Callable[[], None] = lambda: None
+    """Called if the user cancels."""
     complete: Complete = lambda _text: ()
     past: Sequence[str] = ()
     """Previous inputs, oldest first."""
@@ -107,7 +109,9 @@ class Prompt(Canvas):
         self.offers: Sequence[str] = ()
         """Completions of the line."""
         self._chosen = -1
+        """The index of the completion that Tab has inserted; -1 for none."""
         self._back = 0
+        """How many previous inputs Up has gone back."""
         self._is_selected = False
 
     def open(self, question: Question) -> None:

@@ -21,10 +21,11 @@ class Scroll(Scrollable):
     def __init__(self) -> None:
         super().__init__()
         self.book = Book()
+        """The newest lines, before the filter."""
         self.line_filter = LineFilter()
         self.style_of = Style()
         self.shown: list[LogLine | None] = []
-        """The lines that match the filter, oldest first."""
+        """The lines that match the filter, oldest first; None stands for omitted ones."""
         self.follow = True
         self.wrap = False
         self.hit: LogLine | None = None

@@ -1,7 +1,7 @@
 """Themes map tones to styles.
 
-Most use the background of the terminal. Colours are from the 256-colour table, whose escape
-sequences are short.
+A *tone* is the meaning of a text, such as `WARN` (`render/basics/tones.py`). Most themes use the
+background of the terminal. Colours are from the 256-colour table, whose escape sequences are short.
 """
 
 from __future__ import annotations
