@@ -1,4 +1,9 @@
-"""The plugs that can be added from a socket, by the same rules as recipes. Pure."""
+"""The plugs that can be added from a socket, by the same rules as recipes. Pure.
+
+A plug to a network that is used as a processor is replaced by *carriers* (here also *wires*); any
+other plug is its own carrier. `plug_ends.py` explains them. Cycles and gathers are found on the
+carriers, since only these have messages.
+"""
 
 from __future__ import annotations
 

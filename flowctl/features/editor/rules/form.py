@@ -3,6 +3,10 @@
 A form shows one mapping of a recipe, which its path names: `()` is the network,
 `("processors", "price")` a processor, and `("processors", "price", "retry")` its retries. Plugs
 have their names instead of numbers.
+
+The *grammar* is the tree of `Key`s with the `Kind` of each value (`recipe/syntax/kinds.py`). A
+change is a `Setting`: it is put into the network's recipe (`form_document.py`), which is then read
+like a file, so forms and files have the same checks. `views/form.py` shows the fields.
 """
 
 from __future__ import annotations
@@ -96,6 +100,7 @@ In recipes, `sockets`, which contain the schedules, come last.
 def fields(spec: NetworkSpec, path: Path, settings: Sequence[Setting] = ()) -> tuple[Field, ...]:
     """Return the form of a part of a network after some settings; empty if it does not exist."""
     document = _document_after(spec, settings)
+    # The system users that the processors run as; shown as the default of the network's `run_as`.
     users = "" if path else ", ".join(sorted(set(users_of_code(document).values()) - {""}))
     section = part(document if path else with_shared_user(document), path)
     if section is None:

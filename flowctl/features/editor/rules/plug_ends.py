@@ -3,6 +3,9 @@
 They include those of the networks that it uses as processors. Such a network runs as *copies* of
 its processors. A plug that a user writes to one of its *open sockets* carries no messages itself:
 it is replaced by *carriers*, plugs that end at the sockets of those copies.
+
+The processor that stands for such a network is its *user*, and the copies for one user are a
+*part*.
 """
 
 from __future__ import annotations

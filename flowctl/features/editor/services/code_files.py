@@ -42,6 +42,7 @@ def save(control: Control, network: str, change: FileChange) -> str:
     if not any(stored.name == network for stored in control.store.flows.networks()):
         return saved
     spec = recipes.present(control, network)[0]
+    # Planning the stored recipe finds the edited files. If it finds more, nothing is applied.
     (planned,) = applying.plan(control, [recipes.Recipe(spec=spec, source="")])
     edited = tuple(step for step in planned.changes.changes if step.edited)
     if not edited or edited != planned.changes.changes:

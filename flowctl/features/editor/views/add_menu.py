@@ -1,4 +1,8 @@
-"""The list of what can be added to a draft: a processor, a library entry, or another network."""
+"""The list of what can be added to a draft: a processor, a library entry, or another network.
+
+A *draft* is a network with edits that are not applied yet (`recipe/editing/draft.py`).
+`NetworkEditor.attempt` runs an edit, unless changes are disabled, and shows its errors.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,9 @@
-"""What `e` opens, in any view: the code of a processor at its failing line, or else a recipe."""
+"""What `e` opens, in any view: the code of a processor at its failing line, or else a recipe.
+
+`target` is the selected object, such as a socket or a group of failures (named `SOCKET EXCEPTION`),
+and `processor` the one that has its code. `recipe` opens the recipe of that processor; it is None
+while the keys edit a draft. `network_editor.py` explains drafts.
+"""
 
 from __future__ import annotations
 

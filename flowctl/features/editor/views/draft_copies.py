@@ -1,4 +1,7 @@
-"""Copy processors within a draft, or into the draft of another network."""
+"""Copy processors within a draft, or into the draft of another network.
+
+A *draft* is a network with edits that are not applied yet (`recipe/editing/draft.py`).
+"""
 
 from __future__ import annotations
 

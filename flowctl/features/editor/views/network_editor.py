@@ -1,4 +1,12 @@
-"""Edit a network in its graph: the keys change a draft, which is applied as one change."""
+"""Edit a network in its graph: the keys change a draft, which is applied as one change.
+
+A *draft* is a network with edits that are not applied yet (`recipe/editing/draft.py`).
+`screen.drafts` keeps one for each network. The other editors of this folder make their changes
+through `attempt` and `edit`; `offer` then shows the plan and applies it after a confirmation.
+
+The *manager* of a network is the recipe file that it was applied from. Applying a draft does not
+change that file, so the user is warned.
+"""
 
 from __future__ import annotations
 

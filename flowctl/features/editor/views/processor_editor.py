@@ -1,4 +1,9 @@
-"""Add processors to a draft and edit their code; the functions in the code become sockets."""
+"""Add processors to a draft and edit their code; the functions in the code become sockets.
+
+`_add` prompts for what the source of the code needs, `_offer` finds its functions and lets the user
+choose among them, and `_put` edits the draft (see `network_editor.py`). With `applies`, the user is
+then asked to apply the draft.
+"""
 
 from __future__ import annotations
 
@@ -234,6 +239,7 @@ class ProcessorEditor:
             if applies and code == spec.source.code:
                 self._rejected.pop(key, None)
                 self._screen.show_message("the code was not edited: nothing was changed")
+            # The code has the same functions as before, so the sockets stay as they are.
             elif before and code != spec.source.code and _names(changed) == _names(spec):
                 self._put(network, changed, applies=applies)
             else:

@@ -1,4 +1,8 @@
-"""Change the settings of a draft in forms: those of the network, and of everything in it."""
+"""Change the settings of a draft in forms: those of the network, and of everything in it.
+
+A *draft* is a network with edits that are not applied yet (`recipe/editing/draft.py`).
+`rules/form.py` defines path, field and setting.
+"""
 
 from __future__ import annotations
 
@@ -106,6 +110,7 @@ class DraftSettings:
     def write(self, title: str, text: str, done: Callable[[str], None]) -> None:
         """Open a text in the editor."""
         suffix = ".py" if title.endswith("code") else ".txt"
+        # `done` opens the form again, so it is also called if the edit is discarded.
         open_editor(self._screen, Page(title, text, done, suffix, discarded=lambda: done(text)))
 
     def reason(self, error: FlowError) -> str:
@@ -156,6 +161,7 @@ class DraftSettings:
             self._waiting = settings
             self.problem = str(replace(problem, path=place))
             return
+        # A new object without settings may be left out of the recipe; it waits for its first one.
         is_missing = setting.value == {} and not form.fields(self._spec, setting.path)
         self._waiting = settings if is_missing else ()
         self.problem = f"{setting.path[-1]} has no settings" if is_missing else ""

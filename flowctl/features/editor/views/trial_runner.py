@@ -1,4 +1,9 @@
-"""Try the network in the graph: run a socket here with a test message, and show what happens."""
+"""Try the network in the graph: run a socket here with a test message, and show what happens.
+
+Such a *trial* runs the network with the user's draft, and only reads from the cluster
+(`services/local/trials.py`). The graph shows what is in `screen.trials`. Each run has its own event
+`cancelled`, which also identifies it, so that late results of an earlier run are ignored.
+"""
 
 from __future__ import annotations
 
@@ -128,6 +133,7 @@ class TrialRunner:
             same = KnownInput(id="", status="the same input again", payload=last)
             options.insert(0, self._option(start, same))
         if self._began.get(start.spec.name) != start.socket:
+            # Insert it at the top, but below the socket's own last input.
             options[bool(last) : bool(last)] = self._repeat_options(start.spec)
 
         def options_for(text: str) -> list[Option]:
