@@ -1,4 +1,8 @@
-"""What a card shows of its processor. The texts adapt to the card's size, never the reverse."""
+"""What a card shows of its processor. The texts adapt to the card's size, never the reverse.
+
+A *card* is the box of a processor or socket. `numbers` are its measurements
+(`monitoring/rules/live.py`); their `sides` are the old and the new version during a rollout.
+"""
 
 from __future__ import annotations
 
@@ -92,6 +96,7 @@ def state(numbers: ProcessorLive) -> Fact:
 
 
 def _can_run(numbers: ProcessorLive) -> bool:
+    """Return whether the processor can run calls; only such states have these two signs."""
     return _processor_state(numbers).sign in "●▲"
 
 
@@ -310,6 +315,7 @@ def _chart(numbers: ProcessorLive, width: int, height: int) -> list[Row]:
     values = [*dropwhile(not_, numbers.history)]
     if not values:
         return [*[((" " * width, Role.PLAIN),)] * (height - 1), (("⣀" * width, Role.SCALE),)]
+    # The line is drawn in braille characters, which have two by four dots.
     scale = (4 * height - 1) / (_HEADROOM * max(values))
     masks = line_masks(round(scale * value) for value in _spread(values, 2 * width))
     rows = []

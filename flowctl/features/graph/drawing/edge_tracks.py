@@ -3,6 +3,10 @@
 Between its entry and exit a line runs along a *track*. Two lines share a track only if they do not
 meet there, and a line that enters where another exits turns before that one arrives, so two lines
 share a cell only where they cross.
+
+Entries and exits are positions along the layers, and tracks are numbered from the first layer.
+Lines can form a *ring*, such as 1 → 3 and 3 → 1, in which each would have to turn before the other.
+One of them is then split into two bends that meet at a free position.
 """
 
 from __future__ import annotations
@@ -20,7 +24,7 @@ class _Bend:
     begin: int
     end: int
     follows: int = -1
-    """The bend that must be on a later track than this one."""
+    """The index of the bend that must be on a later track than this one; -1 for none."""
     free: bool = True
     """Whether no bend must precede it."""
     track: int = 0

@@ -1,4 +1,9 @@
-"""Labels of lines, with a width that does not depend on the numbers."""
+"""Labels of lines, with a width that does not depend on the numbers.
+
+A *slot* is the cells that are reserved for one text. A *live* picture shows the numbers of each
+plug there, and a *still* one its title. Texts come in several *wordings*, of which the first that
+fits is shown. A *flat* picture is read from left to right.
+"""
 
 from __future__ import annotations
 

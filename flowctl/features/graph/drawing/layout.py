@@ -272,6 +272,7 @@ class _Part:
         if self.is_horizontal:
             sizes = [rows for _, rows in self.cards]
         else:
+            # In a vertical picture, a unit across the layer is two columns (see `place.py`).
             sizes = [columns // 2 + 1 for columns, _ in self.cards]
             for chain in mesh.chains:
                 extent[chain[-1]] = (label + 4) // 2 if label else 1
@@ -299,7 +300,7 @@ class _Part:
         return 2 * self.places.below(self.part.mesh, segment) + 2 + self.metrics.label
 
     def _open_gap(self, number: int, segments: list[int]) -> None:
-        """Route the lines between a layer and the next, and return the space they need."""
+        """Route the lines between a layer and the next, and start the next layer behind them."""
         mesh = self.part.mesh
         places = self.places
         ends = [(places.above(mesh, s), places.below(mesh, s)) for s in segments]

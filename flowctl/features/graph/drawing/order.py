@@ -2,6 +2,9 @@
 
 With the order of an earlier picture, existing items keep their order: only new vertices and bends
 of edges are moved.
+
+`layering.py` defines mesh, layer, item, bend and segment. The *barycentre* of an item is the mean
+position of its neighbours in the adjacent layer.
 """
 
 from __future__ import annotations

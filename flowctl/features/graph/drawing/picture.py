@@ -1,4 +1,9 @@
-"""Draws a graph as text, and refreshes its numbers."""
+"""Draws a graph as text, and refreshes its numbers.
+
+`draw` lays a graph out and paints its lines and *cards*, the boxes of its vertices. It leaves
+*slots*, cells for texts. `texts` fills them from an `Overlay`, the measurements of one moment, so
+new numbers need no new layout. Only a *live* drawing shows measurements.
+"""
 
 from __future__ import annotations
 

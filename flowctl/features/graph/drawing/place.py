@@ -3,6 +3,10 @@
 Positions are in units: a row in horizontal pictures, two columns in vertical ones, so that adjacent
 lines never touch. Every step solves one layer exactly: it keeps order and gaps, and minimises the
 sum of distances to the neighbours.
+
+`layering.py` defines mesh, item, bend and segment. A *pin* is where a segment touches its item. The
+*base* of an item is its position if the layer is packed tightly, and its *shift* is its distance
+from there. Shifts that never decrease along a layer keep order and gaps; `fit` finds the best.
 """
 
 from __future__ import annotations
@@ -242,7 +246,7 @@ def _slide(
 
 
 def fit(preferences: Sequence[list[int]]) -> list[int]:
-    """Return increasing numbers, each as near as possible to the median of its preferences.
+    """Return numbers that never decrease, each as near as possible to the median of its list.
 
     >>> fit([[5], [3], [9]])
     [4, 4, 9]

@@ -1,4 +1,8 @@
-"""Renders a layout as characters: first the static picture, then texts into reserved slots."""
+"""Renders a layout as characters: first the static picture, then texts into reserved slots.
+
+A *card* is the box of a vertex, a *wire* the line of an edge, and its *pin* the cell in the border
+of the card where it starts. A *live* picture has slots for measurements; a *still* one has none.
+"""
 
 from __future__ import annotations
 

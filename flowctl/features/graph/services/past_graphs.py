@@ -211,6 +211,7 @@ class _Records:
     @cached_property
     def depths(self) -> dict[QueueName, Depth]:
         """The depth of each queue."""
+        # The scheduler repeats unchanged samples, so an older one is not valid for this moment.
         oldest = self.moment - UNCHANGED
         return {
             QueueName(queue): Depth(

@@ -1,4 +1,8 @@
-"""A network with its draft in one picture: what the draft adds, changes and removes. Pure."""
+"""A network with its draft in one picture: what the draft adds, changes and removes. Pure.
+
+A *draft* is a network with edits that are not applied yet (`recipe/editing/draft.py`). `live` is
+the stored network, and an `Item` is a box or a line of the picture.
+"""
 
 from __future__ import annotations
 

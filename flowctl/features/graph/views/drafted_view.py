@@ -1,4 +1,10 @@
-"""The graph of a network with the draft of its user, and what a trial run of it did."""
+"""The graph of a network with the draft of its user, and what a trial run of it did.
+
+A *draft* is a network with edits that are not applied yet (`recipe/editing/draft.py`). A *trial*
+runs it on this machine with a test message. Both are shown as *notes*, which replace the numbers on
+cards and lines. `features/editor` edits and runs the draft, and calls `draft_changed` and
+`trial_changed`. `graphview.py` defines card, item, sketch and hops.
+"""
 
 from __future__ import annotations
 
@@ -191,6 +197,7 @@ class DraftedView(GraphView):
         if self.seen is None or self.trial is None:
             return
         if self.trial.ending is None:
+            # While a trial runs, this action cancels it.
             self.main_screen.run(self.main_screen.cockpit.registry["graph.try"])
         del self.main_screen.trials[self.seen.topology.network.name]
         self._searched = ""  # the trial has replaced its matches

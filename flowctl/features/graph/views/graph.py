@@ -1,4 +1,9 @@
-"""The live graph of a network, with navigation, zoom, bottleneck, operations and the draft."""
+"""The live graph of a network, with navigation, zoom, bottleneck, operations and the draft.
+
+The base classes add one job each: `GraphView` draws and has the cursor, `DraftedView` shows the
+user's draft, and `PanelledView` the panels below. `graphview.py` defines card, item, sketch and
+hops. This class reads the data, and returns the object under the cursor.
+"""
 
 from __future__ import annotations
 
@@ -136,6 +141,7 @@ class Graph(PanelledView):
             name = network or (spec.name if spec.name in known else next(iter(known), ""))
             live = drafted_graph.empty_topology(name, control.clock.now())
             reading = _NO_NUMBERS
+            # A network may exist only as a draft; any other unknown name raises `NotFound` here.
             if name in names or (name and name not in kept):
                 live = with_sends(control, networks.topology(control, name))
                 reading = meter.measure(control, live)

@@ -1,6 +1,9 @@
 """Renders a part of a drawing, with numbers, colors, the cursor and staged changes. Pure.
 
 Nothing is shown by color alone: the selection has heavy lines, and problems have a sign and a word.
+
+A *card* is the box of a processor or socket, a *wire* the line between two, and an `Item` either.
+The `Overlay` has the numbers. The *window* is the part of the drawing that is on the screen.
 """
 
 from __future__ import annotations
@@ -176,6 +179,7 @@ def _label_note(scene: Scene, item: Item, written: Written) -> Span | None:
     picture = scene.drawing.picture
     if note is None:
         return None
+    # Slot 0 is on the line. A note that is too long for it goes into slot 1, beside the line.
     is_above = len(note.text) > picture.labels[item.name].width and bool(
         picture.captions.get(item.name)
     )

@@ -1,4 +1,9 @@
-"""The widget that shows a graph: its drawing, the visible part and the cursor."""
+"""The widget that shows a graph: its drawing, the visible part and the cursor.
+
+The *sketch* is the drawing without numbers (`graph_zoom.py`), and the *overlay* has the numbers.
+The view sets both, and the notes and highlights that `Scene` describes. The cursor is an `Item`: a
+line, or a *card*, the box of a processor or socket. The visible part follows the cursor.
+"""
 
 from __future__ import annotations
 

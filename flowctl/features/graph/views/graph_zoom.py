@@ -31,7 +31,11 @@ FEW = 60
 
 
 class Zoom(IntEnum):
-    """The zoom level."""
+    """The zoom level.
+
+    `MAP` is a miniature in dots. `BOXES` has one line for each processor, `CARDS` a frame with its
+    measurements, and `SOCKETS` a card for each socket.
+    """
 
     MAP = 0
     BOXES = 1

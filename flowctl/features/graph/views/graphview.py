@@ -1,6 +1,10 @@
 """The base class of views with a graph: drawing, cursor, zoom and search.
 
 Subclasses read the data, describe the objects and choose those that `n` goes to.
+
+A *card* is the box of a processor or socket. An *item* is a card or a line. The *sketch* is the
+drawing without numbers (`graph_zoom.py`); a new one is made only if the network, the size or an
+option changes.
 """
 
 from __future__ import annotations
@@ -106,11 +110,15 @@ class GraphView(View):
         self.zoom: Zoom | None = Zoom.SOCKETS if inside else None
         self.orient: Orient | None = None
         self.middle = place.about.name if inside and place.about else ""
+        """With `hops`, the card whose neighbourhood is drawn."""
         self.hops = 1 if inside else 0
+        """Only cards within so many plugs of `middle` are drawn; 0 draws all."""
         self.seen: GraphSnapshot | None = None
+        """What is shown; None before the first data."""
         self._searched = ""
         first = place.filter or self.middle
         self._pending_item: Item | None = Item(first) if first else None
+        """The item to select as soon as a drawing contains it."""
 
     def graph_request(self) -> GraphRequest:
         """Return the options of the drawing."""
@@ -325,7 +333,7 @@ class GraphView(View):
     # Search
 
     def search_start(self) -> str:
-        """Update the search while it is typed."""
+        """Return the present search."""
         return self._searched
 
     def search(self, text: str) -> None:

@@ -1,4 +1,8 @@
-"""The graph of a network as a dashboard, with panels that follow the selection."""
+"""The graph of a network as a dashboard, with panels that follow the selection.
+
+The graph and each panel are *tiles* of a `Dashboard`; tiles with the same place are tabs. This
+module places them and decides when they read. `selection_panels.py` has their contents.
+"""
 
 from __future__ import annotations
 
@@ -29,7 +33,9 @@ MEDIUM, LARGE = (110, 26), (170, 42)
 """The least columns and rows for three panels, and for the live log and the hosts."""
 _LEAST_PANEL = 8
 _LEAST_GRAPH = 7
+"""The least rows of the graph, as `_LEAST_PANEL` is of a panel."""
 _LOWEST = 9
+"""The rows of the live log and the hosts, at the bottom of a large screen."""
 _HANDFUL, _SQUEEZED_PANEL = 5, 6
 """On a small screen, the panel gives up rows for more processors, so that all show their state."""
 _FEW = 8
@@ -167,7 +173,7 @@ class PanelledView(DraftedView, Dashboard):
         # The errors name the number of dead letters, and a slow read must not leave those of
         # another object.
         self._redraw_panels("errors", *(n for n, f in self.panels.feeds.items() if not f.is_known))
-        if not is_same:  # they end at the counts of the card
+        if not is_same:  # the charts end at the counts of the card
             self._sheets["charts"].draw()
         if not stale:
             self._poll(ticks=1)

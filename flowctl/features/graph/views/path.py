@@ -1,4 +1,9 @@
-"""The path of one run on the graph of its network, with running and waiting times."""
+"""The path of one run on the graph of its network, with running and waiting times.
+
+A *hop* is a processor, socket or plug that the run has passed, with its calls
+(`render/calls/paths.py`). `self.hops` is unrelated: it limits the drawn part of a `GraphView`, and
+0 draws all.
+"""
 
 from __future__ import annotations
 
@@ -101,6 +106,7 @@ class Path(GraphView):
         self.graph_widget.draw()
 
     _first = True
+    """Whether the cursor is yet to be put on the first failure, or else on the first hop."""
 
     def redraw(self) -> None:
         """Draw again; names depend on the zoom."""

@@ -1,4 +1,9 @@
-"""What the panels below a graph read and show about the selection."""
+"""What the panels below a graph read and show about the selection.
+
+Each panel has a function that returns its lines for a width and a height. Most have a *feed*, which
+reads their data in a thread (`tui/core/tile_reads.py`). The *subject* is the processors, socket or
+plug whose calls belong to the selection. `panelled_view.py` places the panels.
+"""
 
 from __future__ import annotations
 
@@ -113,6 +118,7 @@ class SelectionPanels:
             return
         overlay = snapshot.reading.overlay
         numbers = overlay.plugs.get(name) or overlay.of(name)
+        # A feed reads when its stamp changes: these two always, the others with the numbers.
         stamps: dict[TileFeed, object] = {
             self.feeds["log"]: object(),
             self.feeds["hosts"]: object(),
@@ -305,6 +311,7 @@ def _essential(chart: Chart) -> Chart:
 
 def _read_hosts(control: Control) -> tuple[list[Agent], Chart | None]:
     """Return the agents, the busiest first, and the usage of its host."""
+    # In steps of 25 percent, so that small changes rarely reorder the rows.
     agents = sorted(fleet.agents(control), key=lambda agent: -agent.resources.cpu_percent // 25)
     by_name = metrics.charts(control, "agent", agents[0].name, minutes=_MINUTES) if agents else {}
     return agents, by_name.get("usage")

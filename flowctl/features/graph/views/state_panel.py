@@ -1,4 +1,9 @@
-"""The panel about the selection in a graph: its state, remedies with keys, and facts. Pure."""
+"""The panel about the selection in a graph: its state, remedies with keys, and facts. Pure.
+
+A *note* states a problem or the state, with the keys that help; a *fact* is a label with a value,
+and is left out if that is empty. `numbers` are the measurements of the selection. `limit` is the
+bottleneck of the network, and `sides` are the two versions during a rollout.
+"""
 
 from __future__ import annotations
 
