@@ -1,4 +1,9 @@
-"""`call`, `send` and `result`: make calls and read them."""
+"""`call`, `send` and `result`: make calls and read them.
+
+`limit` is `--timeout` in seconds; 0 means none. A *stream* is a generator whose values can be read
+while it runs. `--each` is carried out by `frame/piping.py` for `call`, and by `frame/sending.py`
+for `send`.
+"""
 
 from __future__ import annotations
 
@@ -262,13 +267,17 @@ def _print_stream(
     limit: float,
     stall: StallWatch | None = None,
 ) -> None:
-    """Print the values of a call as they come, if it has any, and then its result."""
+    """Print the values of a call as they come, if it has any, and then its result.
+
+    The result null of a stream is omitted. `call` comes here only for streams, and gives no
+    `stall`. `result` comes here for any call, so only values show that it is a stream.
+    """
     reader = streams.StreamReader(control, pending)
     rows = []
     on_change: Callable[[str], None] | None = _progress(session, control, pending, stall)
     try:
         while page := reader.next_page(limit or None, on_change):
-            on_change = None
+            on_change = None  # no reports of progress between the values
             for value in page:
                 if session.flags.output is OutputFormat.CSV:  # at the end, the columns are known
                     rows.append(body_value(whole_result(control, value)))

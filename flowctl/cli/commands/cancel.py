@@ -1,4 +1,9 @@
-"""`cancel`: cancel calls, or the whole runs that they belong to."""
+"""`cancel`: cancel calls, or the whole runs that they belong to.
+
+A cancellation is first stored, and workers then confirm that they have seen it. `silent` are the
+workers that did not confirm in time, and may still start the call. A request gives a `CallId` for
+one call, and a `Cancelled` for a run or its tagged calls.
+"""
 
 from __future__ import annotations
 
@@ -142,6 +147,6 @@ def _report(
     document = {
         **record,
         "unconfirmed": list(ended.unconfirmed),
-        "older_workers": [],
+        "older_workers": [],  # always empty; programs may read the key
     }
     show_done(session.flags, "call", ended.id, cancelled_call(ended), document)

@@ -1,4 +1,8 @@
-"""`up` and `down`: run the daemons on this machine without a service manager."""
+"""`up` and `down`: run the daemons on this machine without a service manager.
+
+A `Member` is one process: the scheduler, an agent, or a worker whose agent has ended. `up` records
+the daemons in a file, by which `down` finds them (`services/daemons/local_daemons.py`).
+"""
 
 from __future__ import annotations
 
@@ -92,6 +96,7 @@ def _run_daemons(
     session: Session, control: Control, request: local_daemons.StartRequest, *, detach: bool
 ) -> None:
     """Start the missing daemons; without `detach`, stop them again at Ctrl-C."""
+    # First cancel earlier requests to stop these agents, which the database still has.
     local_daemons.recall(control, request, detached=detach)
     members = local_daemons.start(session.settings, request, detached=detach)
     try:
@@ -204,6 +209,7 @@ def _has_crashed(paths: Paths) -> bool:
 
 
 def _record_stop(session: Session) -> None:
+    """Mark killed or crashed agents as stopped in the database, which they could not do."""
     # Daemons stop without their database, too.
     with contextlib.suppress(FlowError), session.control() as control:
         ended_agents.record_stop(control)

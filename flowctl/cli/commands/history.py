@@ -100,7 +100,7 @@ def _show_entries(session: Session, control: Control, entries: list[Entry], done
             )
         for entry in entries:
             for difference in entry.differences:
-                if difference.kind == "serving":
+                if difference.kind == "serving":  # the desired status of an agent
                     agent = fleet.agent(control, difference.name)
                     print_message(session.flags, fleet.describe_effect(agent))
     else:

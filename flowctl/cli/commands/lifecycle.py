@@ -106,6 +106,7 @@ def _verb(verb: str, example: str, text: str, done: Done = _state) -> typer.Type
     ) -> None:
         request(ctx, names, wait, timeout, False)
 
+    # Typer derives the options from the signature, so each set of options has a function.
     command: Callable[..., None] = run_pausing if verb in _PAUSING else run
     if verb in running_calls.ENDING:
         command = run_ending
@@ -274,6 +275,7 @@ def _act(
         try:
             for_each(names, change)
         finally:
+            # Also if some names have failed: the others were changed.
             if wait and changed:
                 _wait(session, control, changed, since, limit)
             if wait and sockets:

@@ -160,6 +160,11 @@ def print_lines(flags: Flags, entries: Sequence[service.Line | None], *, follow:
 
 
 def _text(line: service.Line, width: int) -> str:
+    """Return a line as text, with its level unless that adds nothing.
+
+    The level is omitted for printed output, for flowctl's own `info`, and where a line of the
+    user's code already contains it.
+    """
     is_known = line.level.upper() in line.text if line.from_code else line.level == "info"
     level = "" if is_known or line.level == "print" else f"{line.level}: "
     return f"{clock_time(line.at)}  {line.source:<{width}}  {level}{harmless(line.text)}\n"

@@ -48,6 +48,7 @@ def request_networks(
         try:
             for_each(names, request)
         finally:
+            # Also if some names have failed: the others were changed.
             if wait:
                 for name in changed:
                     await_network(session, control, name, since, limit)

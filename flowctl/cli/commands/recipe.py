@@ -1,4 +1,8 @@
-"""`plan`, `apply`, `diff` and `export`: convert between recipes and networks."""
+"""`plan`, `apply`, `diff` and `export`: convert between recipes and networks.
+
+Other commands that change a network, such as `restore` and `add`, use `confirm`, `carry_out`,
+`warn` or `show_plans`.
+"""
 
 from __future__ import annotations
 
@@ -265,6 +269,7 @@ def apply(
     with session.control() as control:
         plans = _saved_plans(control, plan_file) if plan_file else applying.plan(control, parsed)
         plans = rollouts.with_canaries(control, plans, canary, seconds(decide_within))
+        # With --canary, even of 0, the code of a withdrawn canary causes only a warning.
         plans = withdrawn_code.review(control, plans, may_refuse=canary is None)
         confirm(session, control, plans, "Apply?", yes=yes)
         carry_out(session, control.with_comment(comment), plans, wait=wait, limit=limit)

@@ -1,4 +1,8 @@
-"""`errors` and `replay`: failed calls, and running calls again with the same or another input."""
+"""`errors` and `replay`: failed calls, and running calls again with the same or another input.
+
+`errors retry` repeats a failed call within its run, and `replay` repeats a call as a new run. A
+`Choice` selects failures; `replays.unrecorded` adds the dead letters whose calls have no record.
+"""
 
 from __future__ import annotations
 
@@ -55,6 +59,7 @@ from flowctl.text import texts
 from flowctl.text.formatting import harmless, plural
 
 _MANY = 100_000
+"""The most failed calls that `retry` and `rm` select with filters."""
 
 app = command_app(cls=ListGroup)
 replay_app = command_app()
@@ -439,6 +444,7 @@ def _edit_input(control: Control, call: Call) -> Payload:
         after = in_editor(before.body.decode(), ".txt")
         return Payload(body=after.encode(), content_type=before.content_type)
     try:
+        # The marks of unset pydantic fields are hidden from the editor, and restored below.
         value = json.loads(without_marks(before.body))
     except ValueError as error:
         raise InvalidInput(

@@ -228,6 +228,7 @@ def dev(
         if log or not _has_terminal() or os.environ.get("TERM") == "dumb":
             report(service.Status(hint))
             with session.control() as control:
+                # Ends only with an interrupt, so the cockpit below is never opened.
                 for lines in service.follow_log(control):
                     print_lines(session.flags, lines, follow=True)
         is_open = True
@@ -307,9 +308,11 @@ def _frame() -> Iterator[None]:
         yield
         return
     before = termios.tcgetattr(sys.stdin)
+    # Without echo, keys that are typed meanwhile do not appear on the screen.
     quiet = [*before[:3], before[3] & ~termios.ECHO, *before[4:]]
     previous_handler = signal.signal(signal.SIGTERM, signal.default_int_handler)
     termios.tcsetattr(sys.stdin, termios.TCSANOW, quiet)
+    # Switch to the alternate screen, hide the cursor and clear; the cockpit takes over from there.
     emit_styled("\x1b[?1049h\x1b[?25l\x1b[2J\x1b[H flowctl  opening\x1b[999;1H")
     sys.stdout.flush()
     try:
@@ -350,7 +353,10 @@ def _serve(session: Session, words: list[str], port: int) -> None:
 
 
 def _serve_all(session: Session, words: list[str], place: tuple[str, int, str, str, bool]) -> None:
-    """Serve cockpits to all users with an API token."""
+    """Serve cockpits to all users with an API token or an account.
+
+    `place` has host, port, certificate, key and `behind_proxy`, in the order of `Options`.
+    """
     from flowctl.services.access import accounts
 
     with _web_extra():

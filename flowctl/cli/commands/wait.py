@@ -131,6 +131,7 @@ def _ready(control: Control, kind: str, name: str) -> waiting.ConditionState:
     if is_failed or status == "paused" or document.get("requested_status", "running") != "running":
         reason = f": {health.first_line(why)}" if (why := str(document.get("reason", ""))) else ""
         remedy = f"flowctl show {kind} {name}"
+        # Waiting will not help: if this state lasts `GRACE` seconds, the wait ends with its reason.
         return waiting.ConditionState(state.done, state.sentence + reason, remedy, waiting.GRACE)
     return state
 
@@ -174,6 +175,7 @@ def _check_done(control: Control, kind: str, name: str) -> waiting.ConditionStat
 def _unless_stalled(
     stall: StallWatch, check: Callable[[], waiting.ConditionState], name: str
 ) -> waiting.ConditionState:
+    """Return the result of `check`; `stall` raises if the processor of the call cannot run it."""
     if not (state := check()).done:
         stall.check_call(name)
     return state
@@ -182,6 +184,7 @@ def _unless_stalled(
 def _once_recorded(
     control: Control, check: Callable[[], waiting.ConditionState], name: str
 ) -> waiting.ConditionState:
+    """Return the result of `check`; keep waiting without a record: a queued call may have none."""
     try:
         return check()
     except NotFound as error:

@@ -43,7 +43,7 @@ class Flags(Struct, frozen=True):
     quiet: bool = False
     debug: bool = False
     is_interactive: bool = True
-    """Whether to prompt for confirmation; false without a terminal."""
+    """False with `--no-input`. Code that prompts must also check for a terminal."""
     color: Color = Color.AUTO
     headers: bool = True
     columns: str = ""
@@ -73,9 +73,11 @@ VALUED = frozenset(
         "--confirm",
     ]
 )
+"""The global options that take a value; like `BARE`, they must match `root` in `cli/app.py`."""
 OWN_OUTPUT = frozenset({"graph", "import"})
 """Commands with their own `--output`, which accepts other formats."""
 BARE = frozenset({"-q", "--quiet", "--debug", "--no-input", "--no-headers"})
+"""The global options without a value."""
 
 
 def hoist(line: Sequence[str]) -> list[str]:

@@ -1,4 +1,8 @@
-"""Ctrl-C while Python ignores exceptions: in finalizers and callbacks of weak references."""
+"""Ctrl-C while Python ignores exceptions: in finalizers and callbacks of weak references.
+
+Python only passes an exception there to `sys.unraisablehook`, so the command would continue. The
+hook sets a profile function, which Python calls, and lets raise, at the next call of a function.
+"""
 
 from __future__ import annotations
 

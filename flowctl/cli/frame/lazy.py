@@ -76,8 +76,10 @@ class CommandPlace(NamedTuple):
     """The module of a command, and its entry in `flowctl help --all`."""
 
     module: str
+    """`MODULE`, whose Typer is `app`, or `MODULE:ATTRIBUTE`."""
     help: str
     panel: str
+    """The title of its section."""
     hidden: bool = False
 
 
@@ -90,6 +92,7 @@ class LazyGroup(TyperGroup):
 
     def __init__(self, **attributes: Any) -> None:
         super().__init__(**attributes)
+        # Placeholders for completion and suggestions; `resolve_command` loads the real one.
         for name, place in self.places.items():
             self.commands[name] = TyperCommand(name, help=place.help, hidden=place.hidden)
         format_help(self)

@@ -1,4 +1,9 @@
-"""Options of processors, sockets and plugs that `add` and `update` share."""
+"""Options of processors, sockets and plugs that `add` and `update` share.
+
+Most options are not written here: a field of a spec declares its own (`model/declarations.py`).
+`field_options` adds these to a command, and `with_given` applies their values. The option of a
+nested field has a prefix: `retry_max` is `retry.max`.
+"""
 
 from __future__ import annotations
 
@@ -137,6 +142,9 @@ def _names(field: DeclaredField) -> tuple[str, ...]:
 
 def with_given(spec: S, given: Mapping[str, Any], prefix: str = "", *, is_new: bool = False) -> S:
     """Return a struct with the options of `field_options` applied.
+
+    None means not given. Pairs are merged into a dict, and `KEY=` removes a key unless the object
+    `is_new`. Values replace a whole tuple. An empty duration restores the default.
 
     Raises:
         InvalidInput: a value is malformed.

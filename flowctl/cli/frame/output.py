@@ -1,4 +1,8 @@
-"""Output of commands: data in the requested format to stdout, messages to stderr."""
+"""Output of commands: data in the requested format to stdout, messages to stderr.
+
+A `Table` is a listing, a `Sheet` the details of one object, and a *document* their JSON form
+(`render/basics/table.py`). The formats *for programs* are all but `table` and `wide`.
+"""
 
 from __future__ import annotations
 
@@ -166,7 +170,7 @@ def _write_lines(pages: Iterable[Table], flags: Flags) -> Iterator[None]:
 
 def _write_json(pages: Iterable[Table], _flags: Flags) -> Iterator[None]:
     """Write the same text as `json_text` of the whole document."""
-    before = ""
+    before = ""  # what precedes the next item; empty until the head is written
     for page in pages:
         if not before:
             emit(f'{{\n  "version": {VERSION},\n  "kind": {json.dumps(page.kind)},\n  "items": [')
@@ -286,6 +290,8 @@ def item_writer(kind: str, flags: Flags) -> Iterator[Callable[[Sequence[Document
     """
     is_whole_query = bool(flags.jq) and flags.output is not OutputFormat.JSONL
     pages: list[Table] = []
+    # A writer pulls pages, but here they are pushed: `write` adds one page and lets the writer take
+    # it. Advanced without a page, the writer ends the document.
     next_pages = iter(lambda: pages.pop() if pages else None, None)
     writer = _WRITERS.get(flags.output, _write_names)(next_pages, flags)
     kept: list[Document] = []
@@ -296,6 +302,7 @@ def item_writer(kind: str, flags: Flags) -> Iterator[Callable[[Sequence[Document
         has_begun = True
         if is_whole_query:
             kept.extend(items)
+        # An empty page would give CSV an empty header.
         elif items or flags.output is not OutputFormat.CSV:
             pages.append(Table(kind, (), (), tuple(items), tuple(item["id"] for item in items)))
             next(writer)

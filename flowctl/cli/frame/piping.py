@@ -1,4 +1,7 @@
-"""Concurrent calls in shell pipes: one input per line, one result per line, in order."""
+"""Concurrent calls in shell pipes: one input per line, one result per line, in order.
+
+`limit` is the timeout of each call in seconds; 0 means none.
+"""
 
 from __future__ import annotations
 
@@ -117,6 +120,7 @@ class _Flight:
                 if pending.poll(self._control) is None:
                     break
         is_late = self._calls and self._limit and now - self._calls[0][1] > self._limit
+        # If the oldest call is late, wait for it, so that its timeout is raised; else do not wait.
         self.print(len(self._calls) - bool(is_late))
         return _PRINT_INTERVAL if self._calls else None
 
@@ -153,6 +157,7 @@ def call_each(
     flight.has_streams = any(map(streams.is_stream, target.sockets))
     try:
         for position, payload in enumerate(payloads_of(open_input(data, flight.on_idle), form)):
+            # The sockets are chosen for `AHEAD` calls at once, since that reads the queue lengths.
             chosen = chosen or deque(balancing.balance(control, target.sockets, AHEAD))
             ids = target.ids(control, options, [position])
             with within(limit or None):

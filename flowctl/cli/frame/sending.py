@@ -36,7 +36,9 @@ class Sender:
     options: SendOptions
     broadcast: bool = False
     sent: int = 0
+    """The number of payloads in earlier batches."""
     _last_ids: tuple[str, ...] = ()
+    """The last call of the previous batch, by which an error shows that something was accepted."""
     _targets: LastKnown[balancing.SendTarget] = field(default_factory=LastKnown)
 
     def send(self, payloads: Sequence[Payload]) -> None:
@@ -127,6 +129,7 @@ def send_lines(sender: Sender, data: str | None, form: Form) -> None:
     """
     batch = _PayloadBatch(sender, sender.control.clock)
     if (stream := open_input(data, batch.on_idle)).seekable():
+        # Check all lines of a file before the first is sent.
         start = stream.tell()
         for _ in piping.payloads_of(stream, form):
             pass

@@ -40,7 +40,11 @@ class Session:
 
     @cached_property
     def own_settings(self) -> Settings:
-        """The same without the cluster of this host, which not every user may open."""
+        """The settings for commands that manage contexts.
+
+        Unlike `settings`, they never default to the cluster that `host install` set up on this
+        host, which not every user may open.
+        """
         overrides = {"network": self.flags.network, "context": self.flags.context}
         return load(overrides=overrides, uses_host=False)
 

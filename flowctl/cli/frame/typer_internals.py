@@ -1,6 +1,7 @@
 """The only module that uses private parts of typer, each where typer has no public way.
 
 `tests/unit/cli/test_cli_typer_internals.py` fails if a release of typer changes them.
+Importing this module also patches classes of typer, depending on its release.
 """
 
 from __future__ import annotations
