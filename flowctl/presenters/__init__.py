@@ -1,1 +1,1 @@
-"""Tables and details of objects: read with the services, formatted with the views."""
+"""Tables and details of objects: read with the services, formatted with `render`."""

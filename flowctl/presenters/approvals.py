@@ -30,3 +30,4 @@ def _approval(control: Control, name: str) -> Sheet:
 
 
 PAGES = {"approval": Page(_approvals, _approval, _all)}
+"""Read by `kinds.py`, which imports this module by its name."""

@@ -192,3 +192,4 @@ PAGES = {
     "schedule": Page(_list_schedules, _describe_socket),
     "plug": Page(_list_plugs, _describe_plug),
 }
+"""Read by `kinds.py`, which imports this module by its name."""

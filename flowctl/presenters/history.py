@@ -57,3 +57,4 @@ PAGES = {
     "change": Page(_list_changes, _describe_change, _all_changes),
     "version": Page(_list_versions, _describe_version, _all_versions),
 }
+"""Read by `kinds.py`, which imports this module by its name."""

@@ -86,3 +86,4 @@ PAGES = {
     "deployment": Page(_list_deployments, _describe_deployment),
     "worker": Page(_list_workers, _describe_worker),
 }
+"""Read by `kinds.py`, which imports this module by its name."""

@@ -42,3 +42,4 @@ def _queue(control: Control, name: str) -> Sheet:
 PAGES = {
     "queue": Page(_queues, _queue),
 }
+"""Read by `kinds.py`, which imports this module by its name."""

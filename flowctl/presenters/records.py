@@ -143,3 +143,4 @@ PAGES = {
     "run": Page(_list_runs, _describe_run, _all_runs),
     "event": Page(_list_events, _describe_event, _all_events),
 }
+"""Read by `kinds.py`, which imports this module by its name."""

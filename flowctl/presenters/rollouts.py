@@ -18,3 +18,4 @@ def _rollout(control: Control, name: str) -> Sheet:
 
 
 PAGES = {"rollout": Page(_rollouts, _rollout)}
+"""Read by `kinds.py`, which imports this module by its name."""

@@ -1,4 +1,7 @@
-"""Listings and details of what waits in the database."""
+"""Listings and details of what waits in the database.
+
+A *wait* is the calls of one socket that wait for one reason, such as a limit, a delay or a join.
+"""
 
 from __future__ import annotations
 
@@ -22,3 +25,4 @@ def _wait(control: Control, name: str) -> Sheet:
 
 
 PAGES = {"wait": Page(_waits, _wait)}
+"""Read by `kinds.py`, which imports this module by its name."""

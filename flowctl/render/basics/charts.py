@@ -31,6 +31,7 @@ _LEAST_WIDTH = 22
 _PLAIN_MARKS = "#*ox"
 _ROUND = (1, 1.5, 2, 3, 4, 5, 6, 8, 10)
 _LEAST_TOPS = {Unit.PERCENT: 100.0, Unit.SECONDS: 0.001}
+"""The upper end of an axis is at least this."""
 _BYTES = (Unit.BYTES, Unit.BYTES_PER_SECOND)
 _SUFFIXES = {Unit.PER_SECOND: "/s", Unit.BYTES_PER_SECOND: "/s", Unit.PERCENT: "%"}
 _TITLES = {"load": "load average", "cpu": "CPU, % of one core"}
@@ -43,6 +44,7 @@ _TONES = {
     "p95": Tone.VALUE,
     "p99": Tone.PLAIN,
 }
+"""The tones of flowctl's own series, by name; others get `_OTHER_TONES` in turn."""
 _OTHER_TONES = (Tone.VALUE, Tone.TIME, Tone.IN, Tone.PLAIN)
 
 
@@ -165,6 +167,7 @@ def stack(
     # A chart of zeros leaves its room to the others.
     charts = [c for c in charts if any(any(series.values) for series in c.series)] or charts
     number = max(1, min(number, len(charts), max(2, height // _GOOD_HEIGHT)))
+    # The charts share the height; the first ones get the remainder.
     return [
         row
         for n, chart in enumerate(charts[:number])
@@ -280,7 +283,7 @@ def _plot(chart: Chart, width: int, height: int, ascii_only: bool) -> list[Line]
 
 def _paint(grid: list[list[tuple[str, Tone]]], row: _Row, mark: str, *, is_first: bool) -> None:
     """Draw a series over the others, in braille or with an ASCII mark."""
-    across, up = (1, 1) if mark else (2, 4)
+    across, up = (1, 1) if mark else (2, 4)  # dots in a cell; braille is 0x2800 plus their bits
     dots = len(grid) * up
     levels = [
         # A line of zeros would be mistaken for the first series.

@@ -17,6 +17,7 @@ class ContextFilter(Generic[T]):
         self._lines = lines
         self._before: deque[T] = deque(maxlen=max(0, lines))
         self._after = 0
+        """The number of lines still to show after the last match."""
         self._skipped = self._has_shown = False
 
     def take(self, fresh: Iterable[T]) -> Iterator[T | None]:
@@ -39,5 +40,6 @@ class ContextFilter(Generic[T]):
                 self._after -= 1
                 yield line
             else:
+                # A full `_before` now drops a line, which makes a gap before the next match.
                 self._skipped |= len(self._before) == self._lines
                 self._before.append(line)

@@ -1,6 +1,9 @@
 """Styled lines of text, and the difference between two screens of them.
 
 Pure. A widget shows lines and repaints only the cells that `changes` names.
+
+A *cell* is one column of the terminal. A wide character takes two, and its second cell has an empty
+text (`text_width.py`).
 """
 
 from __future__ import annotations
@@ -27,7 +30,7 @@ class Span(NamedTuple):
 
 @dataclass(frozen=True)
 class Line:
-    """One line; `over` names a style applied to the whole line."""
+    """One line; `over` names a style of the theme for the whole line, such as `cursor`."""
 
     spans: tuple[Span, ...] = ()
     over: str = ""

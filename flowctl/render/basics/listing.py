@@ -1,6 +1,10 @@
 """The rows of a table in the cockpit: identity, order, filter and column layout.
 
 Pure functions of tables; the widgets only paint the result.
+
+A `Board` is a `Table` whose rows have an identity and tones, so that the cursor can follow an
+object when the listing changes. If the screen is narrow, `fit` first cuts long columns, and then
+omits some: uninformative ones first, and those in `_FIRST` last.
 """
 
 from __future__ import annotations
@@ -24,6 +28,7 @@ GAP = 2
 LEAST = 6
 """The minimum width of a column that may be cut."""
 _SAMPLE = 500
+"""The number of rows that are read to decide whether a column is empty."""
 _LONG = 23
 """Columns wider than this are cut before any column is omitted."""
 
@@ -102,7 +107,7 @@ def in_order(table: Table, keys: Sequence[str]) -> Table:
 def rows_to_read(
     depths: Sequence[int], now: int, seen: int, shown: int, *, is_filtered: bool
 ) -> int:
-    """Return how many rows to read, one of `depths`.
+    """Return how many rows to read: one of `depths`, which ascend; `now` is the present choice.
 
     They become more when the end is visible, and fewer again when the cursor is back at the
     beginning. `seen` of the `shown` rows are above the lower edge; `is_filtered` is whether a
@@ -284,6 +289,7 @@ _SENTENCES = frozenset(
         "what",
     }
 )
+"""The keys of the columns that `cut` treats as sentences."""
 
 
 def cut(text: str, width: int, key: str) -> str:

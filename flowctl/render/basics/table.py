@@ -131,6 +131,7 @@ def build(
         map(field.text, objects) if field.text else map(field.show, column, repeat(now))
         for field, column in zip(fields, values, strict=True)
     ]
+    # A renamed key also appears under its older name, such as `cpus` for `concurrency`.
     documents = {
         key: column
         for field, column in zip(fields, builtin(values), strict=True)
@@ -187,6 +188,7 @@ def to_document(value: object) -> Any:
 
 
 _KINDS = {"Processor": "processor", "Deployment": "deployment", "Agent": "agent"}
+"""The classes, also with the suffix `Spec`, that have renamed keys, with their kinds."""
 
 
 def _add_synonyms(value: object, converted: Any) -> Any:

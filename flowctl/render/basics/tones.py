@@ -1,6 +1,9 @@
 """The tone of a value: good, in progress, bad. The themes of the cockpit map tones to colours.
 
 A tone never carries information on its own: the text in the cell is sufficient.
+
+Tones also decide which rows the cockpit shows as faults: those with a value whose tone is `BAD` or
+`WARN` (`is_fault`).
 """
 
 from __future__ import annotations
@@ -24,7 +27,7 @@ class Tone(StrEnum):
     NOTE = "note"  # changing numbers
     CHIP = "chip"  # staged changes
     MATCH = "match"  # search matches
-    ERROR_LINE = "error-line"  # error plugs in a graph
+    ERROR_LINE = "error-line"  # error plugs in a graph, failures in a chart
     BACK_LINE = "back-line"  # plugs that lead back in a graph
     HERE = "here"  # the selected item in a graph, the current tab
     FRAME = "frame"  # frames of panels, axes of charts
@@ -32,7 +35,7 @@ class Tone(StrEnum):
     TITLE = "title"  # titles of the other panels; the focused one has HEAD
     KEY = "key"  # a key to press
     IN = "in"  # series of charts: what arrives
-    OUT = "out"  # what is finished; failures are BAD
+    OUT = "out"  # what is finished
     WAITING = "waiting"  # what is queued
     TIME = "time"  # durations
     VALUE = "value"  # any other series
@@ -97,7 +100,7 @@ def tone_in(key: str, document: Mapping[str, Any]) -> Tone:
         return tone_of_load(value)
     if key == "name" and is_fault("verdict", document.get("verdict")):
         return tone_of("verdict", document["verdict"])
-    if key == "ready" and value and document.get("role") == "dead":
+    if key == "ready" and value and document.get("role") == "dead":  # a queue of dead letters
         return Tone.BAD
     return tone_of(key, value)
 

@@ -95,10 +95,8 @@ def failure_lines(
 ) -> list[Line]:
     """Return error, causes, input and traceback of each failure.
 
-    The innermost frame of the first is within `height`.
-
-    The card has the present number of failures. These were read earlier, so they state only their
-    shares.
+    Outer frames are omitted until a failure fits into `height`. The failures have shares instead of
+    numbers: they were read earlier than the number that the graph shows, and could contradict it.
     """
     total = sum(latest.calls for latest, _ in failures)
     blocks = (

@@ -1,4 +1,7 @@
-"""Tables of the calls that wait for a decision."""
+"""Tables of the calls that wait for a decision.
+
+A value of None is hidden: the account may not read payloads.
+"""
 
 from __future__ import annotations
 

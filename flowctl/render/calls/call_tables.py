@@ -68,6 +68,7 @@ def _time(value: Any, _now: datetime) -> str:
 
 def failure_text(call: Call) -> str:
     """Return the exception of a call in one line; empty if it did not fail."""
+    # The task returned a composition, and has failed only because a step of that has.
     if call.fails_with_step:
         return f"with its step {call.failed_step[:12]}" if call.failed_step else "with a step"
     return f"{call.failure.type}: {call.failure.message}" if call.failure else ""
@@ -75,7 +76,7 @@ def failure_text(call: Call) -> str:
 
 def describe_cancellation(gone: Cancelled) -> str:
     """Return a sentence about the cancellation of a run and what it affects."""
-    if gone.only is not None:
+    if gone.only is not None:  # only tagged calls were cancelled, not the whole run
         return _describe_tagged(gone)
     met = ((gone.calls, "call"), (gone.values, "waiting value"), (gone.canvases, "canvas pattern"))
     known = ", ".join(plural(count, noun) for count, noun in met if count)
@@ -196,6 +197,7 @@ runs = partial(build, "runs", RUNS, name=lambda run: str(run.id))
 def summarize_run(values: Sequence[Call]) -> RunRow:
     """Return the row of the run that these calls make up."""
     of_run = (call for call in values if call.run_id == values[0].run_id)  # a trace has others, too
+    # The earliest call without a parent, or else the earliest of all.
     first = min(of_run, key=lambda call: (bool(call.parent), began(call) or call_end(call) or LAST))
     begins = [moment for call in values if (moment := began(call))]
     ends = [moment for call in values if (moment := call_end(call))]

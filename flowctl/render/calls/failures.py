@@ -1,4 +1,8 @@
-"""The table of failures, a row for each socket and exception; their explanations and tracebacks."""
+"""The table of failures, a row for each socket and exception; their explanations and tracebacks.
+
+An *explanation* compares failed calls with the successful ones of their socket. Its *causes* are
+conditions that hold far more often for the failed ones (`model/calls/causes.py`).
+"""
 
 from __future__ import annotations
 

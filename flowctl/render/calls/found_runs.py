@@ -1,4 +1,7 @@
-"""The table of runs that a search has found."""
+"""The table of runs that a search has found.
+
+The *places* of a run are its calls that have not finished, or the last call if the run is done.
+"""
 
 from __future__ import annotations
 
@@ -16,6 +19,7 @@ _PLACES = 3
 def _where(places: Sequence[RunPlace], _now: datetime) -> str:
     """Return the first places; calls with the same status at one socket are counted."""
     counts = Counter((place.status, place.socket) for place in places)
+    # Reversed, so that the first call of each status and socket gives the detail.
     details = {(place.status, place.socket): place.detail for place in reversed(places)}
     parts = []
     for (status, socket), count in [*counts.items()][:_PLACES]:

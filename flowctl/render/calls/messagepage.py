@@ -17,6 +17,7 @@ def message_lines(
 ) -> list[Line]:
     """Return the page as lines; that of a dead letter begins with its `failure`."""
     reason = f"{failure.type}: {failure.message}" if failure else message.reason
+    # `[1:]` drops the empty line above the first section.
     return [
         *(failure_section(reason, failure) if reason else ()),
         *section(

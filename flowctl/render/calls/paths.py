@@ -1,4 +1,7 @@
-"""The path of one run through its network: running time per processor, waiting time per plug."""
+"""The path of one run through its network: running time per processor, waiting time per plug.
+
+The graph in the cockpit shows it; a *card* is the box of a processor or socket there.
+"""
 
 from __future__ import annotations
 
@@ -28,7 +31,7 @@ _OUTCOMES = {
     CallStatus.SUPERSEDED: ("■ superseded", Tone.DIM),
     CallStatus.JOINED: ("✓ joined", Tone.GOOD),
 }
-"""By the attention that they need."""
+"""In the order of the attention that they need; a hop shows the first that one of its calls has."""
 _TIMED = (CallStatus.FAILED, CallStatus.FINISHED)
 
 
@@ -45,6 +48,7 @@ class Hop:
     call: str = ""
     """The ID of its first failed call, or else of the one that took longest."""
     longest: float = -1.0
+    """The seconds of the call that ran or waited longest; -1 if none is known."""
     failure: str = ""
     status: CallStatus = CallStatus.FINISHED
     """That of the call that needs most attention."""

@@ -1,4 +1,8 @@
-"""The plan of a replay as text and as a document."""
+"""The plan of a replay as text and as a document.
+
+`flowctl replay --ran-by` and `--tag` show it before they repeat many calls. `plan.reached` counts,
+by socket, the calls that followed from the selected ones; `plan.calls` are those to repeat.
+"""
 
 from __future__ import annotations
 

@@ -55,6 +55,7 @@ def trace_text(
         line += _large(results.get(branch.item.id, b""))
         if branch.item.id in waits:
             line += f"  {printable(waits[branch.item.id])}"
+        # A join can connect several runs; the root of each other run names it.
         is_other = not branch.depth and branch.item.run_id != row.id
         lines.append(f"{line}  in run {branch.item.run_id[:12]}" if is_other else line)
     took = f", {duration(row.seconds)}" if row.seconds is not None else ""

@@ -35,7 +35,7 @@ def count_calls(calls: Sequence[CallRecords]) -> int:
 
 
 def call_tree(calls: Sequence[CallRecords], width: int = 0) -> list[Line]:
-    """Return the calls of a run, each below its sender, with their values wrapped to `width`."""
+    """Return the calls of a run, each below its sender; values are wrapped to `width` unless 0."""
     known: dict[str, CallRecords] = {records.call.id: records for records in calls}
     senders = {records.call.parent for records in calls}
     lines = []
@@ -79,6 +79,7 @@ def _sections(
     call = records.call
     given = records.given
     result = records.result
+    # The input over an error plug would repeat the traceback that is shown for the sender.
     if given and sender and sender.call.failure and b'"traceback":' in given.body:
         yield "input", [f"the failure of {sender.call.socket}"], Tone.PLAIN
     elif given:

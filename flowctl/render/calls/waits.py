@@ -1,4 +1,8 @@
-"""Tables of what waits in the database."""
+"""Tables of what waits in the database.
+
+A *wait* is the calls of one socket that wait for one reason, such as a limit, a delay or a join.
+Its *groups* are the partitions with most calls, or the oldest joins (`model/calls/waits.py`).
+"""
 
 from __future__ import annotations
 
@@ -19,6 +23,7 @@ _TOTALS = (
     Field("network", wide=True),
 )
 _GROUP = Field("count", show=number, right=True, title="CALLS"), _TOTALS[4]
+"""The columns of a group after its name: CALLS and OLDEST."""
 
 
 def waits(rows: Sequence[Wait], now: datetime) -> Table:

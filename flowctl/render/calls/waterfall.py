@@ -30,6 +30,7 @@ MOST = 2_000
 _FIXED = 9 + 7 + 6 + 4 * 2 + 1
 """Cells for status, waited and ran, and between the columns."""
 _ATTEMPT = 3 + 2
+"""Cells for the column of attempts, which appears only if a call was retried."""
 WAITS = "░"
 WORKS = "▇"
 FAILED = "✗"
@@ -165,6 +166,7 @@ def with_colored_bar(row: Line) -> Line:
     """Return a row of the table with a tone for each part of its bar; a call that failed is red."""
     spans: list[Span] = []
     for span in row.spans:
+        # The bar is the span that consists only of the characters of bars.
         if not span.text.strip() or set(span.text) - _TONES.keys():
             spans.append(span)
             continue

@@ -28,6 +28,7 @@ def _percent(value: Any, _now: datetime) -> str:
 
 
 def _free(thing: Node | Agent) -> int:
+    """Return the available memory in percent; 0 if the host has reported none."""
     resources = thing.resources
     if not resources.memory_total:
         return 0
@@ -156,6 +157,10 @@ workers = partial(build, "workers", WORKERS)
 
 
 def _result(extension: HostExtension) -> str:
+    """Return the facts that an agent's extension reports, or the verdict of its health check.
+
+    A check has no verdict before its first run, or if the extension itself fails (`fault`).
+    """
     if extension.kind != "check":
         return ", ".join(f"{key}={value}" for key, value in extension.facts.items())
     if extension.reason:

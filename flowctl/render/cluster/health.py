@@ -1,4 +1,8 @@
-"""Findings as tables of `flowctl doctor` and `flowctl why`, and in details; the systemd units."""
+"""Findings as tables of `flowctl doctor` and `flowctl why`, and in details; the systemd units.
+
+A *finding* is the result of one check, with its remedy. The keys of the fields, such as `said`, are
+those of `-o json`, so they must not change.
+"""
 
 from __future__ import annotations
 

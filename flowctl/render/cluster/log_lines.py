@@ -28,6 +28,7 @@ AROUND = 3
 LEVELS = ("", "info", "warning", "error")
 """The selectable minimum levels; empty means all."""
 _RANKS = {"debug": 0, "info": 1, "print": 1, "mark": 9, "warning": 2, "error": 3, "critical": 4}
+"""`print` is printed output of a function. `mark` is a `Ruler`, which every level keeps."""
 _MARK = "mark"
 
 

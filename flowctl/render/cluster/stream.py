@@ -1,4 +1,9 @@
-"""The text format of the event stream."""
+"""The text format of the event stream.
+
+The keys of an event show its type (`model/cluster/event_documents.py`). With `socket` it is about a
+call, and `name` is the call's ID. With `status` an attempt has ended, and with `data` the function
+has emitted something. Other events change the state of an object, and may have a `note`.
+"""
 
 from __future__ import annotations
 

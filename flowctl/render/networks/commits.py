@@ -21,6 +21,7 @@ def running_commits(workers: Iterable[Worker]) -> dict[str, list[str]]:
     """Return the agents that run each commit."""
     by_commit: dict[str, set[str]] = {}
     for worker in workers:
+        # The digest of a container image may follow the commit, or be there without one.
         if is_commit(commit := worker.commit.partition(" ")[0]):
             by_commit.setdefault(commit, set()).add(worker.agent)
     return {commit: sorted(agents) for commit, agents in by_commit.items()}

@@ -113,6 +113,7 @@ def source_text(source: Source) -> str:
 
 
 def _source_of_processor(processor: Processor) -> str:
+    # Not the network that contains the processor, but one that is used as this processor.
     network = processor.spec.network
     return f"network {network}" if network else source_text(processor.spec.source)
 
@@ -345,6 +346,7 @@ def with_webhook(sheet: Sheet, socket: Socket, webhook: Webhook, path: str) -> S
     signature = f"{webhook.signature}, with secret {secrets}" if secrets else "none"
     address = f"POST {path}" if path else "the address needs the right send"
     added = [("webhook", address), ("signature", signature)]
+    # A webhook of an earlier release has the ID of its socket as its address, which is no secret.
     if path == PATH + socket.id and not secrets:
         remedy = f"flowctl update socket {socket.address} --new-address"
         added.append(
@@ -361,6 +363,7 @@ def _fields_of(socket: Socket, inbound: Sequence[Plug]) -> list[Field]:
     """Return the fields for the sheet of a socket, without the join rule if it cannot join."""
     spec = socket.spec
     has_join = spec.join != Join() or spec.wait_all or any(plug.spec.argument for plug in inbound)
+    # Without `task`, the parameters of the function are unknown.
     may_join = has_join or socket.task is None
     return [field for field in _without_pauses(SOCKETS) if may_join or field.key != "join"]
 

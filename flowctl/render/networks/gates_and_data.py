@@ -1,4 +1,8 @@
-"""Tables of gates and of the objects of data processors."""
+"""Tables of gates and of the objects of data processors.
+
+A *gate* is a processor that holds its messages while it is closed. A *data processor* has no
+function: it sends named objects.
+"""
 
 from __future__ import annotations
 

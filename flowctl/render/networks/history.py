@@ -1,4 +1,9 @@
-"""The change history: sentences, a table and a sheet."""
+"""The change history: sentences, a table and a sheet.
+
+The JSON keys `face` (the interface), `standing` (`undo_status`) and `shift` (messages that the
+change moved between queues) must not change, nor the texts of `undo_status`. People see those of
+`_UNDO` instead.
+"""
 
 from __future__ import annotations
 

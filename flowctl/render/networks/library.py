@@ -42,6 +42,7 @@ def entry_sheet(entry: LibraryEntry, versions: Sequence[int]) -> Sheet:
     sockets = [row for spec in entry.recipe.processors for row in _sockets(spec)]
     tables = [values_table("sockets", "socket parameters description", sockets)] if sockets else []
     document = builtin(entry)
+    # The key `version` of a document is that of its format.
     document["number"] = document.pop("version")
     return Sheet(
         kind="library entry",

@@ -1,4 +1,8 @@
-"""The table of rollouts, and the details of one, which compare its *sides*: old and new version."""
+"""The table of rollouts, and the details of one, which compare its *sides*: old and new version.
+
+In a *rollout*, a new version of processors gets a share of the runs beside the old one, until it is
+promoted or withdrawn. `previous` has the old version of each of these processors.
+"""
 
 from __future__ import annotations
 
@@ -78,7 +82,7 @@ def rollout_sheet(rollout: Rollout, now: datetime) -> Sheet:
     """Return everything about a rollout."""
     sides = rollout_reports.sides(rollout)
     reason = rollout.reason
-    pairs = dict(properties(_FIELDS[:-3], rollout, now))
+    pairs = dict(properties(_FIELDS[:-3], rollout, now))  # without within, network, version
     if reason:
         pairs["note"] = reason.partition("\n")[0]
     if rollout.state is RolloutState.RUNNING:
