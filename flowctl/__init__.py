@@ -87,7 +87,8 @@ def _load_cluster_dispatcher() -> Dispatcher:
     return CLUSTER
 
 
-# Last, because an executor that supplies `portable` corrects `_PLACES` during this import.
+# In an executor, `agentd/runtime/authoring.py` supplies the `portable` of the executor's release.
+# It corrects `_PLACES` during this import, which must therefore come last.
 from flowctl import portable  # noqa: E402
 
 # An assignment, not a call: in an executor, `portable` may be that of an older release.

@@ -132,7 +132,7 @@ class OutageWait(Enum):
     """A request waits only in the first seconds of an outage, which may be a restart or failover.
     """
     NONE = auto()
-    """The same for the broker; a query fails at once in an outage of the database."""
+    """As `SHORT` for the broker; a query fails at once in an outage of the database."""
 
 
 _OUTAGE_WAIT: ContextVar[OutageWait] = ContextVar("flowctl_outage_wait", default=OutageWait.FULL)

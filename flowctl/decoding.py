@@ -20,7 +20,9 @@ MAX_DEPTH = 250
 """Levels of lists and objects in a value; code that reads or prints values is recursive."""
 TOO_DEEP = f"it is nested more than {MAX_DEPTH} levels deep"
 _NO_MARKS = bytes(set(range(256)) - set(b'[]{}"'))
+"""All bytes except brackets and quotes, which are the marks that `depth` keeps."""
 _STEPS = bytes.maketrans(b"[{]}", b"\x01\x01\xff\xff")
+"""Turns an opening bracket into 1 and a closing one into -1, as signed bytes."""
 
 _looking_up = Lock(is_inner=True)
 _known: dict[Any, msgspec.json.Decoder[Any]] = {}
@@ -69,6 +71,7 @@ def depth(content: bytes, *, above: int = MAX_DEPTH) -> int:
     if (bound := content.count(b"[") + content.count(b"{")) <= above:
         return bound
     marks = content.replace(b"\\\\", b"").replace(b'\\"', b"").translate(None, _NO_MARKS)
+    # Escaped quotes are gone, so every second part is inside a string, whose brackets do not count.
     brackets = b"".join(marks.split(b'"')[::2]).translate(_STEPS)
     return max(accumulate(memoryview(brackets).cast("b")), default=0)
 

@@ -63,6 +63,7 @@ _CODES: tuple[tuple[type[errors.FlowError], int], ...] = (
     (errors.TimedOut, TIMEOUT),
     (errors.CallFailed, FAILED),
 )
+"""The first match counts: `BrokerDenied`, which is `Denied` and `Unavailable`, gets `DENIED`."""
 
 
 def code_of(error: errors.FlowError) -> int:

@@ -1,8 +1,8 @@
 """Named points between steps that must survive a crash, at which tests can kill a process.
 
-`FLOWCTL_FAILPOINT=after_commit:kill` ends the process with SIGKILL when it first reaches the point
-`after_commit`; `after_commit:kill:5` at the fifth time; `after_commit:kill:5:/tmp/done` only in the
-first process that can create that file. Without the variable, a point costs one comparison.
+`FLOWCTL_FAILPOINT=worker.acked:kill` ends the process with SIGKILL when it first reaches that
+point; `worker.acked:kill:5` at the fifth time; `worker.acked:kill:5:/tmp/done` only in the first
+process that can create that file. Without the variable, a point costs one comparison.
 """
 
 from __future__ import annotations

@@ -35,9 +35,11 @@ def _refuse(message: str) -> NoReturn:
 
 
 def _guard_flow(item: pytest.Item, is_configured: bool) -> None:
-    """Keep a local test from the configured cluster.
+    """Fail a test with `local_flow` in which a `Flow` would use the configured cluster.
 
-    Other tests may be meant for that cluster, so they are only named in the summary.
+    `is_configured` means that the `Flow` takes its cluster from the settings, not from a given URL.
+    A test without the fixture may be meant for the configured cluster, and one with it for the
+    given URL, so the summary only names these.
     """
     is_local = _FLOW in item.stash
     if is_local and is_configured:
@@ -96,6 +98,7 @@ def pytest_runtest_protocol(item: pytest.Item) -> Generator[None]:
     _refused_in_threads.clear()
     with ExitStack() as stack:
         if item.get_closest_marker(_MARKER):
+            # None selects the cluster; `install` returns the previous dispatcher, to restore later.
             stack.callback(sending.install, sending.install(None))
         else:
             guard = partial(_guard_flow, item)

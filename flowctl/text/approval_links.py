@@ -1,4 +1,8 @@
-"""Removes the links of approvals from what others can read: whoever has a link can decide."""
+"""Removes the links of approvals from what others can read: whoever has a link can decide.
+
+A link ends with `fca_` and 64 hexadecimal digits: 32 are the ID of the call, and 32 are random
+(`model/calls/approvals.py`).
+"""
 
 from __future__ import annotations
 

@@ -35,6 +35,7 @@ def line_masks(
     before: int | None = None
     for x, level in enumerate(levels):
         if level is not None:
+            # A column begins one dot after the level of the previous one, so steps are connected.
             start = level if before is None else before + (level > before) - (level < before)
             for dot in range(min(start, level), max(start, level) + 1):
                 masks[dot // up, x // across] |= _DOT_ROWS[dot % 4] & DOTS_BELOW[x % 2][4]

@@ -1,4 +1,7 @@
-"""Files of environment variables, such as `.env`, as applications use them."""
+"""Files of environment variables, such as `.env`, as applications use them.
+
+Workers find the secrets to mask with these functions (`agentd/execution/own_secrets.py`).
+"""
 
 from __future__ import annotations
 

@@ -23,6 +23,7 @@ _EIGHT_BITS = lazy_compile(rf"[{_C1}](?:(?<=\x9b)[0-?]*[ -/]*[@-~]|(?<!\x9b){_ST
 """The same, where the first two characters are one."""
 _UNFINISHED = lazy_compile(r"\x1b(?:\[[0-?]*[ -/]*|\][^\x07\x1b\x9c\n]{0,2000}\x1b?|[ -/]*)\Z")
 _MOVE = lazy_compile(r"[\r\n]|\x1b\[(\d*)([AGK])")
+"""The movements that `Screen` follows: A is up, G counts as a carriage return, K erases."""
 _ESCAPED_MOVE = lazy_compile(r"\x1b\[\d*[AGK]")
 
 
@@ -120,6 +121,10 @@ class Screen:
         return lines
 
     def _go_up(self, count: int) -> None:
+        """Go up; empty rows stand for the lines that were already returned.
+
+        Those cannot be changed, so what overwrites them is returned as new lines.
+        """
         missing = min(count, MOST_ROWS) - self._row
         if missing > 0 and len(self._rows) < MOST_ROWS:
             self._rows[:0] = [""] * missing
