@@ -13,6 +13,7 @@ from typing import Protocol
 from flowctl.errors import FlowError, RecipeError
 from flowctl.services.control import Control
 from tests.simulation import laws
+from tests.simulation.composition_laws import CompositionLaws
 from tests.simulation.descent import Unspecified
 from tests.simulation.graph import Flow
 from tests.simulation.interpreter import Interpreter
@@ -137,13 +138,15 @@ class _Course:
             outcome.unspecified = str(reason)
             return
         unordered = {choice.socket for choice in expected.choices}
+        unordered |= {socket for socket, _ in expected.possible}
         listed = (a for a in observed.attempts if a.lists and a.socket not in unordered)
         outcome.lists = sorted(f"{attempt.socket} <- {attempt.lists}" for attempt in listed)
         outcome.violations += laws.at_rest(self.trial, expected, observed)
         outcome.violations += KeyLaws(
-            self.trial, observed, is_local=self._runtime.is_local
+            self.trial, observed, is_local=self._runtime.is_local, ended=expected.possible
         ).violations()
         self.continues = not outcome.violations and (expected.has_losses or flow.ending == "cancel")
+        outcome.violations += CompositionLaws(self.trial, expected, observed).violations()
 
     def end(self) -> None:
         if self.trial.flow.ending == "cancel":
@@ -159,7 +162,11 @@ class _Course:
         try:
             if self.trial.has_forgotten_failures:
                 raise Unspecified("retention has deleted a failure that an error plug took")
-            found = laws.at_rest(self.trial, self._interpreter.retry(), observed)
+            expected = self._interpreter.retry()
+            found = [
+                *laws.at_rest(self.trial, expected, observed),
+                *CompositionLaws(self.trial, expected, observed).violations(),
+            ]
         except Unspecified as reason:
             self.outcome.unspecified = str(reason)
             found = laws.nothing_runs_again(observed)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from itertools import islice, permutations
 from typing import Any, NamedTuple
 
@@ -27,8 +27,6 @@ class Call:
     run: int
     passed: int = 0
     """The values that its stream has passed on."""
-    results: dict[Any, Any] = field(default_factory=dict)
-    """Those of the steps of its canvas that have succeeded."""
 
 
 class Step(NamedTuple):

@@ -12,6 +12,7 @@ from types import SimpleNamespace
 from typing import Any
 
 from tests.simulation import values
+from tests.simulation.expressions import Steps
 from tests.simulation.graph import Node
 from tests.simulation.values import Arguments
 
@@ -24,7 +25,7 @@ class DrawnError(Exception):
 
 
 class StepError(DrawnError):
-    """That of a step of a canvas."""
+    """That of a function that is only a step of a composition or canvas."""
 
 
 @dataclass
@@ -76,12 +77,16 @@ class Ledger:
 class Function:
     """The behaviour of one node. Generated modules call the method with the name of its kind."""
 
-    def __init__(self, ledger: str, **fields: Any) -> None:
+    def __init__(self, ledger: str, called: Steps | None, **fields: Any) -> None:
+        self._called = called
         self._ledger = Ledger(ledger)
         self._node = Node(**fields)
 
     def task(self, context: Any, arguments: Arguments, batch: int = 1) -> Any:
         output = values.result(self._node, arguments)
+        if returned := values.returned(self._node, arguments):
+            self._attempt(context, arguments, [])
+            return self._called.compose(returned, output)
         self._attempt(context, arguments, [output], batch)
         return output
 

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from copy import deepcopy
 from dataclasses import replace
 from itertools import count
 from random import Random
 from typing import Any
 
+from tests.simulation.composition_grammar import add_compositions
 from tests.simulation.descent import Unspecified
 from tests.simulation.graph import FAR, HOME, INNER, Flow, Node, Plug, Send
 from tests.simulation.interpreter import Interpreter
@@ -15,6 +17,10 @@ from tests.simulation.options import add_options
 
 DEPTH = 3
 MOST_SOCKETS = 16
+MOST_STEPS = 30
+"""Of all compositions of a flow together."""
+_COMPOSING = 0.55
+_MOST_EXTENSIONS = 8
 SCHEDULED_RUNS = 4
 """The most runs that a schedule starts."""
 Ends = list[Plug]
@@ -22,24 +28,35 @@ Ends = list[Plug]
 
 
 def draw(seed: int) -> Flow:
-    """Return the flow of a seed: the first one that is small enough, and has one result."""
+    """Return the flow of a seed. About half of them have compositions."""
+    flow = draw_plugs(seed)
+    random = Random(f"composition/{seed}")
+    return _with_compositions(flow, random) if random.random() < _COMPOSING else flow
+
+
+def draw_plugs(seed: int) -> Flow:
+    """Return the flow of a seed without compositions: the first one that is small enough, and has one result."""
     for attempt in count():
         random = Random(f"{seed}/{attempt}")
         flow = _Shapes(seed, random).whole()
         if len(flow.nodes) <= MOST_SOCKETS:
             add_options(flow, random)
-            _return_canvases(flow, random)
             if is_specified(flow):
                 return flow
     raise AssertionError
 
 
-def _return_canvases(flow: Flow, random: Random) -> None:
-    """Let tasks return half of the canvases that a composition can express."""
-    for node in flow.nodes.values():
-        if node.steps and not (node.keys or node.canvas_keys) and random.random() < 0.5:
-            node.is_returned = True
-            node.processor = "typed"
+def _with_compositions(flow: Flow, random: Random) -> Flow:
+    """Return the first extension that is small enough and has one result, or else the flow itself."""
+    ledger = Interpreter(flow).run(flow.sends).ledger
+    for _ in range(_MOST_EXTENSIONS):
+        extended = deepcopy(flow)
+        add_compositions(extended, random, {socket for socket, _ in ledger})
+        if is_specified(extended):
+            compositions = Interpreter(extended).run(extended.sends).compositions
+            if sum(len(own.steps) for own in compositions if own.node.composes) <= MOST_STEPS:
+                return extended
+    return flow
 
 
 def is_specified(flow: Flow) -> bool:

@@ -2,12 +2,35 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 from typing import Any
 
 HOME, FAR, INNER = "home", "far", "inner"
 """The network that receives the sends, one behind plugs between networks, and one that is used as a processor."""
+
+
+@dataclass(frozen=True)
+class Part:
+    """A composition, or a part of one; `expressions.py` writes it in Python."""
+
+    form: str
+    """call, chain, parallel or map; in a canvas also segment."""
+    task: str = ""
+    """The node of a call."""
+    parts: tuple[Part, ...] = ()
+    size: int = 0
+    """The number of items of a map, or in each chunk of a segment."""
+    on_failure: str = "stop"
+    """stop, omit (in a map) or keep (in a canvas)."""
+    input: str = "result"
+    """Later in a chain: the previous "result", that and an "extra" argument, or its "own" arguments instead."""
+
+    def walk(self) -> Iterator[Part]:
+        """Yield it, and all parts within it."""
+        yield self
+        for part in self.parts:
+            yield from part.walk()
 
 
 @dataclass
@@ -16,7 +39,10 @@ class Node:
 
     name: str
     kind: str = "task"
-    """task, generator, listing, chooser, gate, router, schema, data, approval, or a type of canvas."""
+    """task, generator, listing, chooser, gate, router, schema, data, approval, or a type of canvas.
+
+    A "program" has no socket: a send to it sends the composition in `returns`.
+    """
     network: str = HOME
     processor: str = "plain"
     """For functions, one of `recipes.PROCESSORS`."""
@@ -25,7 +51,7 @@ class Node:
     parameters: tuple[str, ...] = ("x",)
     optional: tuple[str, ...] = ()
     table: tuple[Any, ...] = ()
-    """Numbers of values, names of routes, verdicts of an approval, or whether a gate or schema passes."""
+    """Numbers of values, names of routes, verdicts of an approval, or whether a gate passes or a task `returns`."""
     failures: tuple[str, ...] = ()
     """A table of "", "once" (the first attempt fails) and "broken" (all fail until the repair)."""
     fails_after: int = 0
@@ -45,13 +71,31 @@ class Node:
     steps: tuple[str, ...] = ()
     """The sockets of a canvas; the last of a funnel is `final`."""
     canvas_keys: dict[str, Any] = field(default_factory=dict)
-    is_returned: bool = False
-    """Whether the canvas is the composition that a task returns, instead of a processor."""
+    returns: Part | None = None
+    """The composition that a task returns."""
+    loop: Part | None = None
+    """The composition, with a call of itself, that it returns instead until the last of its `rounds`."""
+    rounds: int = 0
     is_step: bool = False
+    """Whether only compositions and canvases call it."""
+
+    @property
+    def composes(self) -> bool:
+        return bool(self.returns or self.loop)
+
+    @property
+    def parts(self) -> list[Part]:
+        """All parts of its compositions."""
+        return [part for root in (self.loop, self.returns) if root for part in root.walk()]
+
+    @property
+    def called(self) -> tuple[str, ...]:
+        """The direct steps of its canvas or compositions."""
+        return self.steps or tuple(dict.fromkeys(part.task for part in self.parts if part.task))
 
     @property
     def is_canvas_processor(self) -> bool:
-        return bool(self.steps) and not self.is_returned
+        return bool(self.steps)
 
     @property
     def is_stream(self) -> bool:
@@ -109,6 +153,8 @@ class Flow:
     """What follows the first rest: "retry" after a repair, "cancel" of all runs, or "unstream" and a retry."""
     operations: list[tuple[int, str]] = field(default_factory=list)
     """Names in `operations.NAMES`, each after so many calls or waits."""
+    disturbances: list[tuple[int, str]] = field(default_factory=list)
+    """Names in `disturbances.NAMES`, each after so many lines of the ledger."""
 
     def leaving(self, name: str, *outcomes: str) -> list[Plug]:
         """Return the plugs from a socket, all or those for some outcomes."""

@@ -1,7 +1,8 @@
 """docs/reference/flows.md as a program. It shares no code with flowctl.
 
 Calls run at once. Gathers, joins and debounces collect their values, and are decided in the order of the plugs, when
-all that comes before them is at rest. `Unspecified` is raised where the page allows several results.
+all that comes before them is at rest. `compositions.py` evaluates compositions and canvases.
+`Unspecified` is raised where the page allows several results.
 """
 
 from __future__ import annotations
@@ -13,6 +14,7 @@ from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
 from tests.simulation import values
+from tests.simulation.compositions import Composition, Failed, StepCall, of_canvas
 from tests.simulation.descent import (
     FAILED,
     Call,
@@ -27,12 +29,11 @@ from tests.simulation.descent import (
     pair,
     position,
 )
-from tests.simulation.graph import Flow, Node, Plug, Send
+from tests.simulation.graph import Flow, Node, Part, Plug, Send
 from tests.simulation.values import Arguments
 
 MOST_CALLS = 120
 """Larger flows take too long."""
-_STEP_FAILED = object()
 
 
 class Choice(NamedTuple):
@@ -50,11 +51,22 @@ class Expected:
 
     ledger: Counter[tuple[str, str]] = field(default_factory=Counter)
     """The socket and input of each function that succeeded."""
+    results: set[tuple[str, str]] = field(default_factory=set)
+    """The socket and result of each call that has one, also from a composition; not the values of a scatter."""
     lists: list[tuple[str, Arguments]] = field(default_factory=list)
     """The calls that received a list."""
     choices: list[Choice] = field(default_factory=list)
     failures: Counter[tuple[str, str]] = field(default_factory=Counter)
     """The socket and type of each call that has failed so far."""
+    possible: Counter[tuple[str, str]] = field(default_factory=Counter)
+    """The socket and input of each step that a failure in another branch may have prevented."""
+    possible_failures: Counter[tuple[str, str]] = field(default_factory=Counter)
+    """The socket and type of each of those that fails if it runs."""
+    reported_failures: set[tuple[str, str]] = field(default_factory=set)
+    """The canvases and tasks that may be on record with the type of a failed step."""
+    compositions: list[Composition] = field(default_factory=list)
+    sent: dict[int, Composition] = field(default_factory=dict)
+    """Those that a program has sent, by run."""
     partial: set[int] = field(default_factory=set)
     """The runs in which a gather omitted a value."""
     has_losses: bool = False
@@ -100,6 +112,7 @@ class Interpreter:
         self._debounced: dict[str, list[Call]] = defaultdict(list)
         self._committed: list[Call] = []
         self._failed: list[Call] = []
+        self._compositions: dict[Call, Composition] = {}
         self._is_repaired = False
         self._open_retry = ""
         """Why the result of a retry is unspecified."""
@@ -128,7 +141,10 @@ class Interpreter:
             raise Unspecified(self._open_retry)
         failed, self._failed = self._failed, []
         for call in failed:
-            self._admit(call)
+            if call in self._compositions:
+                self._continue_composition(call)
+            else:
+                self._admit(call)
         return self._rest()
 
     def _rest(self) -> Expected:
@@ -156,6 +172,8 @@ class Interpreter:
     def _send(self, call: Call, on: str, value: Any, index: int | None = None) -> None:
         """Send an output over the plugs for an outcome."""
         descent = (*call.descent, Step(call, index))
+        if on == "result" and index is None:
+            self._expected.results.add((call.node.name, values.text(value)))
         routes = {""}
         if call.node.kind in ("router", "chooser") and on == "result":
             routes = set(values.choose(call.node.table, call.arguments)) or {"unmatched"}
@@ -194,7 +212,10 @@ class Interpreter:
         if node.is_checked and values.field_of(arguments["x"], "part") == "p1":
             self._fail(call, "schema", is_final=True)
         elif node.steps:
-            self._call_canvas(call)
+            self._start_composition(call, of_canvas(node), arguments["x"])
+        elif node.kind == "program":
+            self._start_composition(call, node.returns, arguments["x"])
+            self._expected.sent[call.run] = self._compositions[call]
         elif node.kind == "approval":
             self._call_approval(call)
         elif node.kind == "generator":
@@ -210,25 +231,32 @@ class Interpreter:
         node, arguments = call.node, call.arguments
         if node.commits and all(call is not earlier for earlier in self._committed):
             self._committed.append(call)
-            self._send(call, "send", _output(node, arguments))
+            self._send(call, "send", values.output(node, arguments))
         if not self._succeeds(node, arguments):
             self._fail(call, "DrawnError")
         elif node.kind in ("gate", "router"):
             passes = node.kind == "router" or values.passes(node, arguments["x"])
             self._send(call, "result" if passes else "reject", arguments["x"])
         else:
-            self._send(call, "result", _output(node, arguments))
+            output = values.output(node, arguments)
+            if returned := values.returned(node, arguments):
+                self._start_composition(call, returned, output)
+            else:
+                self._send(call, "result", output)
             if not node.commits:
-                self._send(call, "send", _output(node, arguments))
+                self._send(call, "send", output)
 
     def _succeeds(self, node: Node, arguments: Arguments) -> bool:
         """Run a function with all its attempts."""
         if values.choose(node.failures, arguments) == "broken" and not self._is_repaired:
             return False
         self._expected.ledger[node.name, values.input_text(arguments)] += 1
+        self._note_lists(node, arguments)
+        return True
+
+    def _note_lists(self, node: Node, arguments: Arguments) -> None:
         if any(isinstance(value, list) for value in arguments.values()):
             self._expected.lists.append((node.name, arguments))
-        return True
 
     def _call_generator(self, call: Call) -> None:
         node = call.node
@@ -261,48 +289,6 @@ class Interpreter:
         else:
             self._fail(call, "timeout")
 
-    def _call_canvas(self, call: Call) -> None:
-        node, value = call.node, call.arguments["x"]
-        if node.kind == "pipeline":
-            for name in node.steps:
-                value = self._step(call, name, value)
-        elif node.kind == "segment":
-            if not isinstance(value, list) or isinstance(value, Gathered):
-                raise Unspecified("a segment of what is no list with one order")
-            size = node.canvas_keys["size"]
-            chunks = [value[start : start + size] for start in range(0, len(value), size)]
-            value = self._branches(call, [(node.steps[0], chunk) for chunk in chunks])
-        elif node.kind == "parallel":
-            value = self._branches(call, [(name, value) for name in node.steps])
-        else:
-            value = self._branches(call, [(name, value) for name in node.steps[:-1]])
-            value = self._step(call, node.steps[-1], value)
-        if value is _STEP_FAILED:
-            self._fail(call, "StepError")
-        else:
-            self._send(call, "result", value)
-
-    def _branches(self, call: Call, branches: list[tuple[str, Any]]) -> Any:
-        results = [self._step(call, *branch, at) for at, branch in enumerate(branches)]
-        if all(item is not _STEP_FAILED for item in results):
-            return results
-        if call.node.canvas_keys.get("errors") != "keep":
-            return _STEP_FAILED
-        self._open_retry = "a retry of a step whose failure was kept"
-        return [_description("StepError", {}) if r is _STEP_FAILED else r for r in results]
-
-    def _step(self, call: Call, name: str, value: Any, branch: int = 0) -> Any:
-        node = self._flow.nodes[name]
-        if (name, branch) not in call.results:
-            if value is _STEP_FAILED:
-                return value
-            if not self._succeeds(node, {"x": value}):
-                self._expected.failures[name, "StepError"] += 1
-                self._expected.has_losses = True
-                return _STEP_FAILED
-            call.results[name, branch] = _output(node, {"x": value})
-        return call.results[name, branch]
-
     def _decide_debounce(self, node: Node) -> None:
         partitions: dict[Any, list[Call]] = defaultdict(list)
         by = node.keys.get("debounce", {}).get("by")
@@ -325,10 +311,57 @@ class Interpreter:
         )
 
     def _choose(self, node: Node, inputs: list[Arguments], least: int, most: int) -> None:
-        if self._flow.leaving(node.name) or node.failures or node.kind != "task":
+        is_plain = node.kind == "task" and not (node.failures or node.composes)
+        if self._flow.leaving(node.name) or not is_plain:
             raise Unspecified("what follows depends on the order of arrival")
         texts = frozenset(map(values.input_text, inputs))
         self._expected.choices.append(Choice(node.name, texts, least, most))
+
+    # Compositions
+
+    def _start_composition(self, call: Call, root: Part, value: Any) -> None:
+        composition = self._compositions[call] = Composition(self._flow, call.node, root, value)
+        self._expected.compositions.append(composition)
+        self._continue_composition(call)
+
+    def _continue_composition(self, call: Call) -> None:
+        """Run the steps that can run. In one that has ended for good, they are only `possible`."""
+        composition = self._compositions[call]
+        has_ended = isinstance(composition.outcome, Failed) and composition.outcome.is_final
+        for step in composition.run(is_repaired=self._is_repaired):
+            self._count_step(call, step)
+        self._expected.results |= composition.results
+        if not isinstance(composition.outcome, Failed):
+            self._send(call, "result", composition.outcome)
+        elif not has_ended:
+            self._fail_composition(call, composition.outcome)
+
+    def _count_step(self, call: Call, step: StepCall) -> None:
+        expected, node = self._expected, step.node
+        if not step.is_certain:
+            expected.possible[step.entry] += 1
+        if step.failure:
+            expected.has_losses = True
+            failures = expected.failures if step.is_certain else expected.possible_failures
+            if step.failure != "cancelled":
+                failures[node.name, step.failure] += 1
+            steps = self._compositions[call].steps.values()
+            around = [call.node, *(other.node for other in steps if other.node.composes)]
+            expected.reported_failures |= {(other.name, step.failure) for other in around}
+        elif node.kind != "approval":
+            if step.is_certain:
+                expected.ledger[step.entry] += 1
+            self._note_lists(node, step.arguments)
+        for plug in self._flow.leaving(node.name, "request"):
+            if not step.is_certain:
+                raise Unspecified("whether an approval beside a final failure sends its request")
+            self._deliver(plug, Message({"value": step.arguments["x"]}, (), call.run))
+
+    def _fail_composition(self, call: Call, failed: Failed) -> None:
+        self._failed.append(call)
+        self._lose(call, "final" if failed.is_final else "failed")
+        if self._flow.leaving(call.node.name, "error"):
+            self._send(call, "error", failed.description(), FAILED)
 
     # Gathers
 
@@ -380,7 +413,7 @@ class Interpreter:
                 if verdict == "fail" and (not lost or outer.plug.keys.get("on_failure") == "fail"):
                     outer.verdicts.append((verdict, lost))
         self._expected.failures[gather.node.name, "incomplete"] += 1
-        self._send(call, "error", _description("incomplete", {}), FAILED)
+        self._send(call, "error", values.description("incomplete", {}), FAILED)
 
     def _is_held_back(self, collector: Collector) -> bool:
         """Return whether something that descends from its scope waits, and can still reach it."""
@@ -488,7 +521,7 @@ class Interpreter:
         elif self._flow.leaving(call.node.name, "error"):
             self._open_retry = "a retry that fails again, over an error plug"
         self._lose(call, "final" if is_final else "failed")
-        self._send(call, "error", _description(kind, call.arguments), FAILED)
+        self._send(call, "error", values.description(kind, call.arguments), FAILED)
 
     def _lose(self, call: Call, end: str) -> None:
         """Tell the gathers and joins behind a call that it has failed or was cancelled."""
@@ -580,16 +613,6 @@ def _call_of(node: Node, messages: dict[str, Message]) -> Call:
     ordered = [messages[name] for name in sorted(messages)]
     arguments = {name: message.value for name, message in messages.items()}
     return Call(node, arguments, merged(ordered), ordered[0].run)
-
-
-def _output(node: Node, arguments: Arguments) -> Any:
-    if node.kind in ("generator", "listing"):
-        return values.yielded(node, arguments)
-    return values.result(node, arguments)
-
-
-def _description(kind: str, arguments: Arguments) -> dict[str, Any]:
-    return {"type": kind, "traceback": "", "input": arguments}
 
 
 def _has_ttl(keys: dict[str, Any]) -> bool:

@@ -6,7 +6,7 @@ They read the ledger up to the first rest, since a retry by hand is exempt from 
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterable, Iterator
+from collections.abc import Container, Iterable, Iterator
 from itertools import combinations, pairwise
 
 from tests.simulation.functions import Attempt
@@ -20,7 +20,16 @@ _RANKS = {"high": 0, "normal": 1, "low": 2}
 
 
 class KeyLaws:
-    def __init__(self, trial: Trial, observed: Observed, *, is_local: bool) -> None:
+    def __init__(
+        self,
+        trial: Trial,
+        observed: Observed,
+        *,
+        is_local: bool,
+        ended: Container[tuple[str, str]] = (),
+    ) -> None:
+        """`ended` has the socket and input of the calls that may have been ended before their last retry."""
+        self._ended = ended
         self._trial = trial
         self._flow = trial.flow
         self._observed = observed
@@ -91,7 +100,8 @@ class KeyLaws:
         most = node.keys.get("retry", {}).get("max", 0) + 1
         for call in {attempt.call for attempt in attempts}:
             own = [attempt for attempt in attempts if attempt.call == call]
-            if len(own) > most or (len(own) < most and not own[-1].succeeded):
+            has_ended = own[-1].succeeded or (node.name, own[-1].input) in self._ended
+            if len(own) > most or (len(own) < most and not has_ended):
                 yield Violation("number of attempts", f"{node.name}: {len(own)} of {most}")
             pauses = [b.start - a.end for a, b in pairwise(own)]
             is_early = any(pause < self._seconds["backoff"] * 0.99 for pause in pauses)

@@ -12,6 +12,7 @@ from dataclasses import dataclass
 
 from tests.simulation.course import Outcome
 from tests.simulation.graph import Flow
+from tests.simulation.interpreter import Interpreter
 from tests.simulation.laws import Violation
 
 
@@ -26,7 +27,58 @@ class KnownFault:
     seed: int
 
 
-FAULTS: tuple[KnownFault, ...] = ()
+def _retries_omitted_step(violation: Violation, flow: Flow) -> bool:
+    has_gc = any(name == "gc" for _, name in flow.operations)
+    if violation.law != "after retry: extra call" or not has_gc:
+        return False
+    compositions = Interpreter(flow).run(flow.sends).compositions
+    steps = (step for composition in compositions for step in composition.steps.values())
+    omitted = {" <- ".join(step.entry) for step in steps if step.failure and step.extent}
+    return not omitted.isdisjoint(violation.detail.split("; "))
+
+
+def _cancels_composition_of_request(violation: Violation, flow: Flow) -> bool:
+    asked = [
+        plug.target
+        for plug in flow.plugs
+        if plug.on == "request" and "cancel" in flow.nodes[plug.source].table
+    ]
+    is_loss = violation.law.startswith(("missing call", "number of failures"))
+    return is_loss and any(flow.nodes[name].composes for name in asked)
+
+
+FAULTS: tuple[KnownFault, ...] = (
+    KnownFault(
+        "early error plug",
+        "The error plug of a task fires at the first failed step of its composition, while other branches still run.",
+        lambda violation, _: violation.law == "error plug before the end of its composition",
+        "flows",
+        116,
+    ),
+    KnownFault(
+        "branches outlive a rejection",
+        "A rejected or cancelled step fails its composition as a repairable failure does, so the other branches continue.",
+        lambda violation, _: violation.law.endswith("step after a final failure"),
+        "flows",
+        611,
+    ),
+    KnownFault(
+        "omitted step is retried after gc",
+        "Only the record of its parent shows that a call is a step. Retention deletes that record, but keeps the failure "
+        "if its run has a dead letter. `errors retry --all` then runs the omitted step as an ordinary call, with its plugs.",
+        _retries_omitted_step,
+        "histories",
+        23,
+    ),
+    KnownFault(
+        "cancellation reaches the composition of a request",
+        "The cancellation of a call takes the compositions of all its children for nested ones. So that of an approval "
+        "also cancels the composition that the target of its request plug has returned.",
+        _cancels_composition_of_request,
+        "flows",
+        358,
+    ),
+)
 
 
 def fault_of(violation: Violation, flow: Flow) -> KnownFault | None:

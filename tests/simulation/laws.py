@@ -22,7 +22,7 @@ class Violation(NamedTuple):
 
 
 def at_rest(trial: Trial, expected: Expected, observed: Observed) -> Iterator[Violation]:
-    yield from _failures(trial, expected, observed)
+    yield from _failures(expected, observed)
     yield from _ledger(expected, observed)
     yield from _list_order(expected, observed)
     yield from _waiting(expected, observed)
@@ -53,7 +53,7 @@ def _listed(calls: Iterable[tuple[str, str]]) -> str:
 def _ledger(expected: Expected, observed: Observed) -> Iterator[Violation]:
     found = Counter((a.socket, a.input) for a in observed.attempts if a.succeeded)
     missing = expected.ledger - found
-    extra = found - expected.ledger
+    extra = found - expected.ledger - expected.possible
     for choice in expected.choices:
         own = [call for call in extra.elements() if call[0] == choice.socket]
         taken = [call for call in own if call[1] in choice.inputs][: choice.most]
@@ -105,18 +105,20 @@ def _list_order(expected: Expected, observed: Observed) -> Iterator[Violation]:
             yield Violation("order of a list", f"{attempt.socket} <- {attempt.lists}")
 
 
-def _failures(trial: Trial, expected: Expected, observed: Observed) -> Iterator[Violation]:
+def _failures(expected: Expected, observed: Observed) -> Iterator[Violation]:
     """Healthy functions cause no failure."""
+    allowed = {*expected.failures, *expected.possible_failures, *expected.reported_failures}
     for name, kind in observed.failures:
-        is_canvas = trial.flow.nodes[name].steps and (name, "StepError") in expected.failures
-        if (name, kind) not in expected.failures and not is_canvas:
+        if (name, kind) not in allowed:
             yield Violation(f"false failure ({kind})", f"{name}: {observed.messages[name, kind]}")
 
 
 def _recorded_failures(trial: Trial, expected: Expected, observed: Observed) -> Iterator[Violation]:
     for (name, kind), count in () if trial.is_repaired else expected.failures.items():
         node = trial.flow.nodes[name]
-        if node.processor != "none" and not node.steps and observed.failures[name, kind] != count:
+        most = count + expected.possible_failures[name, kind]
+        is_counted = node.processor != "none" and not node.steps
+        if is_counted and not count <= observed.failures[name, kind] <= most:
             detail = f"{name}: {observed.failures[name, kind]} instead of {count}"
             yield Violation(f"number of failures ({kind})", detail)
 
@@ -137,7 +139,8 @@ def _partial(trial: Trial, expected: Expected, observed: Observed) -> Iterator[V
     """A run that omitted a value has a record of that, and a run without a loss has none."""
     if observed.omitted and not expected.has_losses:
         yield Violation("whole run is partial", ", ".join(sorted(observed.omitted)))
-    has_one_entry = len({send.target for send in trial.flow.sends}) == 1
+    entries = {send.target for send in trial.flow.sends}
+    has_one_entry = sum(trial.flow.nodes[name].kind != "program" for name in entries) == 1
     required = len(expected.partial) if has_one_entry else min(len(expected.partial), 1)
     if len(observed.omitted) < required:
         yield Violation("partial run is not marked", f"{len(observed.omitted)} of {required} runs")

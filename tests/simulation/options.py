@@ -5,7 +5,7 @@ Each flow has only a few kinds of them, but often several times, so that these m
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from random import Random
 from typing import Any
 
@@ -52,16 +52,47 @@ def add_options(flow: Flow, random: Random) -> None:
             add()
 
 
+def add_step_options(
+    flow: Flow, random: Random, steps: Sequence[Node], composing: Sequence[Node]
+) -> None:
+    """Draw the options of the steps of compositions, and further ones for the tasks that return them."""
+    of_steps = _Options(flow, random, steps)
+    of_tasks = _Options(flow, random, [node for node in composing if _can_wait(flow, node)])
+    for add, share in (
+        (of_steps.failures, 0.65),
+        (of_steps.retries, 0.4),
+        (of_steps.limits, 0.4),
+        (of_steps.batches, 0.35),
+        (of_steps.rates, 0.3),
+        (of_steps.lengths_of_steps, 0.25),
+        (of_steps.processors, 0.2),
+        (of_steps.sizes_of_steps, 0.08),
+        (of_steps.shared_processor, 0.6),
+        (of_tasks.limits, 0.5),
+        (of_tasks.rates, 0.5),
+    ):
+        if random.random() < share:
+            add()
+
+
+def _can_wait(flow: Flow, node: Node) -> bool:
+    """Return whether a further limit or rate fits the keys that a task and its plugs have."""
+    has_queue_limits = any("queue" in plug.keys for plug in flow.entering(node.name))
+    return not (has_queue_limits or {"limit", "fair", "queue", "overlap"} & node.keys.keys())
+
+
 class _Options:
-    def __init__(self, flow: Flow, random: Random) -> None:
+    def __init__(self, flow: Flow, random: Random, only: Sequence[Node] | None = None) -> None:
+        """Draw for all nodes, or `only` for some."""
         self._flow = flow
         self._random = random
+        self._only = only
 
     def _chance(self, share: float) -> bool:
         return self._random.random() < share
 
     def _nodes(self, *kinds: str, share: float = 0.35) -> Iterator[Node]:
-        for node in list(self._flow.nodes.values()):
+        for node in list(self._flow.nodes.values()) if self._only is None else self._only:
             if node.kind in kinds and self._chance(share):
                 yield node
 
@@ -142,7 +173,7 @@ class _Options:
 
     def batches(self) -> None:
         for node in self._nodes("task"):
-            if node.parameters == ("x",) and node.processor == "plain":
+            if node.parameters == ("x",) and not node.optional and node.processor == "plain":
                 node.keys["batch"] = {"size": self._random.randint(2, 3), "wait": "batch"}
 
     def rates(self) -> None:
@@ -285,6 +316,22 @@ class _Options:
     def ending(self) -> None:
         has_streams = any(n.is_stream and "broken" in n.failures for n in self._flow.nodes.values())
         self._flow.ending = "unstream" if has_streams else "cancel"
+
+    def lengths_of_steps(self) -> None:
+        for node in self._nodes("task", share=0.5):
+            if not {"limit", "fair"} & node.keys.keys():
+                node.keys["queue"] = {"max_length": self._random.randint(1, 2)}
+
+    def sizes_of_steps(self) -> None:
+        size = LARGE if self._chance(0.2) else MEDIUM
+        if steps := list(self._nodes("task", share=1)):
+            self._random.choice(steps).padding = size
+
+    def shared_processor(self) -> None:
+        """Put steps beside the tasks that return them, as an app does by default."""
+        for node in self._nodes("task", "generator", share=1):
+            if node.processor == "plain" and "batch" not in node.keys:
+                node.processor = "typed"
 
     # These cases need so many conditions at once that the independent choices above almost never meet them.
 

@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Any
 
 from tests.simulation import values
+from tests.simulation.expressions import APPROVALS
 from tests.simulation.graph import FAR, HOME, INNER, Flow, Node, Plug
 
 Document = dict[str, Any]
@@ -60,7 +61,9 @@ _HEADER = f"""\
 import sys
 if {str(Path(__file__).parents[2])!r} not in sys.path:
     sys.path.append({str(Path(__file__).parents[2])!r})
+from tests.simulation.expressions import Steps
 from tests.simulation.functions import Function, given
+from tests.simulation.graph import Part
 """
 
 
@@ -86,6 +89,8 @@ class Layout:
     def processor(self, flow: Flow, node: Node) -> str:
         if node.is_canvas_processor:
             return self.prefix(flow) + node.name
+        if node.kind == "approval":
+            return APPROVALS
         return node.kind if node.kind in _TYPES else node.processor
 
     def socket(self, flow: Flow, name: str, end: str = "start") -> str:
@@ -93,6 +98,9 @@ class Layout:
         node = flow.nodes[name]
         socket = end if node.is_canvas_processor else self.prefix(flow) + name
         return f"{self.processor(flow, node)}.{socket}"
+
+    def sockets_of_steps(self, flow: Flow, node: Node) -> dict[str, str]:
+        return {name: self.socket(flow, name) for name in node.called}
 
     def node(self, flow: Flow, socket: str) -> Node | None:
         """Return the node of a socket in a record, if it belongs to this flow."""
@@ -113,6 +121,8 @@ def documents(flows: Sequence[Flow], layout: Layout) -> dict[str, Document]:
 
     for flow in flows:
         for node in flow.nodes.values():
+            if node.kind == "program":
+                continue
             own = recipe(flow, node.network)
             _add_socket(own["processors"], flow, node, layout)
             if not node.is_canvas_processor and node.kind not in ("approval", "schema", "data"):
@@ -126,11 +136,7 @@ def documents(flows: Sequence[Flow], layout: Layout) -> dict[str, Document]:
             if plug.on != "send":
                 recipe(flow, network)["plugs"].append(_plug(flow, plug, network, layout))
     for (network, processor), lines in code.items():
-        app = (
-            f"from flowctl import App, parallel, pipeline\napp = App({network!r})\n"
-            if processor == "typed"
-            else ""
-        )
+        app = f"from flowctl import App\napp = App({network!r})\n" if processor == "typed" else ""
         source = {"code": _HEADER + app + "\n".join(lines) + "\n", "module": f"sim_{processor}"}
         found[network]["processors"][processor]["source"] = source
     return dict(sorted(found.items(), key=lambda item: item[0] == layout.network(HOME)))
@@ -223,14 +229,13 @@ def _code(flow: Flow, node: Node, layout: Layout) -> list[str]:
     """Return the lines that define the function of a node."""
     name = layout.prefix(flow) + node.name
     fields = {**vars(node), "keys": {}}
-    lines = [f"_{name} = Function({str(layout.ledger(flow))!r}, **{fields!r})"]
+    steps = f"Steps(app.name, {layout.sockets_of_steps(flow, node)!r})" if node.composes else None
+    lines = [f"_{name} = Function({str(layout.ledger(flow))!r}, {steps}, **{fields!r})"]
     required = [parameter for parameter in node.parameters if parameter not in node.optional]
     parameters = ", ".join([*required, *(f"{parameter}=None" for parameter in node.optional)])
     arguments = f"given({', '.join(f'{p}={p}' for p in [*required, *node.optional])})"
     sends = [layout.prefix(flow) + plug.target for plug in flow.leaving(node.name, "send")]
-    if node.is_returned:
-        lines = _composing_code(flow, node, layout)
-    elif node.kind == "router":
+    if node.kind == "router":
         for route in "ab":
             lines += [
                 f"def {name}_{route}(x, context): return _{name}.route(context, {arguments}, {route!r})"
@@ -241,7 +246,7 @@ def _code(flow: Flow, node: Node, layout: Layout) -> list[str]:
         lines += [
             f"def {name}(x, context, routes): return _{name}.chooser(context, {arguments}, routes)"
         ]
-    elif sends or any(plug.on == "send" for plug in flow.entering(node.name)):
+    elif sends or node.composes or any(plug.on == "send" for plug in flow.entering(node.name)):
         lines += [
             "@app.task(context=True, processor='typed')",
             f"def {name}(context, {parameters}):",
@@ -253,21 +258,3 @@ def _code(flow: Flow, node: Node, layout: Layout) -> list[str]:
             f"def {name}({parameters}, *, context): {verb} _{name}.{node.kind}(context, {arguments})"
         ]
     return lines
-
-
-def _composing_code(flow: Flow, node: Node, layout: Layout) -> list[str]:
-    """Return the lines that define a task which returns a composition; its steps are declared for their names."""
-    name = layout.prefix(flow) + node.name
-    places = [layout.socket(flow, step).split(".") for step in node.steps]
-    declared = [f"app.task(processor={own!r}, name={step!r})(lambda x: x)" for own, step in places]
-    steps = f"_{name}_steps"
-    composed = {
-        "pipeline": f"pipeline({steps})",
-        "parallel": f"parallel({steps})",
-        "funnel": f"(parallel({steps}[:-1]) | {steps}[-1])",
-    }
-    return [
-        f"{steps} = [{', '.join(declared)}]",
-        "@app.task(processor='typed')",
-        f"def {name}(x): return {composed[node.kind]}.s(x)",
-    ]

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 from tests.simulation import histories, operations
 from tests.simulation.course import Outcome
-from tests.simulation.grammar import draw
+from tests.simulation.grammar import draw_plugs
 from tests.simulation.graph import Flow
 from tests.simulation.series import SERIES
 
@@ -36,13 +36,13 @@ def _rare_history(seed: int) -> Flow:
     names = operations.NAMES
     if seed < 2500:  # they were found before this operation existed
         names = tuple(name for name in names if name != "purge_processor")
-    return histories.with_operations(draw(seed), names)
+    return histories.with_operations(draw_plugs(seed), names)
 
 
 TESTED = (
     Seeds("flows", SERIES["flows"], range(25), range(25, 250), _most_are_accepted),
     Seeds("histories", SERIES["histories"], range(25), range(25, 50), _operations_took_place),
     # These once broke a law.
-    Seeds("rare-flows", SERIES["flows"], (8471, 10092, 12909, 17709, 19319)),
+    Seeds("rare-flows", draw_plugs, (8471, 10092, 12909, 17709, 19319)),
     Seeds("rare-histories", _rare_history, (480, 577, 646, 1470, 1718, 2604, 2991)),
 )

@@ -12,8 +12,9 @@ from typing import Any
 import yaml
 
 from tests.simulation.course import Outcome
+from tests.simulation.expressions import expression
 from tests.simulation.grammar import is_specified
-from tests.simulation.graph import FAR, HOME, INNER, Flow, Node, Plug, Send
+from tests.simulation.graph import FAR, HOME, INNER, Flow, Node, Part, Plug, Send
 from tests.simulation.recipes import SIMULATED, Layout, documents
 
 Edit = Callable[[Flow], object]
@@ -63,10 +64,11 @@ def _edits(flow: Flow) -> Iterator[Edit]:
     yield lambda own: setattr(own, "ending", "retry")
     for name, node in flow.nodes.items():
         yield partial(_make_task, name)
+        yield from _composition_edits(node)
         for key in node.keys.keys() - {"wait", "overlap", "timezone"}:
             yield partial(_remove_key, name, key)
         for attribute in _BEHAVIOUR:
-            if attribute == "processor" and node.is_returned:  # only a task can return steps
+            if attribute == "processor" and node.composes:  # only a task can return steps
                 continue
             yield lambda own, n=name, a=attribute: setattr(own.nodes[n], a, getattr(_PLAIN, a))
         for choice in dict.fromkeys(node.table) if len(node.table) > 1 else ():
@@ -77,6 +79,44 @@ def _edits(flow: Flow) -> Iterator[Edit]:
     for index in range(len(flow.sends)):
         for option in fields(Send)[2:]:
             yield lambda own, at=index, o=option: setattr(own.sends[at], o.name, o.default)
+
+
+def _composition_edits(node: Node) -> Iterator[Edit]:
+    for attribute in ("returns", "loop"):
+        if part := getattr(node, attribute):
+            for smaller in (None, *_smaller_parts(part)):
+                yield partial(_replace_composition, node.name, attribute, part, smaller)
+    for rounds in (2, node.rounds // 2, node.rounds - 1):
+        if 2 <= rounds < node.rounds:
+            yield lambda own, rounds=rounds: setattr(own.nodes[node.name], "rounds", rounds)
+
+
+def _smaller_parts(part: Part) -> Iterator[Part]:
+    """Yield a part with one simplification, at any depth."""
+    for inner in part.parts:
+        yield replace(inner, input=part.input)
+    for index, inner in enumerate(part.parts):
+        before = part.parts[:index]
+        after = part.parts[index + 1 :]
+        if len(part.parts) > 2:
+            yield replace(part, parts=before + after)
+        for smaller in _smaller_parts(inner):
+            yield replace(part, parts=(*before, smaller, *after))
+    if part.size > 1:
+        yield replace(part, size=part.size - 1)
+    if part.on_failure != "stop":
+        yield replace(part, on_failure="stop")
+    if part.input != "result":
+        yield replace(part, input="result")
+
+
+def _replace_composition(
+    name: str, attribute: str, former: Part, smaller: Part | None, flow: Flow
+) -> None:
+    node = flow.nodes[name]
+    if getattr(node, attribute) == former:  # otherwise this would undo an earlier edit
+        setattr(node, attribute, smaller)
+        _prune(flow)
 
 
 def _identity(plug: Plug) -> tuple[str, ...]:
@@ -93,7 +133,7 @@ def _prune(flow: Flow) -> None:
     reached = {send.target for send in flow.sends}
     for _ in flow.nodes:
         reached |= {p.target for p in flow.plugs if p.source in reached and p.target in flow.nodes}
-    reached |= {step for name in reached for step in flow.nodes[name].steps}
+        reached |= {step for name in reached for step in flow.nodes[name].called}
     flow.nodes = {name: node for name, node in flow.nodes.items() if name in reached}
     flow.plugs = [plug for plug in flow.plugs if {plug.source, plug.target} <= reached]
     for node in flow.nodes.values():
@@ -140,10 +180,8 @@ def _move_home(network: str, flow: Flow) -> None:
 
 def _make_task(name: str, flow: Flow) -> None:
     node = flow.nodes[name]
-    if node.kind != "task" and not node.lap:
-        flow.nodes[name] = replace(
-            node, kind="task", table=(), steps=(), canvas_keys={}, is_returned=False
-        )
+    if node.kind not in ("task", "program") and not node.lap:
+        flow.nodes[name] = replace(node, kind="task", table=(), steps=(), canvas_keys={})
         for key in ("stream", "timeout"):
             node.keys.pop(key, None)
         flow.plugs = [p for p in flow.plugs if p.source != name or p.on in ("result", "error")]
@@ -201,8 +239,30 @@ def _is_node_well_formed(flow: Flow, node: Node) -> bool:
         node.cancels != "waiting" or node.join == {"by": "key"},
         set(delays) <= ({"cancel"} if node.cancels == "delayed" else {"delay"}),
         node.kind != "segment" or all(flow.nodes[p.source].kind == "listing" for p in entering),
+        node.kind != "program" or node.composes,
+        all(_can_be_written(part, "first") for part in (node.returns, node.loop) if part),
     )
     return all(conditions)
+
+
+def _can_be_written(part: Part, place: str) -> bool:
+    """Return whether Python has an expression for a part.
+
+    A "first" part has arguments, a "later" one follows it in a chain, and an "open" one is composed without arguments.
+    """
+    if part.input != "result" and place != "later":
+        return False
+    if part.input == "extra":
+        return part.form == "call"
+    has_arguments = place == "first" or part.input == "own"
+    if not has_arguments or part.form == "map":
+        is_allowed = has_arguments or part.form != "map"
+        return is_allowed and all(_can_be_written(inner, "open") for inner in part.parts)
+    others = "later" if part.form == "chain" else "first"
+    return all(
+        _can_be_written(inner, others if index else "first")
+        for index, inner in enumerate(part.parts)
+    )
 
 
 def shape(flow: Flow) -> str:
@@ -210,7 +270,9 @@ def shape(flow: Flow) -> str:
     found = {node.kind for node in flow.nodes.values()} | {n.network for n in flow.nodes.values()}
     for node in flow.nodes.values():
         found |= {*node.keys, *node.failures, node.processor}
-        found |= {name for name in ("padding", "cancels", "lap") if getattr(node, name)}
+        found |= {
+            name for name in ("padding", "cancels", "lap", "returns", "loop") if getattr(node, name)
+        }
         found |= {choice for choice in node.table if choice in ("reject", "cancel", "ignore")}
         found |= {"optional"} if node.optional and len(node.parameters) > 1 else set()
         found |= {"merge"} if len(flow.entering(node.name)) > len(node.parameters) else set()
@@ -235,6 +297,12 @@ def describe(flow: Flow) -> str:
         names = ("kind", "table", "optional", "lap", *_BEHAVIOUR)
         own = [f"{n}={getattr(node, n)}" for n in names if getattr(node, n) != getattr(_PLAIN, n)]
         own += [f"sends {plug.target}" for plug in flow.leaving(node.name, "send")]
+        if node.loop:
+            own.append(f"returns {expression(node.loop)} before round {node.rounds}")
+        if node.returns:
+            own.append(
+                f"{'sends' if node.kind == 'program' else 'returns'} {expression(node.returns)}"
+            )
         if own:
             lines.append(f"# {node.name}: {', '.join(own)}")
     for send in flow.sends:

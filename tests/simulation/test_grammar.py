@@ -1,10 +1,14 @@
-"""The grammar draws every recipe key that affects messages."""
+"""The grammar draws every recipe key that affects messages, and every form of composition."""
 
+from collections import Counter
 from collections.abc import Iterator
 from pathlib import Path
 
+import pytest
+
 from flowctl.recipe.syntax.kinds import Forms, ListOf, MapOf, RecordKind
 from flowctl.recipe.syntax.schema import RECIPE
+from tests.simulation.composition_forms import FORMS, forms_of
 from tests.simulation.grammar import draw
 from tests.simulation.recipes import SIMULATED, Layout, documents
 
@@ -62,9 +66,22 @@ def used_keys(kind, value, path="") -> Iterator[str]:
             yield from used_keys(kind.long, value, path)
 
 
-def test_each_recipe_key_is_drawn_or_has_a_reason():
+@pytest.fixture(scope="module")
+def flows():
+    return list(map(draw, range(FLOWS)))
+
+
+def test_the_tested_seeds_run_each_form_of_composition(flows):
+    forms = [forms_of(flow) for flow in flows[:250]]
+    counts = Counter(form for own in forms for form in own)
+    assert [form for form in FORMS if counts[form] < 2] == []
+    assert 110 <= sum(map(bool, forms)) <= 150
+    assert len(set().union(*forms[:25])) > len(FORMS) * 2 / 3
+
+
+def test_each_recipe_key_is_drawn_or_has_a_reason(flows):
     layout = Layout(Path(), SIMULATED)
-    recipes = [own for seed in range(FLOWS) for own in documents([draw(seed)], layout).values()]
+    recipes = [own for flow in flows for own in documents([flow], layout).values()]
     drawn = {key for recipe in recipes for key in used_keys(RECIPE, recipe)}
     exempt = {key for names in NOT_DRAWN.values() for key in names.split()}
     known = set(keys(RECIPE))

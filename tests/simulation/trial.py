@@ -21,7 +21,7 @@ from flowctl.services.control import Control
 from flowctl.services.networks import embedded_recipes, recipes, sockets
 from flowctl.services.records import tags
 from flowctl.services.waits import joins
-from tests.simulation import values
+from tests.simulation import programs, values
 from tests.simulation.functions import Attempt, Ledger
 from tests.simulation.graph import HOME, Flow, Send
 from tests.simulation.recipes import Document, Layout
@@ -35,7 +35,7 @@ class Observed:
 
     attempts: list[Attempt]
     failures: Counter[tuple[str, str]]
-    """The socket and type of each failed call on record."""
+    """The socket and type of each failed call on record, unless it has failed only with a step."""
     messages: dict[tuple[str, str], str]
     """A message for each of these."""
     omitted: set[str]
@@ -44,6 +44,8 @@ class Observed:
     """The sockets in `flowctl ls joins`."""
     tags: dict[str, set[str]]
     """By run."""
+    results: dict[int, str] = field(default_factory=dict)
+    """The outcome of each composition that a program has sent, by the index of its send."""
     rows: dict[str, int] = field(default_factory=dict)
     """The rows of the tables and queues of unfinished work, if only this flow uses them."""
 
@@ -71,6 +73,8 @@ class Trial:
         self.has_forgotten_records = False
         self.has_forgotten_failures = False
         self.released_retries: set[str] = set()
+        self.decided_at: dict[tuple[str, str], float] = {}
+        """When a person acted at an approval, by its socket and input."""
         self.watchers: list[Callable[[], bool]] = []
         """What looks or acts after each step; each returns whether it has acted."""
         self._control = control
@@ -100,6 +104,8 @@ class Trial:
                 self._send(send)
 
     def _send(self, send: Send) -> str:
+        if self.flow.nodes[send.target].kind == "program":
+            return programs.send(self._control, self.flow, self.layout, send)
         value = values.first_value(send.number, send.padding)
         given = {"x": value, "extra": True} if send.form == "optional" else {"x": value}
         body = payload(value) if send.form in ("plain", "twice") else arguments(given)
@@ -149,6 +155,7 @@ class Trial:
         node = self.flow.nodes[self._name(approval.socket)]
         value = value_of(approval.value, self._control) if approval.value else None
         verdict = values.verdict(node, value, is_repaired=self.is_repaired)
+        self.decided_at[node.name, values.text(value)] = self._control.clock.now().timestamp()
         if verdict == "cancel":
             self._cancel(approval.id)
         elif verdict != "ignore":
@@ -188,7 +195,7 @@ class Trial:
         failed = [
             ((self._name(call.socket), call.failure.type), call.failure.message)
             for call in self._calls(CallStatus.FAILED)
-            if call.failure
+            if call.failure and not call.fails_with_step
         ]
         omitted = {
             call.run_id
@@ -207,4 +214,12 @@ class Trial:
                 run: {f"{tag.name}={tag.value}" for tag in tags.of_run(self._control, run)}
                 for run in tagged
             },
+            results={} if self.has_forgotten_records else self._outcomes_of_programs(),
         )
+
+    def _outcomes_of_programs(self) -> dict[int, str]:
+        return {
+            index: programs.outcome(self._control, run)
+            for index, (send, run) in enumerate(zip(self.flow.sends, self.runs, strict=False))
+            if self.flow.nodes[send.target].kind == "program"
+        }

@@ -2,7 +2,7 @@
 
 A value is an object. Its `name` says which calls made it, such as `s3(s2(r0)#1)`, so values are unique, except behind
 an empty list or a schedule. Its `number` selects from the tables of nodes, `key` is the field of joins, and `part` that
-of limits.
+of limits. `laps` ends a loop of plugs, and `round` that of a task which calls itself.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ import hashlib
 from collections.abc import Sequence
 from typing import Any
 
-from tests.simulation.graph import Node
+from tests.simulation.graph import Node, Part
 
 Arguments = dict[str, Any]
 DATA = 4
@@ -20,6 +20,7 @@ SCHEMA = {"not": {"type": "object", "required": ["part"], "properties": {"part":
 _LONGEST_NAME = 150
 _WITHOUT_INPUT = ("incomplete", "StepError")
 """Failures for which the manual does not say which input their description has."""
+_LARGEST_KEPT = 64 * 1024
 
 
 def first_value(number: int, padding: int = 0) -> dict[str, Any]:
@@ -34,6 +35,7 @@ def _value(name: str, number: int, key: str, laps: int, padding: int) -> dict[st
         "key": key,
         "part": f"p{number % 2}",
         "laps": laps,
+        "round": 0,
         "past": "2020-01-01 00:00",
         "padding": "x" * padding,
     }
@@ -53,6 +55,11 @@ def text(value: Any) -> str:
     if "value" in value:
         return f"{'rejected' if 'by' in value else 'request'}:{text(value['value'])}"
     return "{" + ",".join(f"{name}={text(value[name])}" for name in sorted(value)) + "}"
+
+
+def ordered_text(value: Any) -> str:
+    """Return a value in short, with all lists in their order."""
+    return f"[{','.join(map(ordered_text, value))}]" if isinstance(value, list) else text(value)
 
 
 def input_text(arguments: Arguments) -> str:
@@ -99,7 +106,46 @@ def result(node: Node, arguments: Arguments, index: int | None = None) -> dict[s
     laps = max((part["laps"] for part in parts), default=0) + (node.lap == "count")
     if index is not None:
         return _value(f"{name}#{index}", number + index, f"{key}.{index}", laps, node.padding)
-    return _value(name, number, key, laps, node.padding)
+    reached = max((part["round"] for part in parts), default=0)
+    if node.loop:  # the next round chooses other entries of the tables
+        number += 1
+        reached = (reached + 1) % node.rounds
+    return _value(name, number, key, laps, node.padding) | {"round": reached}
+
+
+def output(node: Node, arguments: Arguments) -> Any:
+    """Return the result of a function, or the list of the values of a generator."""
+    if node.kind in ("generator", "listing"):
+        return yielded(node, arguments)
+    return result(node, arguments)
+
+
+def returned(node: Node, arguments: Arguments) -> Part | None:
+    """Return the composition that a task makes of its `result`; None if it returns that value itself."""
+    if node.loop and result(node, arguments)["round"]:
+        return node.loop
+    return None if choose(node.table, arguments) is False else node.returns
+
+
+def items(value: dict[str, Any], count: int) -> list[dict[str, Any]]:
+    """Return the items of a map."""
+    found = []
+    for index in range(count):
+        number = value["number"] + index
+        own = {"name": f"{value['name']}@{index}", "number": number, "part": f"p{number % 2}"}
+        found.append(value | own)
+    return found
+
+
+def description(kind: str, arguments: Arguments) -> dict[str, Any]:
+    """Return what an error plug gets, as far as it is compared."""
+    return {"type": kind, "traceback": "", "input": arguments}
+
+
+def kept(failure: dict[str, Any]) -> dict[str, Any]:
+    """Return a description as a canvas keeps it: without a large input."""
+    size = sum(len(part["padding"]) for part in _parts(failure))
+    return failure | {"input": None} if size > _LARGEST_KEPT else failure
 
 
 def yielded(node: Node, arguments: Arguments, *, is_broken: bool = False) -> list[dict[str, Any]]:

@@ -1,0 +1,221 @@
+"""What a composition or canvas computes: "Compositions" of docs/reference/flows.md. It imports nothing of flowctl.
+
+A composition is evaluated from its root, as an expression is. It remembers each step by its place, so the evaluation
+after a retry runs only the steps that have failed or were not reached.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, replace
+from itertools import pairwise
+from typing import Any, NamedTuple
+
+from tests.simulation import values
+from tests.simulation.descent import Gathered, Unspecified
+from tests.simulation.graph import Flow, Node, Part
+from tests.simulation.values import Arguments
+
+Path = tuple[int, ...]
+Entry = tuple[str, str]
+"""A socket and its input, as in the ledger."""
+_FAILURES_OF_VERDICTS = {
+    "approve": "",
+    "reject": "rejected",
+    "cancel": "cancelled",
+    "ignore": "timeout",
+}
+
+
+@dataclass(eq=False)
+class StepCall:
+    node: Node
+    arguments: Arguments
+    extent: Path
+    """The innermost part around it whose failure is omitted or kept; empty for the whole composition."""
+    failure: str
+    """The type; empty if its function has succeeded, or its value was approved."""
+    is_certain: bool = True
+    """False if the failure of another branch may have prevented it."""
+
+    @property
+    def entry(self) -> Entry:
+        return self.node.name, values.input_text(self.arguments)
+
+    @property
+    def is_final(self) -> bool:
+        """Whether it has failed so that no retry can repair it."""
+        return self.failure in ("rejected", "cancelled")
+
+
+class Failed(NamedTuple):
+    """What a part has in place of a result."""
+
+    steps: tuple[StepCall, ...]
+
+    @property
+    def is_final(self) -> bool:
+        return any(step.is_final for step in self.steps)
+
+    def description(self) -> dict[str, Any]:
+        """Return that of any failed step."""
+        found = [values.description(step.failure, step.arguments) for step in self.steps]
+        if len(set(map(values.text, found))) > 1:
+            raise Unspecified("which of several failed steps is described")
+        return found[0]
+
+
+@dataclass(frozen=True)
+class _Place:
+    own: Any
+    """The value from which the task or program has made the arguments of the innermost composition."""
+    path: Path = ()
+    extent: Path = ()
+
+    def below(self, index: int) -> _Place:
+        return replace(self, path=(*self.path, index))
+
+
+def of_canvas(node: Node) -> Part:
+    """Return the canvas of a processor as a composition."""
+    calls = tuple(Part("call", name) for name in node.steps)
+    on_failure = node.canvas_keys.get("errors", "stop")
+    if node.kind == "pipeline":
+        return Part("chain", parts=calls)
+    if node.kind == "segment":
+        return Part("segment", parts=calls, size=node.canvas_keys["size"], on_failure=on_failure)
+    if node.kind == "parallel":
+        return Part("parallel", parts=calls, on_failure=on_failure)
+    branches = Part("parallel", parts=calls[:-1], on_failure=on_failure)
+    return Part("chain", parts=(branches, calls[-1]))
+
+
+class Composition:
+    """That of one call of a node, with all compositions that its steps return."""
+
+    def __init__(self, flow: Flow, node: Node, root: Part, value: Any) -> None:
+        self.node = node
+        self.outcome: Any = None
+        """The result, or `Failed`."""
+        self.steps: dict[Path, StepCall] = {}
+        self.results: set[tuple[str, str]] = set()
+        """The socket and result of each step that has one."""
+        self._flow = flow
+        self._root = root
+        self._value = value
+        self._given_up: dict[Path, Failed] = {}
+        """The parts whose failure was omitted or kept."""
+        self._called: list[StepCall] = []
+        self._is_repaired = False
+
+    def run(self, *, is_repaired: bool) -> list[StepCall]:
+        """Go as far as possible; return the steps that this has called."""
+        self._is_repaired = is_repaired
+        self._called = []
+        self.outcome = self._part(self._root, self._value, _Place(self._value))
+        return self._called
+
+    def ended_by(self, final: StepCall) -> list[StepCall]:
+        """Return the steps that must not start after a failure that no retry can repair."""
+        depth = len(final.extent)
+        return [step for path, step in self.steps.items() if path[:depth] == final.extent]
+
+    def _part(self, part: Part, value: Any, place: _Place) -> Any:
+        if part.input == "own":
+            value = place.own
+        if part.form == "call":
+            extra = {"extra": True} if part.input == "extra" else {}
+            return self._call(self._flow.nodes[part.task], {"x": value, **extra}, place)
+        if part.form == "chain":
+            return self._chain(part, value, place)
+        return self._branches(part, _branches_of(part, value), place)
+
+    def _chain(self, chain: Part, value: Any, place: _Place) -> Any:
+        for index, part in enumerate(chain.parts):
+            value = self._part(part, value, place.below(index))
+            if isinstance(value, Failed):
+                break
+        return value
+
+    def _branches(self, whole: Part, branches: list[tuple[Part, Any]], place: _Place) -> Any:
+        if whole.on_failure != "stop":
+            return self._tolerant_branches(whole, branches, place)
+        outcomes = []
+        starts = [len(self._called)]
+        for index, (part, value) in enumerate(branches):
+            outcomes.append(self._part(part, value, place.below(index)))
+            starts.append(len(self._called))
+        failed = {index: own for index, own in enumerate(outcomes) if isinstance(own, Failed)}
+        # No retry repairs a failure in a part that is omitted or kept.
+        ending = {index for index, own in failed.items() if own.is_final or place.extent}
+        for index, (start, end) in enumerate(pairwise(starts)):
+            if ending - {index}:
+                for step in self._called[start:end]:
+                    step.is_certain = False
+        if failed:
+            return Failed(tuple(step for own in failed.values() for step in own.steps))
+        return outcomes
+
+    def _tolerant_branches(
+        self, whole: Part, branches: list[tuple[Part, Any]], place: _Place
+    ) -> list[Any]:
+        results = []
+        for index, (part, value) in enumerate(branches):
+            path = (*place.path, index)
+            inner = replace(place, path=path, extent=path)
+            outcome = self._given_up.get(path) or self._part(part, value, inner)
+            if not isinstance(outcome, Failed):
+                results.append(outcome)
+                continue
+            self._given_up[path] = outcome
+            if whole.on_failure == "keep":
+                results.append(values.kept(outcome.description()))
+        return results
+
+    def _call(self, node: Node, arguments: Arguments, place: _Place) -> Any:
+        """Run a step, and what it returns. A loop of any length takes no stack."""
+        callers = set()
+        while True:
+            callers.add(node.name)
+            step = self._step(node, arguments, place)
+            if step.failure:
+                return Failed((step,))
+            output = arguments["x"] if node.kind == "approval" else values.output(node, arguments)
+            returned = values.returned(node, arguments)
+            place = replace(place.below(0), own=output)
+            if returned is None or returned.form != "call":
+                break
+            node = self._flow.nodes[returned.task]
+            arguments = {"x": output}
+        outcome = self._part(returned, output, place) if returned else output
+        if not isinstance(outcome, Failed):
+            self.results |= {(name, values.text(outcome)) for name in callers}
+        return outcome
+
+    def _step(self, node: Node, arguments: Arguments, place: _Place) -> StepCall:
+        step = self.steps.get(place.path)
+        if step is None or (step.failure and not step.is_final):
+            step = StepCall(node, arguments, place.extent, self._failure(node, arguments))
+            self.steps[place.path] = step
+            self._called.append(step)
+        return step
+
+    def _failure(self, node: Node, arguments: Arguments) -> str:
+        if node.kind == "approval":
+            verdict = values.verdict(node, arguments["x"], is_repaired=self._is_repaired)
+            return _FAILURES_OF_VERDICTS[verdict]
+        if values.choose(node.failures, arguments) == "broken" and not self._is_repaired:
+            return "StepError" if node.is_step else "DrawnError"
+        return ""
+
+
+def _branches_of(part: Part, value: Any) -> list[tuple[Part, Any]]:
+    """Return what runs in parallel, each with its input."""
+    if part.form == "parallel":
+        return [(branch, value) for branch in part.parts]
+    (repeated,) = part.parts
+    if part.form == "map":
+        return [(repeated, item) for item in values.items(value, part.size)]
+    if not isinstance(value, list) or isinstance(value, Gathered):
+        raise Unspecified("a segment of what is no list with one order")
+    starts = range(0, len(value), part.size)
+    return [(repeated, value[start : start + part.size]) for start in starts]

@@ -1,0 +1,62 @@
+"""Writes compositions in Python, as users do. Generated functions and programs evaluate the text that a report prints."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from flowctl import App, parallel
+from tests.simulation import values
+from tests.simulation.graph import Part
+
+APPROVALS = "approvals"
+"""The processor in which an app has them."""
+
+
+def expression(part: Part) -> str:
+    """Return a composition whose arguments are made of `value`."""
+    if part.form == "call":
+        return f"{part.task}.s(value)"
+    if part.form == "parallel":
+        return f"parallel({', '.join(map(expression, part.parts))})"
+    if part.form == "map":
+        option = ', on_failure="omit"' if part.on_failure == "omit" else ""
+        return f"{_without_arguments(part.parts[0])}.map(items(value, {part.size}){option})"
+    text = expression(part.parts[0])
+    for later in part.parts[1:]:
+        if later.input == "extra":
+            text = f"{text}.then({later.task}, extra=True)"
+        elif later.input == "own":
+            text = f"({text} | {expression(later)})"
+        else:
+            text = f"({text} | {_without_arguments(later)})"
+    return text
+
+
+def _without_arguments(part: Part) -> str:
+    if part.form == "call":
+        return part.task
+    inner = list(map(_without_arguments, part.parts))
+    return f"({' | '.join(inner)})" if part.form == "chain" else f"parallel({', '.join(inner)})"
+
+
+class Steps:
+    """The tasks and approvals that a node calls. They are declared only for the names of their sockets."""
+
+    def __init__(self, network: str, sockets: dict[str, str]) -> None:
+        app = App(network)
+        self._declared: dict[str, Any] = {}
+        for node, socket in sockets.items():
+            processor, name = socket.split(".")
+            if processor == APPROVALS:
+                self._declared[node] = app.approval(name, Any)
+            else:
+                self._declared[node] = app.task(processor=processor, name=name)(_signature)
+
+    def compose(self, part: Part, value: Any) -> Any:
+        """Return the `Composition`."""
+        names = {"parallel": parallel, "items": values.items, "value": value}
+        return eval(expression(part), names | self._declared)
+
+
+def _signature(x, extra=None):
+    """Take the arguments of any step."""
