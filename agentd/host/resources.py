@@ -38,6 +38,8 @@ def measure_host(
     """Return the resource usage of this host since the last call.
 
     `folder` is the data folder of the agent, and `users` are those that `run_as` may name.
+    `copies` names the checkouts into which tasks have written. The memory is that of the whole
+    host, also in a container. `runs_projects` and `level` are constant keys of the JSON output.
     """
     memory = psutil.virtual_memory()
     disk = psutil.disk_usage(str(folder))
@@ -87,6 +89,7 @@ class UsageMeter:
                 memory += process.memory_info().rss
                 if pid not in starting:
                     is_worker = pid == pids[0]
+                    # User and system time only: the children of the worker are the other pids.
                     seconds[pid] = sum(process.cpu_times()[:2]) if is_worker else _cpu_seconds(pid)
         then, before = self._known.get(group, (now, {}))
         self._known[group] = now, seconds
@@ -105,6 +108,7 @@ def _cpu_seconds(pid: int) -> float:
     while pending:
         pid = pending.pop()
         with contextlib.suppress(psutil.Error):
+            # User and system time of the process, and of the children that it has waited for.
             seconds += sum(psutil.Process(pid).cpu_times()[:4])
             pending += procfs.children(pid)
     return seconds

@@ -1,10 +1,15 @@
 """Inputs and results: JSON, text and bytes, and references to the files of large values.
 
-`call["values"]` is the folder of these files, if the caller has one.
+`call` is the head of the CALL frame (`wire.py`), and `call["values"]` is the folder of these files.
+Before a call, the worker fetches each file of the input into it as `ID.in`; afterwards it stores
+the files `ID.out` that were written here. Without a folder, a result stays whole in its body.
 
-`call` is the head of the CALL frame (`wire.py`). A *reference* is a JSON object with the key
-`$flowctl`. *Marks* are members `$flowctl_unset`, which name the fields that a pydantic model left
-unset; only typed tasks keep them.
+A *reference* is a JSON object such as `{"$flowctl": ID, "type": "list", "size": 2000000}`. A small
+value that is not JSON has no file: its ID is `""`, and its bytes are in the member `data`. An
+object that has the key `$flowctl` but not this form is ordinary data (`references.is_reference`).
+
+*Marks* are members `$flowctl_unset`, which name the fields that a pydantic model left unset; only
+typed tasks keep them.
 """
 
 from __future__ import annotations
@@ -15,6 +20,7 @@ from typing import Any, NoReturn
 JSON = "application/json"
 BYTES = "application/octet-stream"
 MARK = b'"$flowctl"'
+"""The key of a reference; not a mark of unset fields."""
 LARGE = 1 << 20
 """As in `flowctl.portable.formats.references`, which is loaded only if a call needs it."""
 
@@ -28,7 +34,11 @@ class Fault(Exception):
 
 
 class Outcome:
-    """The result of a call that did not fail."""
+    """The result of a call that did not fail.
+
+    `routes` names the plugs that the function chose for it; None for all. `sends` are the calls
+    that the function sent (`sends.py`).
+    """
 
     __slots__ = ("body", "content_type", "generator", "routes", "sends")
 
@@ -111,6 +121,7 @@ def _read_references(body: bytes, call: dict[str, Any], keeps_marks: bool) -> An
 
     folder = call.get("values") or None
     if "reader" not in call:
+        # By this prefix, the folders that the reader creates are recognized as this call's.
         prefix = id_prefix(call["id"])
         call["reader"] = ValueReader(lambda name: f"{folder}/{name}{FETCHED}", folder, prefix)
     try:
@@ -164,19 +175,20 @@ def write_value(
 
 
 def has_files(body: bytes) -> bool:
-    """Return whether a body from `write_value` refers to a file."""
+    """Return whether a body from `write_value` refers to a file: an ID in it is not empty."""
     return MARK in body and body.count(MARK) > body.count(MARK + b':""')
 
 
 def write_json(value: Any, call: dict[str, Any], lenient: bytes = b"") -> bytes:
     """Return a value as JSON, with references to files in place of what is large or not JSON.
 
-    `lenient` is Celery's JSON of the value. It is used if that has NaN or half a surrogate pair.
+    `lenient` is the value as Celery has already encoded it (`celery_tasks/results.py`). It is used
+    if the value has NaN or half a surrogate pair, which are otherwise an error.
     """
     try:
         body = encode(value).encode()
     except TypeError:
-        body = b""
+        body = b""  # not JSON, such as an array: `ValueWriter` encodes it
     except ValueError:
         if not lenient:
             raise

@@ -1,7 +1,11 @@
 """Watches the queues of idle deployments and reports the first message of each.
 
 RabbitMQ and the embedded broker push messages only to consumers. So this is a consumer of all these
-queues, which returns each message unread: the worker that starts for it receives it first.
+queues, which returns each message unread: the worker that starts for it receives it first. A watch
+ends with its first message.
+
+One thread runs the jobs in `_work`, and sets `_subscription` before the first. Only `_return` runs
+in a thread of the broker, where it must not block.
 """
 
 from __future__ import annotations
@@ -99,13 +103,16 @@ class IdleQueues:
         for delivery in batch:
             with self._lock:
                 keys = [key for key, queues in self._watched.items() if delivery.queue in queues]
-            # First, because the broker would deliver the message here again.
+            # Before the nack, or the broker would deliver the message here again.
             self._forget(keys)
             self._subscription.nack([delivery.tag])
             self._work.put(partial(self._report, keys))
 
     def _report(self, keys: Iterable[Key]) -> None:
-        """Report deployments once their message is back, or workers could get later ones first."""
+        """Wait until the returned message is in its queue again, then report the deployments.
+
+        A worker that started earlier could receive later messages before that one.
+        """
         with suppress(FlowError):  # without a broker, no worker gets any
             self._subscription.flush()
         for key in keys:
