@@ -5,8 +5,11 @@ not acknowledged. Whoever finds a dead session returns its messages to their que
 
 A session locks a file beside the database: the kernel releases the lock when the process dies. A
 hung process keeps its lock, so there is a lease as well. Sleeping sessions are woken through
-datagram sockets named after them. Offers (`offer_sender.py`) arrive on a socket beside the lock
-file, so only those who may write to the broker can send them.
+datagram sockets named after them.
+
+An *offer* is a message that a sender hands directly to the only consumer of its queue
+(`offer_sender.py`). Offers arrive on a socket beside the lock file, so only those who may write to
+the broker can send them.
 """
 
 from __future__ import annotations
@@ -30,7 +33,9 @@ from flowctl.model.ids import new_id
 LEASE = 10.0
 """Seconds without renewal after which a session counts as hung."""
 RENEW = 3.0
+"""Seconds between renewals of the lease."""
 _WATCHED = 2
+"""How many living sessions each session checks; see `dead_successors`."""
 _OFFERS = ".socket"
 
 
@@ -139,7 +144,7 @@ def dead_successors(path: Path, own: int, others: Iterable[int]) -> set[int]:
     """Return the dead sessions after `own` in the ring of all IDs, up to the second living one.
 
     So two living sessions look after each, and the work of all does not grow with the square of
-    their number.
+    their number. Among 2, 5, 7 and 9, session 5 checks in the order 7, 9, 2.
     """
     dead: set[int] = set()
     living = 0
@@ -238,7 +243,10 @@ def only_consumer(connection: sqlite3.Connection, queue: QueueName) -> int:
 
 
 def sessions_to_wake(tx: Transaction) -> list[int]:
-    """Return the other sessions that consume the queues changed by this transaction."""
+    """Return the other sessions that consume the queues changed by this transaction.
+
+    `tx.awake` is the ID of the session of this process, or 0.
+    """
     if not tx.touched:
         return []
     rows = tx.execute(

@@ -1,9 +1,12 @@
 """Names and arguments of queues in RabbitMQ, delays, and translation of its errors. Pure.
 
-Every queue is a durable quorum queue, reached through the default exchange. Messages that earlier
-releases delayed wait in one queue per delay level (`flowctl.delay.<ms>ms`) and then pass
-`flowctl.due`, to which every queue is bound under its own name. If the target was deleted
-meanwhile, they go to `flowctl.lost`.
+Every queue is a durable quorum queue, reached through the default exchange.
+
+flowctl delays messages in the database, not in the broker. Messages that earlier releases delayed
+wait in one queue per delay level (`flowctl.delay.<ms>ms`) and then pass `flowctl.due`, to which
+every queue is bound under its own name. If the target was deleted meanwhile, they go to
+`flowctl.lost`. `delay_level` and `delay_names` serve only to find these queues, so they must give
+the levels and names of those releases.
 
 The default exchange reaches every queue. So the accounts of people publish to the exchanges
 `flowctl.network.NAME`, to which only the queues of that network are bound. Topic permissions would
@@ -104,16 +107,16 @@ def network_exchange(queue: QueueName) -> str:
 def socket_exchange(queue: QueueName) -> str:
     """Return the exchange through which callers reach a queue.
 
-    No routing key is checked instead: the headers CC and BCC would add others.
+    A permission for one routing key would not limit a caller: the headers CC and BCC add others.
     """
     return SOCKET + queue
 
 
 def delay_names(level: int) -> tuple[QueueName, QueueName]:
-    """Return the queue and exchange in which messages wait `level` ms, and its older name.
+    """Return both names that earlier releases gave the queue in which messages wait `level` ms.
 
-    Older queues have no limit of deliveries of their own: RabbitMQ 4.0 to 4.2 sends a message on
-    too early when it was looked at 20 times. Older flowctl still uses them.
+    The second is the older. Its queues set no limit of deliveries: RabbitMQ 4.0 to 4.2 sends a
+    message on too early when it was looked at 20 times.
     """
     return QueueName(f"{DELAY}{level}ms"), QueueName(f"{DELAY}{level}")
 
@@ -124,6 +127,7 @@ def delay_level(seconds: float) -> int:
     >>> delay_level(0.01), delay_level(1), delay_level(1.1), delay_level(60)
     (112, 1024, 1280, 65536)
     """
+    # Round up to whole milliseconds, and then to three significant bits.
     millis = max(LEAST_DELAY, -int(-seconds * 1000 // 1))
     step = 1 << max(0, millis.bit_length() - 3)
     return -(-millis // step) * step
@@ -242,7 +246,7 @@ def refused_name(text: str) -> str:
 
 
 def word(server: Mapping[str, Any], key: str) -> str:
-    """Return a server property as text."""
+    """Return a property that RabbitMQ reports at login, such as `version`, as text."""
     value = server.get(key, "")
     return value.decode(errors="replace") if isinstance(value, bytes) else str(value)
 

@@ -3,6 +3,10 @@
 The server announces an alarm (`connection.blocked`) only to publishing connections. So one byte is
 published to a missing queue, which drops it. During an alarm the server stops reading after the
 header of that message, and announces the alarm instead of confirming.
+
+`refusals` finds the permissions that an account lacks, by trying each operation. `by_network` means
+that the account may use only the exchanges of networks, not the default exchange. Its byte goes to
+a missing exchange, and the error "not found" takes the place of the confirmation.
 """
 
 from __future__ import annotations
@@ -29,17 +33,20 @@ from flowctl.errors import BrokerDenied, QueueMismatch
 
 
 def publish_probe(*, by_network: bool = False) -> Script[None]:
-    """Publish a byte and wait until it is confirmed; `by_network` is as in `Topology`."""
+    """Publish a byte and wait until it is confirmed."""
     try:
         yield partial(_publish, PROBE if by_network else "")
     except ChannelClosedByBroker as error:
-        if not is_missing(error):  # there is no such exchange: the broker processed the message
+        # "Not found" is a success: the broker has processed the message.
+        if not is_missing(error):
             raise
 
 
 def refusals(queues: Sequence[QueueSpec], *, by_network: bool) -> Script[list[BrokerDenied]]:
     """Check each permission that flowctl needs; return the refusals."""
     denials: dict[str, BrokerDenied] = {}
+    # One script for each queue, so that a refusal hides no other. The empty list declares only
+    # what all queues share, such as `flowctl.due`.
     specs = [[], *([queue] for queue in queues)]
     scripts = [
         publish_probe(by_network=by_network),

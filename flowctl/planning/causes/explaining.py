@@ -2,7 +2,7 @@
 
 Repeats of one failure would look like a pattern, so replays and inputs that were sent again count
 once. A set of calls is an integer with a bit for each (see `candidates.py`); the failed calls,
-`bad`, have the lowest bits.
+`bad`, have the lowest bits. A *family* is the conditions about one thing, such as a field.
 """
 
 from __future__ import annotations
@@ -54,12 +54,15 @@ def compare(
     families = [*fields.families(bad_set), *candidates.circumstances(calls, bad_set)]
     selections = [*CauseSearch(families, bad_set, [call.run_id for call in calls]).causes(error)]
     if not selections and has_inputs and resent and (same := _same_input(all_bad, resent)):
+        # The resent input is the cause, so its repeats count again. From here on, bit n is
+        # `all_bad[n]`; `calls` is used only for notes, which need no order.
         selections = [same]
         bad = all_bad
         bad_set = (1 << len(all_bad)) - 1
         resent = None
     sides = _side(failed, bad), _side(successful, good)
     causes = tuple(_cause(selection, bad_set, *sides) for selection in selections)
+    # The failed calls that meet the first cause; the example is one of them.
     typical = [call for n, call in enumerate(bad) if selections and selections[0].calls >> n & 1]
     notes = [
         *_sample_notes(*sides),
@@ -98,6 +101,7 @@ def _without_resent(
     if len(inputs) < LEAST_CALLS or len(successful) < _UNIQUE * len(inputs):
         return bad, None
     counts = Counter(call.input for call in bad if call.input and call.input not in successful)
+    # Calls with an input that never succeeded share a key; any other call has its ID as key.
     kept = {call.input if call.input in counts else call.id: call for call in bad}
     return [*kept.values()], next((value for value, n in counts.most_common(1) if n > 1), None)
 

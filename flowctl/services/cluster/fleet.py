@@ -127,7 +127,10 @@ def remove_agent(control: Control, name: str, *, force: bool = False) -> None:
 def deployments(
     control: Control, network: str = "", processor: str = "", agent: str = ""
 ) -> list[Deployment]:
-    """Return deployments: all, or those of a network, a processor, an agent."""
+    """Return the deployments of a network, a processor or an agent.
+
+    Without `network`, they are those of the selected network, or of all if none is selected.
+    """
     matching = control.store.fleet.deployments(
         network=scope(control, network), processor=processor, agent=agent
     )
@@ -147,7 +150,7 @@ def deployment(control: Control, address: str) -> Deployment:
 def workers(
     control: Control, network: str = "", processor: str = "", agent: str = ""
 ) -> list[Worker]:
-    """Return workers: all, or those of a network, a processor, an agent."""
+    """Return the workers of a network, a processor or an agent, selected as in `deployments`."""
     matching = control.store.fleet.workers(
         network=scope(control, network), processor=processor, agent=agent
     )

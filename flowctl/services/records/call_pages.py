@@ -56,7 +56,7 @@ def runs(
 ) -> Iterator[RunRow]:
     """Yield the runs `having` such a call, that of the newest call first.
 
-    `far` limits how many calls are read.
+    Reading ends with the page on which `far` calls are reached; 0 reads all.
     """
     final_before = control.clock.now() - _LATE
     to_come: dict[str, int] = {}
@@ -72,6 +72,8 @@ def runs(
                 to_come[call.run_id] = totals[call.run_id].calls
                 yield totals[call.run_id]
             to_come[call.run_id] -= 1
+            # Forget a run after its last call, only to save memory. A recent run is kept: records
+            # that its total lacks may still appear, and it would be yielded twice.
             if to_come[call.run_id] <= 0 and call.received_at and call.received_at < final_before:
                 del to_come[call.run_id]
         calls_read += len(page)

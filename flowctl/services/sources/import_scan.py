@@ -1,5 +1,6 @@
-"""Reads from the uploaded code of a project which modules it imports and a copy lacks.
+"""Finds the modules of a project that its uploaded code imports, but that are not uploaded.
 
+Workers run a copy of the project that has only the uploaded files, so such an import fails there.
 The import of an application does not show the modules that a task imports only when it runs.
 """
 
@@ -17,7 +18,11 @@ _IMPORTING = frozenset({"__import__", "import_module", "import_string"})
 
 
 def lacking_modules(module_files: Mapping[str, str], uploaded: Collection[str]) -> set[str]:
-    """Return the files of the modules that uploaded ones import, and that are not uploaded."""
+    """Return the files of the modules that uploaded ones import, and that are not uploaded.
+
+    `module_files` has the file of each module of the project, imported or not, by its name. A
+    module is absent if its file is not uploaded, or is a link whose target is not.
+    """
     present = {*uploaded}
     absent = {
         name: files
@@ -35,7 +40,10 @@ def lacking_modules(module_files: Mapping[str, str], uploaded: Collection[str]) 
 
 
 def _imports_of(module: str, file: Path, tops: Collection[str]) -> Iterator[str]:
-    """Yield the names that a module imports, with their packages, if one may be in `tops`."""
+    """Yield the names that a module imports, with their packages, if one may be in `tops`.
+
+    `import a.b.c` yields `a`, `a.b` and `a.b.c`. `tops` are the top-level names of absent modules.
+    """
     code = file.read_bytes()
     if module.partition(".")[0] not in tops and not any(top.encode() in code for top in tops):
         return  # parsing is slow

@@ -2,7 +2,10 @@
 
 A join collects the values for the arguments of one call; a socket has a join for each *key*, such
 as a run or the value of a field. A *pile* is the waiting values of one argument under one key.
-Gathers, which collect a list, are listed with the joins.
+Gathers, which collect a list, are listed with the joins. A `Slot` is one waiting value.
+
+A join by a field has two keys: the database has a digest of the field (`field_key`), and a
+`JoinRow` shows the field itself, unless the account may not read payloads.
 """
 
 from __future__ import annotations
@@ -75,13 +78,16 @@ def find(control: Control, name: str) -> tuple[JoinRow, list[Slot]]:
     address, _, key = name.partition("@")
     socket = sockets.find(control, address)
     queue = _queue_of_socket(socket)
+    # KEY is either the key in the database, or the field as a row shows it.
     keys = [key, field_key(canonical(key))]
     piles = control.store.traffic.joins.piles(socket=queue, keys=keys) if key else []
     if chosen := _join_rows(control, {queue: socket}, piles):
         return chosen[0], control.store.traffic.joins.waiting_values(queue, piles[0].key)
     rows = of_socket(control, socket)
+    # The row of the oldest join may show a field, which must be looked up like a given KEY.
     if not key and rows and rows[0].key and rows[0].rule != "gather":
         return find(control, f"{address}@{rows[0].key}")
+    # What remains is a gather, a join without a key, or a socket where nothing waits.
     chosen = [row for row in rows if row.key == key or (not key and row is rows[0])]
     if not chosen:
         near = nearest(key, [row.key for row in rows])

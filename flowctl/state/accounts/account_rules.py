@@ -1,8 +1,15 @@
 """Completes the rights of `db/catalogue.py`, which `account_sql.py` turns into SQL.
 
-A table that declares no condition for its rows gets the default: an account that is limited to
-networks finds only their rows. A *caller* is an account that may only call some sockets. Its
-privileges are added as the right `caller`, and its condition narrows that of the networks.
+`Rights.rows` becomes the row-level security policy of a table in Postgres; if it is empty, rows are
+not restricted. A table that declares no condition gets the default: an account that is limited to
+networks finds only their rows. `if_limited(X)` is the text `NETWORKS IS NULL OR X`, which is true
+for all other accounts, and each default has this form.
+
+A *caller* is a limited account that may only call some sockets; `SOCKETS` is NULL for all others.
+Its privileges are added to `Rights.writes` under the right `caller`. That also holds for SELECT,
+as a caller lacks the right that `Rights.reads` names. Its condition narrows that of the networks:
+
+    NETWORKS IS NULL OR (row is in the networks) AND (SOCKETS IS NULL OR row is the caller's)
 """
 
 from __future__ import annotations
@@ -37,7 +44,9 @@ def _complete(declared: Declaration) -> Rights:
     if callers:
         writes["caller"] = callers.privileges
     if callers and callers.rows:
-        # Callers are always limited to networks, so daemons do not evaluate their condition.
+        # `NETWORKS IS NULL OR` moves to the front, so that accounts without a limit, such as those
+        # of daemons, skip both conditions. No result changes, because every caller is limited.
+        # `rows` must not be empty here.
         of_networks = rows.removeprefix(if_limited(""))
         rows = if_limited(f"({of_networks}) AND ({SOCKETS} IS NULL OR {callers.rows})")
     return replace(declared.rights, rows=rows, writes=writes)
@@ -62,7 +71,10 @@ RULES: dict[str, Rights] = {
     "schema_version": Rights(reads="", writes={}),
     **{name: _complete(declared) for name, declared in TABLES.items()},
 }
-"""The rights for each table, and for the list of applied migrations, which has no model."""
+"""The rights for each table, and for the list of applied migrations, which has no model.
+
+With `reads=""`, every account may read.
+"""
 
 
 def payloads_of(table: str) -> Payloads:

@@ -57,6 +57,7 @@ def _others(screen: CommandScreen) -> list[Option]:
     is_refused = cockpit.readonly or "queue.requeue" in cockpit.denied
     remedy = "" if is_refused else f"; {key['queue.requeue']} retries them"
     act = {name: partial(screen.run, cockpit.registry[name]) for name in _ACTIONS}
+    # The command runs without a terminal, where `apply` does not prompt, with or without `-y`.
     apply = _option("", "apply", "apply a recipe", partial(_start_command, screen, "apply -y "))
     target = screen.view.target()
     selected = f"{target.kind} {target.name}" if target else "the selected object"

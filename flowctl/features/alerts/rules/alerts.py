@@ -88,6 +88,8 @@ def exceeds_limit(rule: Rule, value: float) -> bool:
 def is_cleared(rule: Rule, value: float) -> bool:
     """Return whether a value is beyond the other edge of the band.
 
+    A rule has either `above` or `below`: `alert_rules.py` refuses one with both.
+
     >>> rule = Rule(name="disk", kind="agent", metric="disk", above=90)
     >>> exceeds_limit(rule, 91), is_cleared(rule, 85), is_cleared(rule, 81)
     (True, False, True)

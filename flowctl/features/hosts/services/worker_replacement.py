@@ -61,6 +61,10 @@ def replace_workers(
 def _progress(
     control: Control, agent: str, old: Sequence[Worker], broken: Container[_Key]
 ) -> waiting.ConditionState:
+    """Return whether all `old` workers are replaced; `broken` deployments were in error before.
+
+    A state with a remedy and `ERROR_GRACE` is an obstacle: if it lasts that long, the wait fails.
+    """
     fleet = control.store.fleet
     status = fleet.agent(agent).status
     if status in GONE:
@@ -92,6 +96,7 @@ def _is_replaced(
     `now` is the present worker of the deployment. A new one must be ready, unless the deployment
     was in error before, or should not run.
     """
+    # The record of a worker outlasts a crash; it is deleted when its deployment or agent stops.
     if now is None:
         return deployment.requested_status in HALTED or deployment.status not in SERVING
     if now.pid == before.pid:

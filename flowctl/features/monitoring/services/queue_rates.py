@@ -49,7 +49,11 @@ def with_rates(rows: Iterable[QueueRow], numbers: Measured) -> list[QueueRates]:
 
 
 def bottlenecks(numbers: Measured) -> Iterator[Finding]:
-    """Yield the processor that limits each flow, unless the reason of its queues explains that."""
+    """Yield the processor that limits each flow; `reading.limit` is that bottleneck.
+
+    One that processes nothing (`stuck`) or waits for its rate limit (`rated`) is left out, because
+    the reason that is shown for its queues already explains it.
+    """
     for topology, reading in numbers:
         if (limit := reading.limit) is not None and not (limit.stuck or limit.rated):
             processor = next(
@@ -60,7 +64,7 @@ def bottlenecks(numbers: Measured) -> Iterator[Finding]:
 
 
 def _live(numbers: Measured) -> Mapping[str, PlugLive]:
-    """Return the rates of each queue by name."""
+    """Return the rates of each queue by name; `PlugLive` also describes those of sockets."""
     by_queue: dict[str, PlugLive] = {}
     for topology, reading in numbers:
         by_queue |= {
@@ -71,6 +75,7 @@ def _live(numbers: Measured) -> Mapping[str, PlugLive]:
 
 
 def _level(row: QueueRow, live: PlugLive | None) -> QueueRates:
+    """Return a queue with its rates; `live.limit` is its maximum length."""
     idle = QueueRates(**structs.asdict(row))
     if live is None or not (live.in_rate or live.out_rate or live.depth):
         return idle
