@@ -113,11 +113,10 @@ def _rename_processor(control: Control, address: str, name: str) -> str:
 
 
 def _rename_network(control: Control, address: str, name: str) -> str:
-    """Return the new name."""
+    """Return whose rights have ended, and what an administrator has left to do."""
     from flowctl.services.networks import renaming
 
-    renaming.rename_network(control, address, name)
-    return name
+    return renaming.rename_network(control, address, name)
 
 
 def _copy(kind: str) -> Run:

@@ -36,7 +36,7 @@ def record_new(database: Database, before: list[int]) -> None:
             at=database.clock.now(),
             who=created[0][1],
             interface="cli",
-            command="flowctl restore",
+            command="flowctl recover",
             action=_RESET,
             objects=tuple(f"{_PREFIX}{name}" for name, _ in created),
             result="accounts restored without their passwords",

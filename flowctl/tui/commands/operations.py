@@ -103,6 +103,11 @@ def _renamed_message(_control: Control, target: Target, _network: str) -> str:
     return f"{target.kind} {target.address} renamed"
 
 
+def _renamed_network_message(_control: Control, target: Target, notes: str) -> str:
+    message = f"network {target.address} renamed"
+    return f"{message}; {notes}" if notes else message
+
+
 def _copied_message(_control: Control, target: Target, copied: Copied) -> str:
     name = address_of(copied.network, copied.name) if copied.name else copied.network
     return f"{target.kind} {target.address} copied to {name}"
@@ -288,7 +293,7 @@ CHANGES = (
         "network.rename",
         "M",
         "rename; waiting messages move along",
-        _renamed_message,
+        _renamed_network_message,
         argument="new name",
     ),
     _change(
