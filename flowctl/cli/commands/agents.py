@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from functools import partial
 from typing import Annotated
 
@@ -10,7 +11,7 @@ import typer
 from flowctl.cli.frame.batch import existing_names, for_each
 from flowctl.cli.frame.completion import complete_agent
 from flowctl.cli.frame.lazy import command_app
-from flowctl.cli.frame.output import print_message, show_done
+from flowctl.cli.frame.output import print_message, show_done, warn_ignored
 from flowctl.cli.frame.parameters import Interrupt, Timeout, Yes
 from flowctl.cli.frame.session import session_of
 from flowctl.errors import InvalidInput
@@ -19,6 +20,7 @@ from flowctl.recipe.syntax.times import seconds
 from flowctl.render.basics.table import builtin
 from flowctl.services import operations, waiting
 from flowctl.services.cluster import drains, fleet, running_calls
+from flowctl.services.control import Control
 
 app = command_app(group=True)
 
@@ -54,16 +56,21 @@ def drain(
     limit = seconds(timeout)
     request_agents(ctx, names, "evacuate" if move else "drain")
     if wait:
-        _await_empty(ctx, [_bare(name) for name in names], limit)
+        _await(ctx, [_bare(name) for name in names], drains.check_empty, limit)
 
 
-def _await_empty(ctx: typer.Context, names: list[str], limit: float) -> None:
+def _await(
+    ctx: typer.Context,
+    names: list[str],
+    check: Callable[[Control, str], waiting.ConditionState],
+    limit: float,
+) -> None:
     session = session_of(ctx)
     with session.control(timeout=limit) as control:
 
         def await_agent(name: str) -> None:
             outcome = waiting.until(
-                partial(drains.check_empty, control, name),
+                partial(check, control, name),
                 control.clock,
                 timeout=limit,
                 on_change=lambda sentence: print_message(session.flags, f"waiting: {sentence}"),
@@ -132,6 +139,18 @@ def request_agents(ctx: typer.Context, names: list[str], verb: str, *, force: bo
                 print_message(session.flags, f"warning: {files}")
 
         for_each([_bare(name) for name in names], request)
+
+
+def request_agents_and_wait(
+    ctx: typer.Context, names: list[str], verb: str, *, wait: bool, timeout: str, force: bool
+) -> None:
+    """Carry out `VERB agent NAME...`; only a stop takes time, so only it is awaited."""
+    limit = seconds(timeout)
+    request_agents(ctx, names, verb, force=force)
+    if verb != "stop":
+        warn_ignored(session_of(ctx).flags, {"--wait": wait}, f"on `{verb} agent`")
+    elif wait:
+        _await(ctx, names, fleet.check_stopped, limit)
 
 
 def _bare(name: str) -> str:

@@ -25,6 +25,7 @@ from flowctl.cli.frame.output import (
     print_message,
     show_items,
     show_rows,
+    warn_ignored,
 )
 from flowctl.cli.frame.parameters import SocketName, Timeout
 from flowctl.cli.frame.payloads import Form, form_of, read_payloads
@@ -132,7 +133,11 @@ def call(
     if each:
         if arg:
             raise InvalidInput("--each cannot be combined with --arg")
-        _call_each(session, socket, data, options, form=form_of(text, raw), limit=limit)
+        if is_async:
+            warn_ignored(session.flags, {"--timeout": limit}, "with --each --async")
+            _send_each(session, socket, data, options, form_of(text, raw))
+        else:
+            _call_each(session, socket, data, options, form=form_of(text, raw), limit=limit)
         return
     payloads = read_payloads(data, form=form_of(text, raw), arguments=arg or [])
     if canvas := canvases.parse_canvas(socket):
@@ -226,6 +231,14 @@ def _call_each(
             )
     if failed:
         raise typer.Exit(exit_codes.FAILED)
+
+
+def _send_each(
+    session: Session, name: str, data: str | None, options: SendOptions, form: Form
+) -> None:
+    canvas = canvases.parse_canvas(name)
+    with session.control_for_send() as control, item_writer("sent", session.flags) as show:
+        send_lines(Sender(control, name, canvas, show, options), data, form)
 
 
 def _await(
@@ -339,6 +352,7 @@ def send(
     session = session_of(ctx)
     form = form_of(text, raw)
     canvas = canvases.parse_canvas(socket)
+    warn_ignored(session.flags, {"--each": each and arg}, "with --arg")
     is_streamed = each and not arg
     payloads = [] if is_streamed else read_payloads(data, form=form, arguments=arg or [])
     if canvas:

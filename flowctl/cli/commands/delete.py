@@ -10,14 +10,20 @@ from msgspec.structs import replace
 from flowctl.cli.frame.batch import for_each
 from flowctl.cli.frame.completion import complete_processor
 from flowctl.cli.frame.lazy import command_app
-from flowctl.cli.frame.output import is_for_programs, print_message, show_deleted, show_done
+from flowctl.cli.frame.output import (
+    is_for_programs,
+    print_message,
+    show_deleted,
+    show_done,
+    warn_ignored,
+)
 from flowctl.cli.frame.parameters import Since, Targets, Yes
 from flowctl.cli.frame.session import Session, session_of
 from flowctl.cli.frame.streams import write_stderr
 from flowctl.errors import InvalidInput
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.recipe.syntax.times import moment
-from flowctl.render.basics.kinds import address
+from flowctl.render.basics.kinds import address, plural_of
 from flowctl.render.networks.changes import plan_text
 from flowctl.services import deletions, operations
 from flowctl.services.calls import calls
@@ -27,6 +33,9 @@ from flowctl.services.records import call_changes
 from flowctl.text.formatting import plural
 
 app = command_app()
+
+_WITHOUT_QUEUES = ("call", "scheduler", "agent")
+_NEVER_FORCED = ("call", "scheduler")
 
 Purge = Annotated[bool, typer.Option("--purge", help="Delete waiting messages, too.")]
 Force = Annotated[
@@ -64,8 +73,18 @@ def delete(
     """
     session = session_of(ctx)
     targets = address(what)
+    # An empty ID, as from an unset variable, must not select all calls.
+    is_all_calls = targets == [("call", "")] and len(what) == 1 and "/" not in what[0]
+    if not is_all_calls:
+        _check_named(targets, has_filters=bool(before or since or processor))
+    for kind in dict.fromkeys(kind for kind, _ in targets):
+        unused = {
+            "--purge": purge and kind in _WITHOUT_QUEUES,
+            "--force": force and kind in _NEVER_FORCED,
+        }
+        warn_ignored(session.flags, unused, f"on {plural_of(kind)}")
     with session.control() as control:
-        if targets[0] == ("call", ""):
+        if is_all_calls:
             now = control.clock.now()
             begin = moment(since, now)
             end = moment(before, now)
@@ -73,10 +92,6 @@ def delete(
                 control, session, CallFilter(processor=processor, since=begin, until=end), yes=yes
             )
             return
-        for kind, name in targets:
-            if not name:
-                raise InvalidInput(f"which {kind}?", remedy=f"flowctl delete {kind} NAME")
-            operations.find("delete", kind)
         by_name = {f"{kind}/{name}": (kind, name) for kind, name in targets}
 
         def delete_object(target: str) -> None:
@@ -88,6 +103,19 @@ def delete(
                 show_done(session.flags, *by_name[target], "", {"done": "deleted"})
 
         for_each(list(by_name), delete_object)
+
+
+def _check_named(targets: list[tuple[str, str]], *, has_filters: bool) -> None:
+    """Check that each target names one object, and that no filter is expected to spare it."""
+    for kind, name in targets:
+        if not name:
+            raise InvalidInput(f"which {kind}?", remedy=f"flowctl delete {kind} NAME")
+        operations.find("delete", kind)
+    if has_filters:
+        raise InvalidInput(
+            "--before, --since and --processor select calls; they do not apply to named objects",
+            remedy="remove them, or give no name: flowctl delete calls --before 30d",
+        )
 
 
 def _confirm(

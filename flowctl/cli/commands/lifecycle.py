@@ -11,7 +11,7 @@ from typing import Annotated
 
 import typer
 
-from flowctl.cli.commands.agents import request_agents
+from flowctl.cli.commands.agents import request_agents_and_wait
 from flowctl.cli.commands.networks import request_networks
 from flowctl.cli.frame.batch import existing_names, for_each
 from flowctl.cli.frame.completion import complete_pausable, complete_processor, complete_worker
@@ -81,7 +81,7 @@ def _verb(verb: str, example: str, text: str, done: Done = _state) -> typer.Type
         ctx: typer.Context, names: list[str], wait: bool, timeout: str, force: bool
     ) -> None:
         if is_for_agents and (agents := _agents(names)):
-            request_agents(ctx, agents, verb, force=force)
+            request_agents_and_wait(ctx, agents, verb, wait=wait, timeout=timeout, force=force)
         elif names[0] == "network" and len(names) > 1:  # `network/price` is a processor
             request_networks(ctx, names[1:], verb, wait=wait, timeout=timeout, force=force)
         else:

@@ -33,6 +33,7 @@ from flowctl.cli.frame.output import (
     show_sheet,
     show_table,
     show_whole,
+    warn_ignored,
 )
 from flowctl.cli.frame.parameters import RanBy, Since, Tagged, Yes
 from flowctl.cli.frame.session import Session, read_stdin, session_of
@@ -249,6 +250,7 @@ def retry(
 ) -> None:
     """Retry failed calls within their run, from their dead letters or recorded inputs."""
     session = session_of(ctx)
+    warn_ignored(session.flags, {"--text": text and input_ is None}, "without --input")
     with session.control() as control:
         span = call_filter_of(control, since, before, tag, ran_by)
         which = _choice(names, every, processor, socket, type_, span)
@@ -336,6 +338,7 @@ def replay(
         raise InvalidInput("--socket, --since, --before and --dry-run need --ran-by or --tag")
     if not names and (input_ is not None or text or edit):
         raise InvalidInput("--input, --text and --edit need call IDs")
+    warn_ignored(session.flags, {"--text": text and input_ is None}, "without --input")
     with session.control() as control:
         if not names:
             which = replace(call_filter_of(control, since, before, tag, ran_by), socket=socket)

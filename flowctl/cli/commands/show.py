@@ -19,6 +19,7 @@ from flowctl.cli.frame.output import (
     show_sheet,
     show_table,
     show_whole,
+    warn_ignored,
 )
 from flowctl.cli.frame.parameters import RanBy, Since, Tagged, Targets, Watch
 from flowctl.cli.frame.session import Session, session_of
@@ -64,6 +65,8 @@ Processor = Annotated[str, typer.Option("--processor", help="Only objects of thi
 All = Annotated[bool, typer.Option("--all", help="queues: include the trash.")]
 Agent = Annotated[str, typer.Option("--agent", help="Only objects on this agent.")]
 
+_UNFINISHED = (*ACTIVE, CallStatus.WAITING)
+_ON_NAMED = "on a named object"
 _CALLS = ("call",)
 _TAKEN_BY = {
     "page": (*_CALLS, "approval"),
@@ -120,9 +123,12 @@ def ls(
     targets = address(what)
     for kind in {kind for kind, name in targets if not name}:
         _check_options(ctx, kind)
+    if all(name for _, name in targets):
+        given = {_option(name): is_given(ctx, name) for name in _TAKEN_BY}
+        warn_ignored(session.flags, given | {"--watch": follow}, _ON_NAMED)
     with session.control() as control:
         call_filter = CallFilter(
-            status=_statuses(status or [], unfinished=unfinished),
+            status=_statuses(session, status or [], unfinished=unfinished),
             run_id=run,
             socket=socket,
             processor=processor,
@@ -164,12 +170,15 @@ def _check_options(ctx: typer.Context, kind: str) -> None:
     """Reject an option that does not apply to a kind, since it would not filter the listing."""
     for name, accepted in _TAKEN_BY.items():
         if kind not in accepted and is_given(ctx, name):
-            option = "--all" if name == "everything" else f"--{name.replace('_', '-')}"
             known = ", ".join(plural_of(accepted_kind) for accepted_kind in accepted)
             raise InvalidInput(
-                f"{option} is for {known}, not for {plural_of(kind)}",
+                f"{_option(name)} is for {known}, not for {plural_of(kind)}",
                 remedy="use --filter, which works for every kind",
             )
+
+
+def _option(parameter: str) -> str:
+    return "--all" if parameter == "everything" else f"--{parameter.replace('_', '-')}"
 
 
 def _each(
@@ -260,9 +269,7 @@ def _with_sort(which: Selection, sort: str) -> Selection:
     return replace(which, calls=replace(which.calls, sort=sort))
 
 
-def _statuses(names: list[str], *, unfinished: bool) -> tuple[CallStatus, ...]:
-    if unfinished:
-        return (*ACTIVE, CallStatus.WAITING)
+def _statuses(session: Session, names: list[str], *, unfinished: bool) -> tuple[CallStatus, ...]:
     known = {status.value: status for status in CallStatus}
     for name in names:
         if name not in known:
@@ -271,7 +278,12 @@ def _statuses(names: list[str], *, unfinished: bool) -> tuple[CallStatus, ...]:
             raise InvalidInput(
                 f'invalid call status "{name}"{hint}', remedy="one of " + ", ".join(known)
             )
-    return tuple(known[name] for name in names)
+    chosen = tuple(known[name] for name in names)
+    if not unfinished:
+        return chosen
+    ended = {f"--status {status}": status not in _UNFINISHED for status in chosen}
+    warn_ignored(session.flags, ended, "with --unfinished")
+    return tuple(status for status in chosen if status in _UNFINISHED) or _UNFINISHED
 
 
 def _show_one(session: Session, control: Control, kind: str, name: str) -> None:
@@ -319,6 +331,9 @@ def show(ctx: typer.Context, what: Targets) -> None:
 def get(ctx: typer.Context, what: Targets, follow: Watch = False) -> None:
     """List objects of a kind, or show the named ones."""
     session = session_of(ctx)
+    targets = address(what)
+    if all(name for _, name in targets):
+        warn_ignored(session.flags, {"--watch": follow}, _ON_NAMED)
     with session.control() as control:
 
         def show_target(kind: str, name: str) -> None:
@@ -329,4 +344,4 @@ def get(ctx: typer.Context, what: Targets, follow: Watch = False) -> None:
             else:
                 list_kind(session, control, kind)
 
-        _each(session, address(what), show_target)
+        _each(session, targets, show_target)

@@ -20,7 +20,7 @@ import typer
 
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.listening import BehindProxy, Certificate, Key, refuse_unencrypted
-from flowctl.cli.frame.output import emit, emit_styled, print_message
+from flowctl.cli.frame.output import emit, emit_styled, is_given, print_message, warn_ignored
 from flowctl.cli.frame.parameters import Celery, Django
 from flowctl.cli.frame.session import Session, session_of
 from flowctl.cli.frame.streams import write_stderr
@@ -120,14 +120,13 @@ def ui(
         if report:
             raise InvalidInput("give --serve or --report, not both")
         words = _served_options(command, theme, keymap, is_ascii=bool(ascii_), readonly=readonly)
-        if host:
-            refuse_unencrypted(host, certificate, key, behind_proxy=behind_proxy)
-            _serve_all(session, words, (host, port, certificate, key, behind_proxy))
-        else:
-            _serve(session, words, port)
+        for_terminals = {"--bell": is_given(ctx, "bell"), "--no-mouse": not mouse}
+        warn_ignored(session.flags, for_terminals, "with --serve")
+        _serve_at(session, words, (host, port, certificate, key, behind_proxy))
         return
     if host or certificate or key or behind_proxy:
         raise InvalidInput("--host and options for TLS need --serve and --host")
+    warn_ignored(session.flags, {"--port": port}, "without --serve")
     if "TEXTUAL_DRIVER" not in os.environ:  # set if a browser is used instead of a terminal
         _refuse_without_terminal()
     options = {
@@ -335,6 +334,18 @@ def _refuse_without_terminal() -> None:
         raise InvalidInput("the cockpit needs a terminal", remedy="flowctl status, flowctl ls")
     if os.environ.get("TERM") == "dumb":
         raise InvalidInput("this terminal does not support the cockpit", remedy="flowctl status")
+
+
+def _serve_at(session: Session, words: list[str], place: tuple[str, int, str, str, bool]) -> None:
+    """Serve all users if `place` has a host, and otherwise one browser of this machine."""
+    host, port, certificate, key, behind_proxy = place
+    if host:
+        refuse_unencrypted(host, certificate, key, behind_proxy=behind_proxy)
+        _serve_all(session, words, place)
+    else:
+        for_tls = {"--certificate": certificate, "--key": key, "--behind-proxy": behind_proxy}
+        warn_ignored(session.flags, for_tls, "without --host")
+        _serve(session, words, port)
 
 
 def _serve(session: Session, words: list[str], port: int) -> None:

@@ -163,6 +163,8 @@ def update(
     connections of the account are closed.
     """
     session = session_of(ctx)
+    if all_networks and _networks(session):
+        raise InvalidInput("give -n or --all-networks, not both")
     with session.control() as control:
         before = accounts.find(control, name)
         added = set(grant or ())

@@ -10,7 +10,7 @@ import io
 import json
 import sys
 import threading
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from importlib import import_module
 from itertools import chain
@@ -77,6 +77,13 @@ def print_message(flags: Flags, text: str) -> None:
     if not flags.quiet:
         sys.stdout.flush()
         write_stderr(text + "\n")
+
+
+def warn_ignored(flags: Flags, options: Mapping[str, object], where: str) -> None:
+    """Warn of each option with a true value that it has no effect; `where` ends the sentence."""
+    for option, value in options.items():
+        if value:
+            print_message(flags, f"warning: {option} has no effect {where}")
 
 
 def save(place: str, data: bytes) -> None:

@@ -17,6 +17,7 @@ from flowctl.process.systemd import START_AGENT
 from flowctl.services import change_log
 from flowctl.services.control import Control
 from flowctl.services.object_names import scope, split
+from flowctl.services.waiting import ConditionState
 
 
 def nodes(control: Control) -> list[Node]:
@@ -76,6 +77,16 @@ def describe_effect(agent: Agent) -> str:
         return f"agent {agent.name} is {agent.status}"
     later = "accepts new work" if desired is Desired.RUNNING else "accepts no new work"
     return f"agent {agent.name} is {agent.status}: it {later} when it is started ({_start(agent)})"
+
+
+def check_stopped(control: Control, name: str) -> ConditionState:
+    """Return whether an agent that was asked to stop no longer runs."""
+    record = agent(control, name)
+    sentence = f"agent {name} is {record.status}"
+    if record.status in GONE or record.requested_status is Desired.STOPPED:
+        return ConditionState(record.status in GONE, sentence)
+    remedy = f"flowctl agent stop {name}"
+    return ConditionState(False, f"{sentence}: its stop was cancelled", remedy, grace=0.0)
 
 
 def _start(stopped: Agent) -> str:
