@@ -17,7 +17,7 @@ _ROWS = 200
 def _approvals(control: Control, which: Selection) -> Table:
     rows = max(which.rows, _ROWS)
     waiting = pending(control, which.network, which.processor, rows, (which.page - 1) * rows)
-    return approvals(waiting, control.clock.now(), is_cut=len(waiting) == rows)
+    return approvals(waiting, control.clock.now(), page=which.page, is_cut=len(waiting) == rows)
 
 
 def _all(control: Control, which: Selection) -> Iterator[Table]:

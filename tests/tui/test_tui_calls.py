@@ -1,5 +1,6 @@
 """Calls on the screen: listed, read as a page, seen as a waterfall, and run once more."""
 
+import shlex
 from datetime import timedelta
 
 import pytest
@@ -11,6 +12,7 @@ from flowctl.model.states import CallStatus
 from flowctl.services.calls import replays
 from flowctl.services.queues import queues
 from tests import stores
+from tests.command import Command
 from tests.screen import Home, Screen
 
 RUN = f"{7:032x}"
@@ -238,6 +240,25 @@ def test_tags_and_versions_select_calls_runs_and_errors(ran: Home) -> None:
         await screen.until_shows("--type ValueError --tag 17 -y")
 
     ran.play(play, size=(140, 30))
+
+
+def test_the_copied_command_selects_the_version(ran: Home) -> None:
+    other = stores.finished_commit("d" * 32, network="shop", socket="mail.do", version=4)
+    ran.control.store.traffic.recorder.commit([other])
+    commands = []
+
+    async def play(screen: Screen) -> None:
+        await screen.press("9")
+        await screen.until_shows("4 calls")
+        for text in ("version=4", "version=@4 processor=mail"):
+            screen.main_screen.view.search(text)
+            commands.append(screen.main_screen.view.command())
+
+    ran.play(play)
+    for command in commands:
+        listed = Command(ran.folder).ok(*shlex.split(command)[1:]).out
+        assert listed.count(".do") == 1, command
+        assert "dddddddd" in listed
 
 
 @pytest.mark.slow

@@ -38,6 +38,7 @@ def test_only_developers_are_offered_to_pin(home: Home, role: Role) -> None:
 def test_denied_actions_exist(home: Home) -> None:
     denied = denied_actions(home.control.limit_to(token(Role.VIEWER)))
     assert set() < denied <= {action.id for action in registry()}
+    assert {"call.replay", "call.again", "call.edit"} <= denied
     assert not denied_actions(home.control)
 
 

@@ -9,6 +9,7 @@ from typing import Any
 import pytest
 
 from flowctl.errors import FlowError, OutcomeUnknown, Refused, StateUnavailable
+from flowctl.services.cluster import processors
 from flowctl.services.control import Control, open_control
 from flowctl.tui.core import confirmation
 from flowctl.tui.core.background_reads import Link
@@ -76,6 +77,28 @@ def test_lost_database_is_reported_and_stale_data_is_not_acted_on(home: Home) ->
         await screen.until_shows("1 network")
         await screen.press("enter")
         await screen.until_shows("scaled to concurrency 3")
+
+    home.play(play, opener=line.open, size=(140, 24))
+
+
+def test_the_history_undoes_nothing_while_disconnected(home: Home) -> None:
+    processors.scale(home.control.for_user("cli", "flowctl scale"), "shop/mail", "7")
+    line = Line(home)
+    refusal = "disconnected: undo is disabled until the connection is back"
+
+    async def play(screen: Screen) -> None:
+        screen.main_screen.command_line.run("history")
+        await screen.until_shows("flowctl scale")
+        await screen.press("z")
+        await screen.until_shows("Undo change")
+        line.store.lost = True
+        screen.main_screen.view.read_again()
+        await screen.until(lambda: screen.main_screen.view.link() is Link.LOST, "the loss")
+        for key in ("y", "z"):
+            screen.main_screen.notices.clear()
+            await screen.press(key)
+            await screen.until_shows(refusal)
+            assert "Undo change" not in screen.text
 
     home.play(play, opener=line.open, size=(140, 24))
 

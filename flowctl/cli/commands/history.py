@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import Annotated
 
 import typer
@@ -10,12 +11,14 @@ from flowctl.cli.commands.rename import warn_of_order
 from flowctl.cli.frame.flags import OutputFormat
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import (
+    is_given,
     is_whole,
     print_message,
     show_object,
     show_pages,
     show_sheet,
     show_table,
+    warn_ignored,
 )
 from flowctl.cli.frame.session import Session, session_of
 from flowctl.model.cluster.journal import Entry
@@ -59,6 +62,8 @@ def history(
     with session.control() as control:
         now = control.clock.now()
         if number:
+            for_lists = {"--mine": mine, "--limit": is_given(ctx, "limit")}
+            warn_ignored(session.flags, for_lists, "with an ID")
             show_sheet(entry_sheet(change_log.find(control, number), now), session.flags)
             return
         who = control.who if mine else ""
@@ -77,7 +82,9 @@ def undo(ctx: typer.Context, number: Number = 0, force: Force = False) -> None:
     session = session_of(ctx)
     with session.control() as control:
         began = control.clock.now()
-        _show_entries(session, control, service.undo(control, number, force=force), "undone")
+        report = partial(print_message, session.flags)
+        entries = service.undo(control, number, force=force, report=report)
+        _show_entries(session, control, entries, "undone")
         warn_of_order(session, control, began)
 
 
@@ -87,7 +94,9 @@ def redo(ctx: typer.Context, number: Number = 0, force: Force = False) -> None:
     session = session_of(ctx)
     with session.control() as control:
         began = control.clock.now()
-        _show_entries(session, control, service.redo(control, number, force=force), "done again")
+        report = partial(print_message, session.flags)
+        entries = service.redo(control, number, force=force, report=report)
+        _show_entries(session, control, entries, "done again")
         warn_of_order(session, control, began)
 
 

@@ -47,9 +47,12 @@ _FIELDS = (
 _VALUE = Field("value", lambda approval: body_text(approval.value) if approval.value else _HIDDEN)
 
 
-def approvals(pending: Sequence[Approval], now: datetime, *, is_cut: bool = False) -> Table:
+def approvals(
+    pending: Sequence[Approval], now: datetime, *, page: int = 1, is_cut: bool = False
+) -> Table:
     """Return the table of approvals; its documents have the whole values."""
-    footer = f"the oldest {len(pending):,}; --page 2 lists the next" if is_cut else ""
+    shown = f"the oldest {len(pending):,}" if page == 1 else f"page {page}"
+    footer = f"{shown}; --page {page + 1} lists the next" if is_cut else ""
     table = build("approvals", (*_FIELDS, _VALUE), pending, now, name=lambda a: a.id, footer=footer)
     for document, approval in zip(table.items, pending, strict=True):
         document["value"] = approval.value and body_value(approval.value)

@@ -80,8 +80,10 @@ def rename_network(control: Control, old: str, new: str) -> str:
     return "; ".join(filter(None, notes))
 
 
-def reverse(control: Control, entry: Entry, made: Entry, *, again: bool) -> None:
+def reverse(control: Control, entry: Entry, made: Entry, *, again: bool) -> str:
     """Undo a renaming, or repeat it with `again`; `made` is the entry for this change.
+
+    Returns what an administrator has left to do for the accounts; empty if nothing.
 
     Raises:
         Conflict: the object was renamed or deleted later.
@@ -96,8 +98,8 @@ def reverse(control: Control, entry: Entry, made: Entry, *, again: bool) -> None
     _rename(control, change, structs.replace(made, network=network))
     if is_processor:
         accounts.follow_processor(control, network, str(change.after))
-    else:
-        accounts.follow_network(control, network)
+        return ""
+    return accounts.follow_network(control, network)
 
 
 def _carry_out(control: Control, network: str, kind: str, old: str, new: str) -> None:

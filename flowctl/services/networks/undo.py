@@ -8,7 +8,7 @@ entries of one command share a *batch*. An undo is itself an entry, and the two 
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from datetime import datetime
 
 from msgspec import Struct, to_builtins
@@ -45,6 +45,13 @@ _RECENT = 500
 _OPERATED = frozenset({"requested", "gate", "pause", "serving", "lock"})
 """Kinds of differences that operators make, besides those of the concurrency."""
 
+Report = Callable[[str], None]
+"""Receives a sentence about what an undo or redo leaves for an administrator to do."""
+
+
+def _ignore(_sentence: str) -> None:
+    pass
+
 
 class Due(Struct, frozen=True, kw_only=True):
     """The changes that an undo or a redo without a number applies to."""
@@ -61,7 +68,9 @@ class Due(Struct, frozen=True, kw_only=True):
         return "; ".join(f"{entry.action}, {entry.result}" for entry in self.entries)
 
 
-def undo(control: Control, number: int = 0, *, force: bool = False) -> list[Entry]:
+def undo(
+    control: Control, number: int = 0, *, force: bool = False, report: Report = _ignore
+) -> list[Entry]:
     """Undo one change, or all changes of the user's latest command, and return them.
 
     Raises:
@@ -71,7 +80,7 @@ def undo(control: Control, number: int = 0, *, force: bool = False) -> list[Entr
     """
     control.refuse_readonly()
     if number:
-        return take_back(control, [change_log.find(control, number)], force=force)
+        return take_back(control, [change_log.find(control, number)], force=force, report=report)
     latest = due(control)
     if latest.over:
         commands = "; ".join(f"flowctl undo {entry.id}" for entry in _in_order(latest.entries))
@@ -79,16 +88,18 @@ def undo(control: Control, number: int = 0, *, force: bool = False) -> list[Entr
             f"your latest change, {latest.over.id} ({latest.over.action}), cannot be undone",
             remedy=f"{commands} undoes the one before: {latest.what}",
         )
-    return take_back(control, latest.entries, force=force)
+    return take_back(control, latest.entries, force=force, report=report)
 
 
-def take_back(control: Control, chosen: Sequence[Entry], *, force: bool = False) -> list[Entry]:
+def take_back(
+    control: Control, chosen: Sequence[Entry], *, force: bool = False, report: Report = _ignore
+) -> list[Entry]:
     """Undo these changes; raises as `undo` does."""
     control.refuse_readonly()
     ordered = _in_order(chosen)
     for entry in ordered:
         _refuse_undo(entry)
-        _reverse(control, entry, again=False, force=force)
+        _reverse(control, entry, again=False, force=force, report=report)
     return ordered
 
 
@@ -100,7 +111,9 @@ def _in_order(entries: Sequence[Entry]) -> list[Entry]:
     return sorted(entries, key=lambda entry: (entry.shift is not None, -entry.id))
 
 
-def redo(control: Control, number: int = 0, *, force: bool = False) -> list[Entry]:
+def redo(
+    control: Control, number: int = 0, *, force: bool = False, report: Report = _ignore
+) -> list[Entry]:
     """Redo one change that was undone, or all changes that the user's latest undo undid.
 
     Raises:
@@ -112,7 +125,7 @@ def redo(control: Control, number: int = 0, *, force: bool = False) -> list[Entr
     for entry in sorted(chosen, key=lambda entry: entry.id):
         if not entry.undone_by:
             raise Refused(f"change {entry.id} was not undone", remedy="flowctl history")
-        _reverse(control, entry, again=True, force=force)
+        _reverse(control, entry, again=True, force=force, report=report)
     return chosen
 
 
@@ -180,7 +193,7 @@ def _refuse_undo(entry: Entry) -> None:
         raise Refused(f"change {entry.id} ({entry.action}) cannot be undone")
 
 
-def _reverse(control: Control, entry: Entry, *, again: bool, force: bool) -> None:
+def _reverse(control: Control, entry: Entry, *, again: bool, force: bool, report: Report) -> None:
     """Undo a change of any kind, or with `again` redo it."""
     right = Right.OPERATE if all(map(_is_operated, entry.differences)) else Right.DEVELOP
     control.may_write(right, entry.network)
@@ -192,7 +205,8 @@ def _reverse(control: Control, entry: Entry, *, again: bool, force: bool) -> Non
         _pause(control, entry, again=again)
     elif entry.differences[0].kind == renaming.KIND:
         reversal = _entry(control, entry, entry.result, again=again)
-        renaming.reverse(control, entry, reversal, again=again)
+        if left := renaming.reverse(control, entry, reversal, again=again):
+            report(left)
     else:
         _network(control, entry, again=again, force=force)
 

@@ -11,6 +11,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from functools import partial
+from typing import Protocol
 
 from flowctl.errors import FlowError
 from flowctl.model.cluster.journal import Entry
@@ -30,6 +31,13 @@ from flowctl.tui.widgets.prompt import Question
 
 Order = tuple[Action, Target, str]
 """An action, its target and its argument."""
+
+
+class Reversal(Protocol):
+    """Undoes or redoes changes, and returns them."""
+
+    def __call__(self, control: Control, *, report: undo.Report) -> Sequence[Entry]:
+        """Make the change; `report` receives what is left to do."""
 
 
 class ActionRunner:
@@ -182,17 +190,17 @@ class ActionRunner:
         if act:
             act()
         else:
-            self._reverse("undo", undo.due, undo.take_back)
+            self._reverse("undo", undo.due, lambda entries: partial(undo.take_back, chosen=entries))
 
     def do_redo(self) -> None:
         """Redo what was undone last."""
-        self._reverse("redo", undo.due_again, lambda control, _entries: undo.redo(control))
+        self._reverse("redo", undo.due_again, lambda _entries: undo.redo)
 
     def _reverse(
         self,
         verb: str,
         find: Callable[[Control], undo.Due],
-        act: Callable[[Control, Sequence[Entry]], Sequence[Entry]],
+        reversal_of: Callable[[Sequence[Entry]], Reversal],
     ) -> None:
         """Reverse a change made in this session at once, and any other after a confirmation."""
         screen = self._screen
@@ -202,7 +210,7 @@ class ActionRunner:
             due = find(control.for_user("ui", command))
 
             def go() -> None:
-                self.shift(command, lambda control: act(control, due.entries))
+                self.shift(verb, command, reversal_of(due.entries))
 
             is_of_session = due.made.interface == "ui" and due.made.at >= screen.cockpit.begun
             question = confirmation.reversal(verb, due, control.clock.now())
@@ -215,28 +223,34 @@ class ActionRunner:
             )
             screen.call_later(then)
 
-        if screen.cockpit.readonly:
-            screen.show_message("read-only mode: changes are disabled", Tone.WARN)
-        elif screen.view.link() is Link.LOST:
-            # Otherwise it would wait for the connection, and take effect unexpectedly later.
-            screen.show_message(
-                f"disconnected: {verb} is disabled until the connection is back", Tone.WARN
-            )
+        if why := self.reversal_refusal(verb):
+            screen.show_message(why, Tone.WARN)
         else:
             screen.threads.submit(job, self._unable)
 
-    def shift(self, command: str, act: Callable[[Control], Sequence[Entry]]) -> None:
-        """Undo or redo changes in a thread."""
+    def reversal_refusal(self, verb: str) -> str:
+        """Return why no undo or redo is possible now; empty if it is."""
         if self._screen.cockpit.readonly:
-            self._screen.show_message("read-only mode: changes are disabled", Tone.WARN)
+            return "read-only mode: changes are disabled"
+        if self._screen.view.link() is Link.LOST:
+            # Otherwise it would wait for the connection, and take effect unexpectedly later.
+            return f"disconnected: {verb} is disabled until the connection is back"
+        return ""
+
+    def shift(self, verb: str, command: str, act: Reversal) -> None:
+        """Undo or redo changes in a thread."""
+        if why := self.reversal_refusal(verb):  # the connection may end during a confirmation
+            self._screen.show_message(why, Tone.WARN)
             return
 
         def job(control: Control) -> str:
             began = control.clock.now()
-            parts = [f"{entry.action} {' '.join(entry.objects)}" for entry in act(control)]
-            return "; ".join([*parts, *renamed_queues.order_warnings(control, began)])
+            notes: list[str] = []
+            entries = act(control, report=notes.append)
+            parts = [f"{entry.action} {' '.join(entry.objects)}" for entry in entries]
+            return "; ".join([*parts, *notes, *renamed_queues.order_warnings(control, began)])
 
-        lead = "redone: " if command.startswith("flowctl redo") else "undone: "
+        lead = "redone: " if verb == "redo" else "undone: "
         self.carry_out(lambda control: lead + job(control), command)
 
     # Doing

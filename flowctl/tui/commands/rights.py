@@ -13,6 +13,7 @@ from flowctl.services.control import Control
 _REPEATING = (
     "call.retry",
     "call.replay",
+    "call.again",
     "call.edit",
     "calls.edit",
     "failure.retry",

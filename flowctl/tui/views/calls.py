@@ -342,7 +342,18 @@ class CallsView(ListView, Repeating):
             ("--status", ",".join(which.status)),
         )
         words = (word for pair in pairs if pair[1] for word in pair)
-        return line("flowctl", "ls", "calls", *words, *self.selectors().options())
+        selectors = self.selectors()
+        version = () if selectors.ran_by else _version_option(which)
+        return line("flowctl", "ls", "calls", *words, *version, *selectors.options())
+
+
+def _version_option(which: CallFilter) -> tuple[str, ...]:
+    """Return the option of `ls calls` for the version of a filter; `--ran-by` needs a name."""
+    if not which.version:
+        return ()
+    if name := which.network or which.processor:
+        return "--ran-by", f"{name}@{which.version}"
+    return "--filter", f"version={which.version}"
 
 
 def _about(which: CallFilter, about: Target) -> CallFilter:

@@ -206,8 +206,9 @@ class History(EventList):
 
     def _shift(self, verb: str) -> None:
         row = self.grid.row
-        if row is None or self.main_screen.cockpit.readonly:
-            why = "read-only mode: changes are disabled" if row else "there is nothing to undo"
+        runner = self.main_screen.action_runner
+        why = runner.reversal_refusal(verb) if row else "there is nothing to undo"
+        if row is None or why:
             self.main_screen.show_message(why, Tone.WARN)
             return
         number = int(str(row.document["id"]))
@@ -219,9 +220,7 @@ class History(EventList):
             words_line(("$ ", Tone.DIM), (command, Tone.NOTE)),
         ]
         guard = self.main_screen.cockpit.guard
-        self.main_screen.confirm(
-            question, lambda: self.main_screen.action_runner.shift(command, act), guard
-        )
+        self.main_screen.confirm(question, lambda: runner.shift(verb, command, act), guard)
 
 
 def _history(control: Control, network: str) -> Board:

@@ -41,16 +41,21 @@ class Pager(Scrollable):
         self.pattern = pattern_of(text)
         self.lay_out()
         if self.pattern and not self._is_match(self.top):
-            self.find(1)
+            self._go_to_match(self.top, 1)
 
     def find(self, step: int) -> bool:
         """Go to the next (-1: previous) matching line, wrapping around.
 
         Return whether there is one.
         """
+        # On the last page, all later matches are visible, and the text cannot scroll to them.
+        is_at_end = self.top >= len(self.shown) - self.page
+        return self._go_to_match(-1 if step > 0 and is_at_end else self.top, step)
+
+    def _go_to_match(self, start: int, step: int) -> bool:
         count = len(self.shown)
         for distance in range(1, count + 1):
-            at = (self.top + distance * step) % count
+            at = (start + distance * step) % count
             if self._is_match(at):
                 self.top = at
                 self.draw()

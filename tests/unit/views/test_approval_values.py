@@ -5,11 +5,18 @@ from __future__ import annotations
 import json
 
 from flowctl.model.calls.values import BYTES, Value
-from flowctl.render.calls.approvals import value_text
+from flowctl.render.calls.approvals import approvals, value_text
+from tests.stores import NOON
 
 
 def shown(value: object) -> str:
     return value_text(Value(json.dumps(value, ensure_ascii=False).encode()))
+
+
+def test_a_full_page_names_the_next_one() -> None:
+    for page in (1, 2):
+        footer = approvals([], NOON, page=page, is_cut=True).footer
+        assert footer.endswith(f"; --page {page + 1} lists the next")
 
 
 def test_a_short_value_keeps_its_digits() -> None:
