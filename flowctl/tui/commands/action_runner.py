@@ -11,7 +11,6 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from functools import partial
-from typing import Protocol
 
 from flowctl.errors import FlowError
 from flowctl.model.cluster.journal import Entry
@@ -24,6 +23,7 @@ from flowctl.tui.core.actions import Action, Effect
 from flowctl.tui.core.background_reads import Link, Unexpected
 from flowctl.tui.core.confirmation import sentence
 from flowctl.tui.core.pending_changes import PendingChanges
+from flowctl.tui.core.protocols import Reversal
 from flowctl.tui.core.scale_staging import scaled_by
 from flowctl.tui.core.screen_protocols import PartScreen
 from flowctl.tui.core.targets import Target
@@ -31,13 +31,6 @@ from flowctl.tui.widgets.prompt import Question
 
 Order = tuple[Action, Target, str]
 """An action, its target and its argument."""
-
-
-class Reversal(Protocol):
-    """Undoes or redoes changes, and returns them."""
-
-    def __call__(self, control: Control, *, report: undo.Report) -> Sequence[Entry]:
-        """Make the change; `report` receives what is left to do."""
 
 
 class ActionRunner:

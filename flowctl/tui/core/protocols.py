@@ -156,6 +156,13 @@ class Navigator(Protocol):
         """Quit after a confirmation."""
 
 
+class Reversal(Protocol):
+    """Undoes or redoes changes, and returns them."""
+
+    def __call__(self, control: Control, *, report: Callable[[str], None]) -> Sequence[Entry]:
+        """Make the change; `report` receives what is left to do."""
+
+
 class ChangeRunner(Protocol):
     """Runs actions that change something."""
 
@@ -168,7 +175,10 @@ class ChangeRunner(Protocol):
     ) -> None:
         """Run an action on some targets, after a confirmation if it needs one."""
 
-    def shift(self, command: str, act: Callable[[Control], Sequence[Entry]]) -> None:
+    def reversal_refusal(self, verb: str) -> str:
+        """Return why no undo or redo is possible now; empty if it is."""
+
+    def shift(self, verb: str, command: str, act: Reversal) -> None:
         """Undo or redo changes in a thread."""
 
     def undo_with(self, act: Callable[[], None]) -> None:
