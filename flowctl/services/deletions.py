@@ -40,7 +40,7 @@ def prepare(
     """Return the deletion of an object; the kinds are those of the operation `delete`.
 
     `purge` deletes waiting messages, too. `force` deletes the object although messages are waiting,
-    or although the agent still runs.
+    or although the agent still has deployments.
 
     Raises:
         NotFound: there is no such object.

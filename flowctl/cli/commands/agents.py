@@ -102,7 +102,7 @@ def rm(
     names: Names,
     yes: Yes = False,
     force: Annotated[
-        bool, typer.Option("--force", help="Remove it even if it still sends heartbeats.")
+        bool, typer.Option("--force", help="Remove it even if it still has deployments.")
     ] = False,
 ) -> None:
     """Delete stopped agents from the list of agents."""

@@ -8,7 +8,8 @@ import pytest
 from msgspec.structs import replace
 
 from flowctl.model.cluster.fleet import Resources
-from flowctl.model.networks.flow import SecretReference, Source, SourceKind
+from flowctl.model.networks.flow import NetworkSpec, SecretReference, Source, SourceKind
+from flowctl.model.states import AgentStatus
 from flowctl.planning.placement import plan
 from flowctl.services.access import secret_values
 from flowctl.services.calls import calls
@@ -67,6 +68,18 @@ def test_a_drain_names_the_processors_that_leave_files_behind(
     fleet.place(plan(fleet.snapshot()).steps, term=None)
     answer = flowctl.ok("agent", "drain", "one", "--move")
     assert "tasks of shop/parse keep files or state on one" in answer.err
+
+
+def test_an_agent_with_deployments_of_another_network_is_not_removed(
+    flowctl: Command, control: Control
+) -> None:
+    stores.beat(control.store, "one")
+    fleet = control.store.fleet
+    fleet.place(plan(fleet.snapshot()).steps, term=None)
+    fleet.mark_agents(["one"], AgentStatus.LOST, term=None)
+    stores.apply(control.store, NetworkSpec(name="other"))
+    assert "agent one still has" in flowctl("agent", "rm", "one", "-n", "other", "-y").err
+    flowctl.ok("agent", "rm", "one", "-n", "other", "-y", "--force")
 
 
 def test_saving_variables_in_the_library_names_them(flowctl: Command) -> None:
