@@ -208,9 +208,11 @@ def test_an_address_is_shown_only_to_those_who_may_send(api: Api) -> None:
     for path in ("sockets/inbox.plain", "sockets", "processors/inbox", "networks/shop"):
         answer = api("GET", f"/v1/{path}", viewer)
         assert (answer.ok, plain in answer.text) == (True, False), path
-    env = api.cluster.env | {"FLOWCTL_READONLY": "1"}
-    shown = api.cluster.invoke("ls", "network", "shop", "-o", "json", env=env).stdout
-    assert (plain in shown, push in shown) == (False, True)
+    listing = ("ls", "network", "shop", "-o", "json")
+    shown = api.cluster.flowctl(*listing)
+    assert (plain in shown, push in shown) == (True, True)
+    shown = api.cluster.invoke(*listing, env=api.cluster.env | {"FLOWCTL_READONLY": "1"}).stdout
+    assert ("inbox" in shown, plain in shown, push in shown) == (True, False, False)
 
 
 def test_svix_is_a_sender_of_standard_webhooks(api: Api) -> None:
