@@ -208,11 +208,10 @@ def test_an_address_is_shown_only_to_those_who_may_send(api: Api) -> None:
     for path in ("sockets/inbox.plain", "sockets", "processors/inbox", "networks/shop"):
         answer = api("GET", f"/v1/{path}", viewer)
         assert (answer.ok, plain in answer.text) == (True, False), path
-    listing = ("ls", "network", "shop", "-o", "json")
-    shown = api.cluster.flowctl(*listing)
-    assert (plain in shown, push in shown) == (True, True)
-    shown = api.cluster.invoke(*listing, env=api.cluster.env | {"FLOWCTL_READONLY": "1"}).stdout
-    assert ("inbox" in shown, plain in shown, push in shown) == (True, False, False)
+    read_only = api.cluster.env | {"FLOWCTL_READONLY": "1"}
+    for kind, name in (("socket", "inbox.plain"), ("socket", "inbox.push"), ("network", "shop")):
+        shown = api.cluster.invoke("show", kind, name, "-o", "json", env=read_only).stdout
+        assert ("inbox" in shown, plain in shown, push in shown) == (True, False, False), name
 
 
 def test_svix_is_a_sender_of_standard_webhooks(api: Api) -> None:
