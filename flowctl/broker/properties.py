@@ -44,6 +44,10 @@ _FIELDS = {
     if field.name not in _WITHOUT_HEADER
 }
 """The field of a message for each header; W3C defines the name `traceparent`."""
+_TYPES = {
+    header: getattr(field.type, "__supertype__", field.type) for header, field in _FIELDS.items()
+}
+"""The type of each header's value. A `NewType`, such as the name of a queue, counts as its base."""
 _field_values = attrgetter(*(field.name for field in _FIELDS.values()))
 _DEFAULTS = tuple(field.default for field in _FIELDS.values())
 _Headers = dict[str, Any]
@@ -51,8 +55,8 @@ _last_headers: list[tuple[tuple[Any, ...], datetime | None, _Headers, _Headers]]
     (_DEFAULTS, None, {}, {})
 ]
 """The last message's values and time, the headers for these values, and all its headers."""
-_NUMBERS = tuple(header for header, field in _FIELDS.items() if field.type is int)
-_AS_JSON = tuple(header for header, field in _FIELDS.items() if field.type not in (str, bool, int))
+_NUMBERS = tuple(header for header, kind in _TYPES.items() if kind is int)
+_AS_JSON = tuple(header for header, kind in _TYPES.items() if kind not in (str, bool, int))
 _STORED = {
     PREFIX + "parent": MAX_SHORT,
     PREFIX + "replays": MAX_SHORT,
@@ -353,7 +357,7 @@ _BY_HEADER: dict[str, _Reader] = {
 _READERS = {
     header: (
         field.name,
-        _BY_HEADER.get(header) or _BY_TYPE.get(field.type) or partial(_read_json, field),
+        _BY_HEADER.get(header) or _BY_TYPE.get(_TYPES[header]) or partial(_read_json, field),
     )
     for header, field in _FIELDS.items()
 }
