@@ -2,7 +2,7 @@
 
 The tools (uv, pip, Poetry) get two kinds: their own, such as `UV_INDEX_URL`, and those to which a
 line of the requirements refers, such as `TOKEN` in `https://${TOKEN}@example.org/simple`. The
-latter are passed under a prefix, as `FLOWCTL_BUILD_TOKEN`, and the line is rewritten to match.
+latter are passed with `_PREFIX` before their names, and the line is rewritten to match.
 """
 
 from __future__ import annotations
