@@ -35,6 +35,7 @@ def main() -> int:
     parser.add_argument(
         "--histories", type=int, default=0, help="flows to run locally with operations"
     )
+    parser.add_argument("--workers", type=int, default=0, help="flows to run on stepped workers")
     parser.add_argument(
         "--operation", action="append", choices=operations.NAMES, help="draw only these"
     )
@@ -60,6 +61,8 @@ def _run_parts(options: argparse.Namespace) -> Iterator[list[Outcome]]:
     if options.histories:
         names = tuple(options.operation or operations.NAMES)
         yield _run_locally("histories", options.histories, partial(_history, names), options)
+    if options.workers:
+        yield _run_locally("workers", options.workers, SERIES["workers"], options)
     if options.daemons:
         for name in PAIRS:
             yield _run_on_daemons(name, options)

@@ -49,6 +49,9 @@ class CompositionLaws:
                 decided_at = self._trial.decided_at.get(final.entry)
                 if decided_at is None or not self._identifiable([final]):
                     continue
+                for start, end in self._trial.outages:
+                    if start <= decided_at + _PASSING_ON and decided_at < end:
+                        decided_at = end
                 ended = self._identifiable(composition.ended_by(final))
                 for attempt in self._observed.attempts:
                     is_late = attempt.start > decided_at + _PASSING_ON

@@ -33,6 +33,8 @@ class Outcome:
     """Why a part of the run could not be compared with the interpreter."""
     operations: int = 0
     """How many operations took place before the flow ended."""
+    crashes: int = 0
+    """How many processes crashed."""
     lists: list[str] = field(default_factory=list)
     """The lists that functions received before the first rest, in their order."""
 

@@ -64,6 +64,7 @@ class Ledger:
     def __init__(self, path: str | Path) -> None:
         self.path = Path(path)
         self.repair_mark = self.path.with_suffix(".repaired")
+        self._lost = self.path.with_suffix(".lost")
 
     def append(self, attempt: Attempt) -> None:
         with self.path.open("ab", buffering=0) as file:
@@ -72,6 +73,18 @@ class Ledger:
     def read(self) -> list[Attempt]:
         lines = self.path.read_text().splitlines() if self.path.exists() else []
         return [Attempt(**json.loads(line)) for line in lines]
+
+    def lost(self) -> list[Attempt]:
+        """Return the attempts whose outcome was lost in a crash; `read` omits them."""
+        return Ledger(self._lost).read()
+
+    def lose(self, call: str, since: float) -> None:
+        """Move the attempts of a call that have started since a time to the lost ones."""
+        attempts = self.read()
+        self.path.write_text("")
+        for attempt in attempts:
+            is_lost = attempt.call == call and attempt.start >= since
+            (Ledger(self._lost) if is_lost else self).append(attempt)
 
 
 class Function:
@@ -96,9 +109,13 @@ class Function:
         for target in targets:
             if not self._node.commits:
                 target.send(output)
-            elif all(attempt.call != context.call_id for attempt in self._ledger.read()):
+            elif not self._has_run(context):
                 _on_commit(partial(target.send, output))
         return self.task(context, arguments)
+
+    def _has_run(self, context: Any) -> bool:
+        attempts = [*self._ledger.read(), *self._ledger.lost()]
+        return any(attempt.call == context.call_id for attempt in attempts)
 
     def batch(self, contexts: list[Any], inputs: list[Any]) -> list[Any]:
         results: list[Any] = []

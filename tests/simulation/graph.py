@@ -142,6 +142,22 @@ class Send:
 
 
 @dataclass
+class Cluster:
+    """The stepped workers on which a flow runs; see `workers/`."""
+
+    workers: int = 1
+    """Of each processor with functions."""
+    hides_deliveries: bool = False
+    """Whether the broker omits the messages that other processes hold, as RabbitMQ does."""
+    send_pause: float = 0.0
+    """Seconds between two sends."""
+    prefetch: int = 1024
+    """The most for short calls. With a small one, ten messages fill a worker as thousands otherwise do."""
+    crashes: list[int] = field(default_factory=list)
+    """A process crashes after each of these numbers of moves; see `workers.stepping.Threads`."""
+
+
+@dataclass
 class Flow:
     """The nodes are in the order of their plugs, except for those with `allow_cycle`."""
 
@@ -155,6 +171,13 @@ class Flow:
     """Names in `operations.NAMES`, each after so many calls or waits."""
     disturbances: list[tuple[int, str]] = field(default_factory=list)
     """Names in `disturbances.NAMES`, each after so many lines of the ledger."""
+    cluster: Cluster | None = None
+    """None for a local run."""
+
+    @property
+    def workers(self) -> int:
+        """The number of workers of each processor with functions."""
+        return self.cluster.workers if self.cluster else 1
 
     def leaving(self, name: str, *outcomes: str) -> list[Plug]:
         """Return the plugs from a socket, all or those for some outcomes."""

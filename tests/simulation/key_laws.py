@@ -53,12 +53,22 @@ class KeyLaws:
     def _of(self, name: str) -> list[Attempt]:
         return [attempt for attempt in self._attempts if attempt.socket == name]
 
-    def _is_too_fast(self, attempts: list[Attempt]) -> bool:
+    def _is_too_fast(self, attempts: list[Attempt], burst: int = 1, per_turn: int = 1) -> bool:
+        """Return whether more than `per_turn` calls start in each turn, after `burst` at once."""
         starts = enumerate(sorted(attempt.start for attempt in attempts))
+        interval = self._seconds["turn"] / per_turn
         return any(
-            late - early < (last - first) * self._seconds["turn"] - self._slack
+            late - early < (last - first + 1 - burst) * interval - self._slack
             for (first, early), (last, late) in combinations(starts, 2)
         )
+
+    def _exceeds_rate(self, node: Node) -> bool:
+        """Each worker may start two calls at once, and so may its successor; see docs/known-limits.md."""
+        attempts = self._of(node.name)
+        if not (cluster := self._flow.cluster):
+            return self._is_too_fast(attempts)
+        per_turn = cluster.workers if node.keys["rate"].get("scope") == "worker" else 1
+        return self._is_too_fast(attempts, 2 * (cluster.workers + len(cluster.crashes)), per_turn)
 
     def _limit(self, node: Node) -> Iterator[Violation]:
         if not (limit := node.keys.get("limit")):
@@ -95,7 +105,7 @@ class KeyLaws:
         if any(a.batch > node.keys.get("batch", {}).get("size", 1) for a in attempts):
             yield Violation("batch too large", node.name)
         is_rated = "rate" in node.keys and "batch" not in node.keys and not self._is_local
-        if is_rated and self._is_too_fast(attempts):
+        if is_rated and self._exceeds_rate(node):
             yield Violation("rate exceeded", node.name)
         most = node.keys.get("retry", {}).get("max", 0) + 1
         for call in {attempt.call for attempt in attempts}:
@@ -145,7 +155,7 @@ class KeyLaws:
             if node.kind in ("task", "listing"):
                 spans[node.network, node.processor].append((attempt.start, attempt.end))
         for (_, processor), own in spans.items():
-            if _most_at_once(own) > (3 if processor == "wide" else 1):
+            if _most_at_once(own) > (3 if processor == "wide" else self._flow.workers):
                 yield Violation("concurrency exceeded", processor)
 
     def _first_attempts(self) -> list[Attempt | None]:

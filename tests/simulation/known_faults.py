@@ -14,6 +14,7 @@ from tests.simulation.course import Outcome
 from tests.simulation.graph import Flow
 from tests.simulation.interpreter import Interpreter
 from tests.simulation.laws import Violation
+from tests.simulation.workers import causes, crashes
 
 
 @dataclass(frozen=True)
@@ -77,6 +78,46 @@ FAULTS: tuple[KnownFault, ...] = (
         _cancels_composition_of_request,
         "flows",
         358,
+    ),
+    KnownFault(
+        "result waits behind inputs",
+        "The result of a composition returns through the queue of its task. So it waits behind the inputs that the rate of "
+        "the task, or its back-pressure, holds back.",
+        causes.waits_behind_inputs,
+        "workers",
+        289,
+    ),
+    KnownFault(
+        "task that calls itself waits for its own queue",
+        "A call stays unacknowledged while its steps wait for room. If they go to the full queue of its own task, such calls "
+        "fill the prefetch, and nobody empties that queue. `plan` accepts the limit.",
+        causes.is_cycle_of_full_queues,
+        "workers",
+        30,
+    ),
+    KnownFault(
+        "two copies of a message run",
+        "After a crash between publishing and acknowledging, the outputs are published again as repeats. The original is "
+        "neither looked up nor leased, so two workers can each run one copy, although neither has crashed.",
+        lambda violation, _: violation.law == crashes.TWO_COPIES,
+        "workers",
+        53,
+    ),
+    KnownFault(
+        "slow rate starves held calls",
+        "A held call that has waited in its worker for half a lease is given back, and uses the token of the rate for that. "
+        "So if a worker gets less than one token in 30 seconds, it takes and gives back the same call for ever.",
+        causes.has_slow_rate_for_held_calls,
+        "workers",
+        293,
+    ),
+    KnownFault(
+        "limit forgets its rate",
+        "A held call that is taken again counts twice for the rate of its partition. The next start is then so late that "
+        "`read_places` takes it for a clock that was set back, and lets the next call start at once.",
+        lambda violation, _: violation.law == crashes.TAKEN_AGAIN,
+        "workers",
+        41,
     ),
 )
 

@@ -6,17 +6,20 @@ import logging
 import sqlite3
 import tempfile
 import traceback
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from contextlib import ExitStack, closing, contextmanager
 from math import inf
 from pathlib import Path
+from typing import TYPE_CHECKING
 from unittest.mock import patch
 
 from agentd.local import shared_flow
 from agentd.local.shared_flow import SharedFlow
+from flowctl.config.settings import Settings
 from flowctl.errors import InvalidInput, RecipeError, Refused
 from flowctl.model.addresses import DEAD
 from flowctl.model.local_run import LocalRunOrder
+from flowctl.services.control import Control
 from flowctl.services.local import run_recipe
 from flowctl.services.waits import waits
 from tests.simulation import course, functions, refusals
@@ -27,6 +30,9 @@ from tests.simulation.laws import Violation
 from tests.simulation.recipes import SIMULATED, Layout, documents
 from tests.simulation.stepped_queue import SteppedQueue
 from tests.simulation.trial import Trial, apply
+
+if TYPE_CHECKING:
+    from tests.simulation.workers.runtime import SteppedRuntime
 
 RECORDS = {
     *("schema_version", "sqlite_sequence", "counter", "journal", "event", "lease", "fire"),
@@ -66,29 +72,67 @@ def refusal(flow: Flow) -> str:
 
 def run_once(flow: Flow, order: int, kind: type[LocalRuntime] | None = None) -> Outcome:
     with _local_runtime(order, kind) as runtime:
-        try:
-            if reason := runtime.apply(flow):
-                false = list(refusals.violations(flow, reason))
-                return Outcome(flow, refusal="" if false else reason, violations=false)
-            runtime.reload()
-            return course.run(runtime, [flow])[0]
-        except Exception as error:  # noqa: BLE001 - it is reported with its flow
-            law = f"exception ({type(error).__name__})"
-            return Outcome(flow, violations=[Violation(law, traceback.format_exc(limit=-5))])
+        return run_on(runtime, flow)
+
+
+def run_on(runtime: LocalRuntime | SteppedRuntime, flow: Flow) -> Outcome:
+    try:
+        if reason := runtime.apply(flow):
+            false = list(refusals.violations(flow, reason))
+            return Outcome(flow, refusal="" if false else reason, violations=false)
+        runtime.reload()
+        return course.run(runtime, [flow])[0]
+    except Exception as error:  # noqa: BLE001 - it is reported with its flow
+        law = f"exception ({type(error).__name__})"
+        return Outcome(flow, violations=[Violation(law, traceback.format_exc(limit=-5))])
+
+
+@contextmanager
+def private_home() -> Iterator[tuple[Settings, Layout]]:
+    """Create a temporary home with an empty database."""
+    with tempfile.TemporaryDirectory(dir=_MEMORY if _MEMORY.is_dir() else None) as folder:
+        settings = run_recipe.private_settings(Path(folder), {})
+        run_recipe.create_state(settings)
+        yield settings, Layout(Path(folder), SIMULATED)
+
+
+def try_to_apply(control: Control, flow: Flow, layout: Layout) -> tuple[list[str], str]:
+    """Return the networks that run, and why `plan` has refused the flow, if it has."""
+    recipes = documents([flow], layout)
+    try:
+        apply(control, recipes)
+    except (RecipeError, Refused, InvalidInput) as error:
+        return [], course.refusal_of(error)
+    return [name for name in recipes if name in (HOME, FAR)], ""
+
+
+def count_rows(control: Control, ignored: Collection[str] = ()) -> dict[str, int]:
+    """Return `Observed.rows`, without some further tables."""
+    broker = control.broker
+    depths = broker.depth(name for name in broker.queues() if not name.endswith(DEAD))
+    found = {"queues": sum(depth.ready for depth in depths.values())}
+    with closing(sqlite3.connect(control.settings.paths.data / "state.db")) as database:
+        tables = database.execute("SELECT name FROM sqlite_master WHERE type = 'table'")
+        for table in {name for (name,) in tables} - {*RECORDS, *ignored}:
+            (found[table],) = database.execute(f'SELECT count(*) FROM "{table}"').fetchone()
+        # An ended row has the time of the next start of a rate.
+        held = database.execute("SELECT count(*) FROM held_call WHERE reason <> 'ended'")
+        (found["held_call"],) = held.fetchone()
+        # The fingerprint of the input of a call with a key is a part of its record.
+        entries = database.execute("SELECT count(*) FROM task_entry WHERE id NOT LIKE 'key-%'")
+        (found["task_entry"],) = entries.fetchone()
+    return {name: count for name, count in found.items() if count}
 
 
 @contextmanager
 def _local_runtime(seed: int, kind: type[LocalRuntime] | None = None) -> Iterator[LocalRuntime]:
     with ExitStack() as stack:
-        parent = _MEMORY if _MEMORY.is_dir() else None
-        folder = Path(stack.enter_context(tempfile.TemporaryDirectory(dir=parent)))
-        settings = run_recipe.private_settings(folder, {})
-        run_recipe.create_state(settings)
+        settings, layout = stack.enter_context(private_home())
         order = LocalRunOrder(network="", begin=(), calls=_MOST_CALLS)
         with patch.object(shared_flow, "LocalQueue", SteppedQueue):
             shared = SharedFlow(settings, order, follows_system=False, seed=seed)
         stack.callback(shared.close)
-        runtime = (kind or LocalRuntime)(shared, Layout(folder, SIMULATED))
+        runtime = (kind or LocalRuntime)(shared, layout)
         surroundings = functions.Surroundings(runtime.now, runtime.work, runtime.stall)
         stack.enter_context(patch.object(functions, "surroundings", surroundings))
         stack.callback(logging.disable, logging.root.manager.disable)
@@ -107,13 +151,8 @@ class LocalRuntime:
         self._has_stalled = False
 
     def apply(self, flow: Flow) -> str:
-        recipes = documents([flow], self.layout)
-        try:
-            apply(self.control, recipes)
-        except (RecipeError, Refused, InvalidInput) as error:
-            return course.refusal_of(error)
-        self._networks = [name for name in recipes if name in (HOME, FAR)]
-        return ""
+        self._networks, reason = try_to_apply(self.control, flow, self.layout)
+        return reason
 
     def reload(self) -> None:
         for network in self._networks:
@@ -183,17 +222,4 @@ class LocalRuntime:
         raise TimeoutError("the flow does not come to rest")
 
     def rows(self) -> dict[str, int]:
-        broker = self.control.broker
-        depths = broker.depth(name for name in broker.queues() if not name.endswith(DEAD))
-        found = {"queues": sum(depth.ready for depth in depths.values())}
-        with closing(sqlite3.connect(self.control.settings.paths.data / "state.db")) as database:
-            tables = database.execute("SELECT name FROM sqlite_master WHERE type = 'table'")
-            for table in {name for (name,) in tables} - RECORDS:
-                (found[table],) = database.execute(f'SELECT count(*) FROM "{table}"').fetchone()
-            # An ended row has the time of the next start of a rate.
-            held = database.execute("SELECT count(*) FROM held_call WHERE reason <> 'ended'")
-            (found["held_call"],) = held.fetchone()
-            # The fingerprint of the input of a call with a key is a part of its record.
-            entries = database.execute("SELECT count(*) FROM task_entry WHERE id NOT LIKE 'key-%'")
-            (found["task_entry"],) = entries.fetchone()
-        return {name: count for name, count in found.items() if count}
+        return count_rows(self.control)

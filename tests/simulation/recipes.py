@@ -139,6 +139,8 @@ def documents(flows: Sequence[Flow], layout: Layout) -> dict[str, Document]:
         app = f"from flowctl import App\napp = App({network!r})\n" if processor == "typed" else ""
         source = {"code": _HEADER + app + "\n".join(lines) + "\n", "module": f"sim_{processor}"}
         found[network]["processors"][processor]["source"] = source
+        if (workers := max(flow.workers for flow in flows)) > 1:
+            found[network]["processors"][processor].setdefault("concurrency", workers)
     return dict(sorted(found.items(), key=lambda item: item[0] == layout.network(HOME)))
 
 

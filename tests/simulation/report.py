@@ -11,9 +11,12 @@ from tests.simulation import histories, known_faults, local
 from tests.simulation.course import Outcome
 from tests.simulation.graph import Flow
 from tests.simulation.shrinking import describe, shape, shrink
+from tests.simulation.workers import runtime
 
 
 def simulate(flow: Flow) -> Outcome:
+    if flow.cluster:
+        return runtime.simulate(flow)
     return histories.simulate(flow) if flow.operations else local.simulate(flow)
 
 
@@ -35,6 +38,8 @@ def failure_text(outcome: Outcome, *, is_local: bool = True) -> str:
     count = "--flows 1" if is_local else "--flows 0 --daemons 2"
     if outcome.flow.operations:
         count = "--flows 0 --histories 1"
+    if outcome.flow.cluster:
+        count = "--flows 0 --workers 1"
     return "\n".join(
         [
             *(f"{law}: {detail}" for law, detail in outcome.violations[:3]),
@@ -59,6 +64,8 @@ def summary(title: str, outcomes: list[Outcome]) -> Iterator[str]:
     )
     if operations := sum(item.operations for item in outcomes):
         yield f"{operations:7}  operations"
+    if crashes := sum(item.crashes for item in outcomes):
+        yield f"{crashes:7}  crashes"
     for label, texts in (("refused", refused), ("not compared", unspecified), ("failed", broken)):
         for text, count in Counter(texts).most_common():
             yield f"{count:7}  {label}: {text}"

@@ -7,8 +7,10 @@ from collections.abc import Callable
 from tests.simulation import histories
 from tests.simulation.grammar import draw
 from tests.simulation.graph import Flow
+from tests.simulation.workers.backlogs import with_cluster
 
 SERIES: dict[str, Callable[[int], Flow]] = {
     "flows": draw,
     "histories": lambda seed: histories.with_operations(draw(seed)),
+    "workers": lambda seed: with_cluster(draw(seed)),
 }

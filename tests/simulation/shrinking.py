@@ -14,7 +14,7 @@ import yaml
 from tests.simulation.course import Outcome
 from tests.simulation.expressions import expression
 from tests.simulation.grammar import is_specified
-from tests.simulation.graph import FAR, HOME, INNER, Flow, Node, Part, Plug, Send
+from tests.simulation.graph import FAR, HOME, INNER, Cluster, Flow, Node, Part, Plug, Send
 from tests.simulation.recipes import SIMULATED, Layout, documents
 
 Edit = Callable[[Flow], object]
@@ -51,6 +51,11 @@ def _edits(flow: Flow) -> Iterator[Edit]:
     """Yield edits, those that remove most first."""
     for index in reversed(range(len(flow.operations))):
         yield lambda own, index=index: own.operations.pop(index)
+    if flow.cluster:
+        for index in reversed(range(len(flow.cluster.crashes))):
+            yield lambda own, index=index: own.cluster.crashes.pop(index)
+        for name in ("workers", "hides_deliveries", "send_pause", "prefetch"):
+            yield lambda own, name=name: setattr(own.cluster, name, getattr(Cluster, name))
     for name in flow.nodes:
         yield partial(_remove_from, name)
     for index in reversed(range(len(flow.sends))):
@@ -312,6 +317,8 @@ def describe(flow: Flow) -> str:
             if getattr(send, o.name) != o.default
         ]
         lines.append(" ".join([f"# send r{send.number} to {send.target}", *options]))
+    if flow.cluster:
+        lines.append(f"# on {flow.cluster}")
     return "\n".join([*lines, f"# then: {flow.ending}"])
 
 

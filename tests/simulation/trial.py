@@ -75,6 +75,8 @@ class Trial:
         self.released_retries: set[str] = set()
         self.decided_at: dict[tuple[str, str], float] = {}
         """When a person acted at an approval, by its socket and input."""
+        self.outages: list[tuple[float, float]] = []
+        """The times in which work may be late, because a process was dead or the work was held on purpose."""
         self.watchers: list[Callable[[], bool]] = []
         """What looks or acts after each step; each returns whether it has acted."""
         self._control = control
@@ -98,10 +100,15 @@ class Trial:
     def start(self) -> None:
         """Send the inputs, unless a schedule does."""
         for send in () if self.flow.scheduled else self.flow.sends:
-            self.sent_at.append(self._control.clock.now().timestamp())
-            self.runs.append(self._send(send))
-            if send.form == "twice":
-                self._send(send)
+            self.send(send)
+
+    def send(self, send: Send) -> None:
+        """Start the next run; raise `PublishFailed` if its queue is full."""
+        now = self._control.clock.now().timestamp()
+        self.runs.append(self._send(send))
+        self.sent_at.append(now)
+        if send.form == "twice":
+            self._send(send)
 
     def _send(self, send: Send) -> str:
         if self.flow.nodes[send.target].kind == "program":

@@ -1,0 +1,111 @@
+"""Skips the time in which all threads wait, and decides when a flow is at rest.
+
+Daemons poll, so they never rest, and a flow may wait for a month. So while no work moves, the clock skips ever longer
+times, and the polls are late. It stops for the end of a call, a restart, and each time that a rule has declared.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection
+from math import inf
+
+from flowctl.model.calls.waits import FOR_A_TURN, Wait
+from flowctl.services.control import Control
+from flowctl.services.waits import waits
+from flowctl.state.db.fields import micros
+from tests.simulation.recipes import SIMULATED
+from tests.simulation.workers.broker import BrokerFile
+from tests.simulation.workers.crashes import RECOVERY
+from tests.simulation.workers.due_work import PATIENCE
+from tests.simulation.workers.scheduler import connection_of
+from tests.simulation.workers.worker import WorkerProcess
+
+_SHORTEST = 0.03
+_LONGEST = 2.0
+"""The bounds of the seconds by which polls are late, until `PATIENCE` is over."""
+_LONGEST_WAIT = RECOVERY + 3 * SIMULATED["turn"]
+"""Seconds after which work that has not moved has stopped; three workers share the slowest rate."""
+_RENEWAL = 10.0
+
+
+class IdleTime:
+    def __init__(
+        self, control: Control, broker: BrokerFile, workers: Collection[WorkerProcess]
+    ) -> None:
+        self.on_waits: Callable[[list[Wait]], None] = lambda _waits: None
+        self._control = control
+        self._broker = broker
+        self._workers = workers
+        self._threads = broker.threads
+        self._clock = broker.threads.clock
+        self._renewed_at = self._clock.seconds
+        self._listed: list[Wait] = []
+        self._listed_after = -1
+        """The number of changes of the database."""
+
+    def is_pause(self) -> bool:
+        """Return whether no thread continues within a moment."""
+        return (
+            self._threads.next_due() > self._clock.seconds + _SHORTEST or self._quiet() > _SHORTEST
+        )
+
+    def _quiet(self) -> float:
+        return self._clock.seconds - self._threads.moved_at
+
+    def skip(self) -> bool:
+        """Let time pass; return False if nothing will happen any more."""
+        if self._quiet() < PATIENCE:
+            self.skip_briefly()
+            return True
+        due = min(self._next_turn(), self._next_listed_time())
+        if self._quiet() < _LONGEST_WAIT and self.due_work():
+            self._skip_to(min(due, self._clock.seconds + self._quiet() / 2))
+        elif due < inf:
+            self._skip_to(due)
+        else:
+            return False
+        if self._clock.seconds >= due:
+            self._threads.moved_at = self._clock.seconds
+        return True
+
+    def skip_briefly(self) -> None:
+        late = self._clock.seconds + min(max(2 * self._quiet(), _SHORTEST), _LONGEST)
+        self._skip_to(min(max(late, self._threads.next_due()), self._next_turn()))
+
+    def _skip_to(self, seconds: float) -> None:
+        self._clock.seconds = max(self._clock.seconds, seconds)
+        if self._clock.seconds - self._renewed_at > _RENEWAL:
+            self._renewed_at = self._clock.seconds
+            for worker in self._workers:
+                worker.renew_leases()
+
+    def _next_turn(self) -> float:
+        """Return when a punctual thread continues, or a rate lets a waiting call start."""
+        now = micros(self._clock.now())
+        query = "SELECT min(due_at) FROM held_call WHERE due_at > ?"
+        (due,) = connection_of(self._control).execute(query, (now,)).fetchone()
+        seconds = [worker.seconds_to_turn() for worker in self._workers]
+        seconds.append((due - now) / 1e6 if due else inf)
+        return min(self._clock.seconds + min(seconds), self._threads.next_due(only_punctual=True))
+
+    def _next_listed_time(self) -> float:
+        """Return the next end of a delay, a debounce or a timeout, as `flowctl ls waits` shows them."""
+        now = self._clock.now()
+        left = [(wait.due_at - now).total_seconds() for wait in self._waits() if wait.due_at]
+        return self._clock.seconds + min((seconds for seconds in left if seconds > 0), default=inf)
+
+    def _waits(self) -> list[Wait]:
+        if self._listed_after != (changes := connection_of(self._control).total_changes):
+            self._listed_after = changes
+            self._listed = waits.list_waits(self._control, groups=0)
+            self.on_waits(self._listed)
+        return self._listed
+
+    def due_work(self) -> dict[str, int]:
+        """Return the number of messages in each queue, worker and the outbox, and of the calls that await their turn."""
+        found = self._broker.unfinished()
+        found |= {worker.identity.worker: len(worker.held_calls()) for worker in self._workers}
+        found |= {wait.name: wait.count for wait in self._waits() if wait.reason in FOR_A_TURN}
+        query = "SELECT count(*) FROM outbox"
+        (found["outbox"],) = connection_of(self._control).execute(query).fetchone()
+        return {place: count for place, count in found.items() if count}

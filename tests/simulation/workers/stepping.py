@@ -1,0 +1,181 @@
+"""The threads of several processes as steps of one thread, in a drawn order and on a simulated clock."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass
+from datetime import UTC, datetime, timedelta
+from math import inf
+from random import Random
+
+_START = datetime(2030, 1, 1, tzinfo=UTC)
+_READING = 2e-6
+_STEP = 2e-4
+"""Seconds that a reading of the time and a step take."""
+_LAG = 0.03
+"""Seconds that a step takes now and then, as on a busy host."""
+_SPEEDS = (1, 5, 25)
+
+
+class Killed(BaseException):
+    """Unwinds the step in which a process crashes."""
+
+
+class Clock:
+    """The time of all processes. Unlike that of a local run, no part of it is real."""
+
+    def __init__(self) -> None:
+        self.seconds = 1000.0
+
+    def now(self) -> datetime:
+        self.seconds += _READING
+        return _START + timedelta(seconds=self.seconds)
+
+    def monotonic(self) -> float:
+        return self.seconds
+
+    def era(self) -> int:
+        """Replace `flowctl.clock.era`."""
+        return int((_START.timestamp() + self.seconds) * 1e9) >> 26
+
+
+class Process:
+    """The threads that crash together."""
+
+    can_crash = False
+
+    def enter(self) -> None:
+        """Set what is global in a real process."""
+
+    def crash(self) -> None:
+        """Do what others notice of its end."""
+
+
+@dataclass(eq=False)
+class Thread:
+    process: Process
+    step: Callable[[], float | None]
+    """Works until the thread would wait; returns when it continues by itself, or None if it has ended."""
+    speed: int
+    """Its weight among the threads that can run."""
+    is_punctual: bool
+    """Whether time stops for it. The others poll, and may be late while nothing happens."""
+    due: float = 0.0
+
+    def wake(self, at: float = 0.0) -> None:
+        self.due = min(self.due, at)
+
+
+class Threads:
+    """Runs steps. At a failpoint, the present process may crash, or others may overtake it."""
+
+    def __init__(self, random: Random, idle: Process) -> None:
+        """`idle` is the process that is present between steps."""
+        self.clock = Clock()
+        self.random = random
+        self.moved_at = self.clock.seconds
+        """When work last moved; polling does not count."""
+        self.moves = 0
+        self.crashes: list[int] = []
+        """The numbers of the moves after which the process that made them crashes."""
+        self._threads: list[Thread] = []
+        self._running: list[Thread] = []
+        """Those in a step, the outermost first."""
+        self._idle = idle
+        self._is_atomic = False
+        self._lag_share = random.choice((0.0, 0.05, 0.3))
+        self._overtaking_share = random.choice((0.0, 0.3))
+
+    @property
+    def process(self) -> Process:
+        return self._running[-1].process if self._running else self._idle
+
+    def start(
+        self, process: Process, step: Callable[[], float | None], *, is_punctual: bool = False
+    ) -> Thread:
+        thread = Thread(process, step, self.random.choice(_SPEEDS), is_punctual)
+        self._threads.append(thread)
+        return thread
+
+    def later(self, delay: float, act: Callable[[], None]) -> None:
+        """Let the present process do something once, as `threading.Timer` does."""
+        self.start(self.process, act).due = self.clock.seconds + delay
+
+    def next_due(self, *, only_punctual: bool = False) -> float:
+        chosen = (thread for thread in self._threads if thread.is_punctual or not only_punctual)
+        return min((thread.due for thread in chosen), default=inf)
+
+    def note_move(self) -> None:
+        self.moved_at = self.clock.seconds
+        self.moves += 1
+
+    def step(self) -> bool:
+        """Run a step of any thread that is due; return False if there is none."""
+        return self._step_one_of(self._threads)
+
+    def run_alone(self, is_done: Callable[[], bool]) -> None:
+        """In a step: run the other threads of its process that poll or wait for events, without a crash."""
+        present = self._running[-1]
+        with self._atomic():
+            while not is_done():
+                own = [thread for thread in self._threads if thread.process is present.process]
+                if not self._step_one_of([thread for thread in own if not thread.is_punctual]):
+                    raise TimeoutError("a process waits for itself")
+
+    @contextmanager
+    def _atomic(self) -> Iterator[None]:
+        self._is_atomic = True
+        try:
+            yield
+        finally:
+            self._is_atomic = False
+
+    def reach(self, _failpoint: str) -> None:
+        """Replace `flowctl.failpoints.reach`."""
+        self.moves += 1
+        if self._is_atomic or not self._running:
+            return
+        self._crash_if_due()
+        while self.random.random() < self._overtaking_share:
+            busy = [thread.process for thread in self._running]
+            self._step_one_of([thread for thread in self._threads if thread.process not in busy])
+
+    def _step_one_of(self, threads: Sequence[Thread]) -> bool:
+        now = self.clock.seconds
+        ready = [thread for thread in threads if thread.due <= now and thread not in self._running]
+        if not ready:
+            return False
+        (thread,) = self.random.choices(ready, [thread.speed for thread in ready])
+        self._running.append(thread)
+        thread.process.enter()
+        try:
+            self._run(thread)
+        except Killed:
+            self._threads = [
+                other for other in self._threads if other.process is not thread.process
+            ]
+            thread.process.crash()
+        finally:
+            self._running.pop()
+            self.process.enter()
+        return True
+
+    def _run(self, thread: Thread) -> None:
+        moves = self.moves
+        thread.due = inf
+        due = thread.step()
+        if due is None:
+            self._threads.remove(thread)
+        else:
+            thread.wake(due)
+        self.clock.seconds += _STEP
+        if self.moves > moves and not self._is_atomic:
+            if self.random.random() < self._lag_share:
+                self.clock.seconds += _LAG
+            self._crash_if_due()
+
+    def _crash_if_due(self) -> None:
+        if self.crashes and self.moves >= self.crashes[0] and self.process.can_crash:
+            del self.crashes[0]
+            raise Killed
