@@ -1,0 +1,51 @@
+"""The driver of stepped workers repeats a seed exactly, and notices faults that only real workers can have."""
+
+from dataclasses import replace
+
+from agentd.worker.commit.duplicates import Duplicates, Verdict
+from agentd.worker.intake.consumer import Consumer
+from tests.simulation import report
+from tests.simulation.graph import Cluster, Flow, Node, Plug, Send
+from tests.simulation.series import SERIES
+from tests.simulation.workers import due_work
+from tests.simulation.workers.stepping import Threads
+
+CHAIN = Flow(
+    seed=0,
+    nodes={name: Node(name) for name in ("s0", "s1")},
+    plugs=[Plug("s0", "s1")],
+    sends=[Send("s0", number) for number in range(4)],
+    cluster=Cluster(),
+)
+
+
+def broken_laws(flow):
+    return [violation.law for violation in report.simulate(flow).violations]
+
+
+def test_a_seed_repeats_each_move(monkeypatch):
+    times = []
+    note_move = Threads.note_move
+
+    def note_time(threads):
+        times[-1].append(threads.clock.seconds)
+        note_move(threads)
+
+    monkeypatch.setattr(Threads, "note_move", note_time)
+    for _ in range(2):
+        times.append([])
+        assert report.simulate(SERIES["workers"](26)).crashes
+    assert times[0] == times[1]
+
+
+def test_work_stops_without_acknowledgements(monkeypatch):
+    assert broken_laws(CHAIN) == []
+    monkeypatch.setattr(Consumer, "ack", lambda _consumer, _tags: None)
+    assert broken_laws(CHAIN) == [due_work.STOPPED]
+
+
+def test_a_crash_does_not_excuse_the_repetition_of_a_recorded_call(monkeypatch):
+    crashing = replace(CHAIN, cluster=Cluster(crashes=list(range(10, 100, 9))))
+    assert broken_laws(crashing) == []
+    monkeypatch.setattr(Duplicates, "judge", lambda _duplicates, calls: Verdict(run=list(calls)))
+    assert "call ran again" in broken_laws(crashing)
