@@ -77,6 +77,34 @@ def test_publishing_continues_through_repeated_disconnects(
     assert len(bodies) == 1000
 
 
+@pytest.mark.quick
+def test_publishing_continues_after_a_disconnect_during_the_probe(
+    broker: RabbitBroker, proxy: Proxy, queue: str, monkeypatch: pytest.MonkeyPatch, caplog
+) -> None:
+    def unanswered_probe(**_options):
+        yield lambda _channel, _on_answer: None
+
+    with monkeypatch.context() as patch:
+        patch.setattr("flowctl.broker.rabbit.publish.publish_probe", unanswered_probe)
+        future = broker.publish_soon([outgoing(queue, "1")])
+        until(lambda: broker._publisher._ready)
+    proxy.cut()
+    assert future.result(20) is None
+    assert "unexpected error" not in caplog.text
+
+
+@pytest.mark.quick
+def test_publishing_continues_after_an_error_while_a_connection_ends(
+    broker: RabbitBroker, proxy: Proxy, queue: str, caplog
+) -> None:
+    publish(broker, queue, 1)
+    channel = broker._publisher._channel
+    broker._loop.call_and_wait(lambda: channel.add_on_close_callback(lambda *_: 1 / 0), 20)
+    proxy.cut()
+    assert broker.publish_soon([outgoing(queue, "2")]).result(20) is None
+    assert "ZeroDivisionError" in caplog.text
+
+
 @pytest.mark.usefixtures("quick_ears")
 def test_silent_connection_is_abandoned_and_replaced(
     broker: RabbitBroker, proxy: Proxy, queue: str

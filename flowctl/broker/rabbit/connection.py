@@ -143,7 +143,10 @@ class RabbitConnection:
 
     def drop(self, why: str) -> None:
         """Abort the present connection, or attempt to connect, and open a new one."""
-        if self.connection is not None:
+        if self.connection is not None and self.connection.is_closed:
+            # A callback of one of its channels has raised, so pika did not report its end.
+            self._on_closed(self.connection, StreamLostError(why))
+        elif self.connection is not None:
             self.connection.abort(why)
         elif self._is_opened and self._timer is None:
             self._abandon()

@@ -340,7 +340,8 @@ class Publisher:
         connection.channel(on_open_callback=self._on_channel)
 
     def _on_accepted(self, connection: Any) -> None:
-        if connection is self._link.connection:
+        # The probe also ends with its connection, before the link is notified of that.
+        if connection is self._link.connection and connection.is_open:
             self._accepted = True
             self._resume()
 
