@@ -39,6 +39,9 @@ def main() -> int:
     parser.add_argument(
         "--operation", action="append", choices=operations.NAMES, help="draw only these"
     )
+    parser.add_argument(
+        "--disturbances", type=int, default=0, help="flows to run with cancellations and purges"
+    )
     parser.add_argument("--first", type=int, default=0, metavar="SEED", help="the first seed")
     parser.add_argument(
         "--daemons", type=int, default=0, help="flows to run on daemons, half on each back end"
@@ -61,6 +64,8 @@ def _run_parts(options: argparse.Namespace) -> Iterator[list[Outcome]]:
     if options.histories:
         names = tuple(options.operation or operations.NAMES)
         yield _run_locally("histories", options.histories, partial(_history, names), options)
+    if options.disturbances:
+        yield _run_locally("disturbances", options.disturbances, SERIES["disturbances"], options)
     if options.workers:
         yield _run_locally("workers", options.workers, SERIES["workers"], options)
     if options.daemons:

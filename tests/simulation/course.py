@@ -12,14 +12,18 @@ from typing import Protocol
 
 from flowctl.errors import FlowError, RecipeError
 from flowctl.services.control import Control
-from tests.simulation import laws
+from tests.simulation import laws, overlap_laws
 from tests.simulation.composition_laws import CompositionLaws
 from tests.simulation.descent import Unspecified
+from tests.simulation.disturbances import Disturbances
 from tests.simulation.graph import Flow
 from tests.simulation.interpreter import Interpreter
 from tests.simulation.key_laws import KeyLaws
 from tests.simulation.laws import Violation
+from tests.simulation.limit_laws import LimitLaws
 from tests.simulation.recipes import Layout, documents
+from tests.simulation.scope_laws import ScopeLaws
+from tests.simulation.state_laws import StateLaws
 from tests.simulation.trial import Observed, Trial, apply
 
 
@@ -45,6 +49,8 @@ class Runtime(Protocol):
     control: Control
     layout: Layout
     is_local: bool
+    has_steps: bool
+    """Whether it calls `Trial.after_step`; only then it has `is_confirmed` and `has_calls`."""
 
     def begin(self, trials: Sequence[Trial]) -> None:
         """Start the trials, and stop their schedules after some periods."""
@@ -55,11 +61,11 @@ class Runtime(Protocol):
     def reload(self) -> None:
         """Wait until the workers have the recipes that were applied last."""
 
-    def await_workers(self) -> None:
-        """Continue, without `Trial.after_step`, until all workers have confirmed the cancellations. Only locally."""
+    def is_confirmed(self, position: int) -> bool:
+        """Return whether all workers have confirmed the cancellations up to a position."""
 
     def has_calls(self) -> bool:
-        """Return whether a worker holds a call, so that it matters how much time passes. Only locally."""
+        """Return whether a worker holds a call, so that it matters how much time passes."""
 
     def rows(self) -> dict[str, int]:
         """Return `Observed.rows`."""
@@ -71,7 +77,9 @@ def refusal_of(error: FlowError) -> str:
 
 def run(runtime: Runtime, flows: Sequence[Flow]) -> list[Outcome]:
     """Run flows that are applied, at the same time."""
-    courses = [_Course(runtime, flow) for flow in flows]
+    courses = [
+        (_DisturbedCourse if flow.disturbances else _Course)(runtime, flow) for flow in flows
+    ]
     trials = [course.trial for course in courses]
     runtime.begin(trials)
     runtime.come_to_rest(trials)
@@ -111,6 +119,9 @@ class _Course:
         self.outcome = Outcome(flow)
         self.continues = False
         self._runtime = runtime
+        self._state_laws = StateLaws(runtime, self.trial)
+        self._limit_laws = LimitLaws(runtime, self.trial)
+        self.trial.watchers += [self._state_laws.after_step, self._limit_laws.after_step]
 
     @contextmanager
     def noting_errors(self) -> Iterator[None]:
@@ -135,9 +146,12 @@ class _Course:
             flow, Counter((a.socket, a.input) for a in observed.attempts)
         )
         try:
+            if self.trial.has_forgotten_key:
+                raise Unspecified("retention has deleted a key before its repeat arrived")
             expected = self._interpreter.run(sends)
-        except Unspecified as reason:  # only after an expiry
+        except Unspecified as reason:  # otherwise only after an expiry
             outcome.unspecified = str(reason)
+            outcome.violations += self._state_laws.early_ends(observed)
             return
         unordered = {choice.socket for choice in expected.choices}
         unordered |= {socket for socket, _ in expected.possible}
@@ -149,6 +163,9 @@ class _Course:
         ).violations()
         self.continues = not outcome.violations and (expected.has_losses or flow.ending == "cancel")
         outcome.violations += CompositionLaws(self.trial, expected, observed).violations()
+        outcome.violations += self._state_laws.at_rest(expected, observed)
+        outcome.violations += self._limit_laws.at_rest(observed)
+        outcome.violations += overlap_laws.violations(self.trial, observed)
 
     def end(self) -> None:
         if self.trial.flow.ending == "cancel":
@@ -160,6 +177,7 @@ class _Course:
         observed = self._observe()
         if self.trial.flow.ending == "cancel":
             self.outcome.violations += laws.after_cancellation(self._first, observed)
+            self.outcome.violations += self._state_laws.after_cancellation(observed)
             return
         try:
             if self.trial.has_forgotten_failures:
@@ -168,8 +186,48 @@ class _Course:
             found = [
                 *laws.at_rest(self.trial, expected, observed),
                 *CompositionLaws(self.trial, expected, observed).violations(),
+                *self._state_laws.at_rest(expected, observed),
             ]
         except Unspecified as reason:
             self.outcome.unspecified = str(reason)
-            found = laws.nothing_runs_again(observed)
+            found = [*laws.nothing_runs_again(observed), *self._state_laws.early_ends(observed)]
         self.outcome.violations += [Violation(f"after retry: {law}", text) for law, text in found]
+
+
+class _DisturbedCourse(_Course):
+    """Cancellations and purges change the result, so the laws of scopes replace the comparison of all calls."""
+
+    def __init__(self, runtime: Runtime, flow: Flow) -> None:
+        super().__init__(runtime, flow)
+        self._disturbances = Disturbances(runtime, self.trial)
+        self._scope_laws = ScopeLaws(runtime, self.trial, self._disturbances)
+        self.trial.watchers = [self._state_laws.after_step, self._disturbances.after_step]
+
+    def _violations(self, observed: Observed) -> Iterator[Violation]:
+        yield from self._scope_laws.at_rest(observed, self._state_laws.reports_at_rest())
+        yield from self._state_laws.early_ends(observed)
+        yield from laws.nothing_runs_again(observed)
+
+    def check_first_rest(self) -> None:
+        self._disturbances.stop()
+        self._first = self._observe()
+        self.outcome.violations += self._violations(self._first)
+        self.continues = not self.outcome.violations
+
+    def end(self) -> None:
+        """Purged messages return before the retry, or into runs that are cancelled."""
+        if self.trial.flow.ending == "cancel":
+            self.trial.cancel_runs()
+            self._disturbances.undo_purges()
+        else:
+            self._disturbances.undo_purges()
+            self.trial.repair_and_retry()
+
+    def check_second_rest(self) -> None:
+        if self.trial.flow.ending == "cancel":
+            super().check_second_rest()
+        else:
+            found = self._violations(self._observe())
+            self.outcome.violations += [
+                Violation(f"after retry: {law}", text) for law, text in found
+            ]

@@ -56,6 +56,7 @@ def simulate(cluster: Cluster, flows: Sequence[Flow]) -> Iterator[Outcome]:
 
 class _ClusterRuntime:
     is_local = False
+    has_steps = False
 
     def __init__(
         self, cluster: Cluster, control: Control, layout: Layout, flows: Sequence[Flow]

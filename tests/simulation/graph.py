@@ -208,6 +208,11 @@ class Flow:
         return found
 
     @property
+    def records_all(self) -> bool:
+        """Whether no processor omits records by `track`."""
+        return all(node.processor not in ("errors", "none") for node in self.nodes.values())
+
+    @property
     def scheduled(self) -> Node | None:
         """The socket with a schedule."""
         return next((n for n in self.nodes.values() if "overlap" in n.keys), None)

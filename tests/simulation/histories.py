@@ -36,9 +36,6 @@ def with_operations(flow: Flow, names: tuple[str, ...] = operations.NAMES) -> Fl
     changed.operations = sorted(
         (random.randint(0, calls), random.choice(names)) for _ in range(count)
     )
-    if any(name == "gc" for _, name in changed.operations):
-        for send in changed.sends:  # a key lasts only as long as its record
-            send.form = "plain" if send.form == "twice" else send.form
     return changed
 
 
@@ -97,6 +94,9 @@ class _InterruptedRuntime(local.LocalRuntime):
         if self._is_due() or (self._is_operating and self._random.random() < 0.3):
             self._shared.queue._end = 0.0
 
+    def _after_step(self, trial: Trial) -> bool:
+        return not self._is_operating and trial.after_step()
+
     def _is_due(self) -> bool:
         return (
             bool(self._pending) and self._pending[0][0] <= self._moment and not self._is_operating
@@ -117,6 +117,8 @@ class _InterruptedRuntime(local.LocalRuntime):
         trial.operations += 1
         trial.has_forgotten_records = self._operations.has_forgotten_records
         trial.has_forgotten_failures = self._operations.has_forgotten_failures
+        trial.has_forgotten_key = self._operations.has_forgotten_key
+        trial.forgotten_runs = self._operations.forgotten_runs
         trial.released_retries = self._operations.released_retries
         return True
 

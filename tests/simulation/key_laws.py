@@ -86,7 +86,7 @@ class KeyLaws:
             if "rate" in limit and self._is_too_fast(attempts):
                 yield Violation("limit exceeded", f"the rate of {node.name} for {part!r}")
             most = limit.get("concurrency")
-            spans = _whole_calls(attempts) if most == 1 else [(a.start, a.end) for a in attempts]
+            spans = whole_calls(attempts) if most == 1 else [(a.start, a.end) for a in attempts]
             if most and _most_at_once(spans) > most:
                 yield Violation("limit exceeded", f"the concurrency of {node.name} for {part!r}")
 
@@ -223,7 +223,7 @@ class KeyLaws:
             yield Violation("scheduled runs overlap", node.keys["overlap"])
 
 
-def _whole_calls(attempts: list[Attempt]) -> list[tuple[float, float]]:
+def whole_calls(attempts: list[Attempt]) -> list[tuple[float, float]]:
     """Return the time from the first attempt of each call to its last."""
     starts = {attempt.call: attempt.start for attempt in reversed(attempts)}
     ends = {attempt.call: attempt.end for attempt in attempts}

@@ -34,7 +34,7 @@ def at_rest(trial: Trial, expected: Expected, observed: Observed) -> Iterator[Vi
 def after_cancellation(before: Observed, observed: Observed) -> Iterator[Violation]:
     """Gathers and joins end with their run."""
     if added := observed.attempts[len(before.attempts) :]:
-        yield Violation("call in a cancelled run", _listed((a.socket, a.input) for a in added))
+        yield Violation("call in a cancelled run", listed((a.socket, a.input) for a in added))
     if left := observed.joins | {name for name in WAITING_WORK if observed.rows.get(name)}:
         yield Violation("wait in a cancelled run", ", ".join(sorted(left)))
 
@@ -46,7 +46,7 @@ def nothing_runs_again(observed: Observed) -> Iterator[Violation]:
         yield Violation("call ran again", ", ".join(again))
 
 
-def _listed(calls: Iterable[tuple[str, str]]) -> str:
+def listed(calls: Iterable[tuple[str, str]]) -> str:
     return "; ".join(f"{socket} <- {text}" for socket, text in sorted(calls)[:4])
 
 
@@ -63,14 +63,14 @@ def _ledger(expected: Expected, observed: Observed) -> Iterator[Violation]:
         elif len(taken) < choice.least and len(expected.choices) == 1:
             missing[choice.socket, f"{choice.least} of {sorted(choice.inputs)}"] += 1
     if missing and extra:
-        detail = f"expected {_listed(missing.elements())}\ngot {_listed(extra.elements())}"
+        detail = f"expected {listed(missing.elements())}\ngot {listed(extra.elements())}"
         is_description = all(text.startswith("!") for _, text in [min(missing), min(extra)])
         yield Violation("wrong input of an error plug" if is_description else "wrong input", detail)
     elif missing:
-        yield Violation("missing call", _listed(missing.elements()))
+        yield Violation("missing call", listed(missing.elements()))
     elif extra:
         is_repeat = all(call in expected.ledger for call in extra)
-        yield Violation("call ran again" if is_repeat else "extra call", _listed(extra.elements()))
+        yield Violation("call ran again" if is_repeat else "extra call", listed(extra.elements()))
 
 
 def _comes_before(first: Position, second: Position) -> bool:

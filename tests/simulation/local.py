@@ -8,6 +8,7 @@ import tempfile
 import traceback
 from collections.abc import Collection, Iterator, Sequence
 from contextlib import ExitStack, closing, contextmanager
+from functools import partial
 from math import inf
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -142,6 +143,7 @@ def _local_runtime(seed: int, kind: type[LocalRuntime] | None = None) -> Iterato
 
 class LocalRuntime:
     is_local = True
+    has_steps = True
 
     def __init__(self, shared: SharedFlow, layout: Layout) -> None:
         self.control = shared.control
@@ -173,8 +175,12 @@ class LocalRuntime:
         if not self._has_stalled:
             self._has_stalled = self._shared.queue.is_paused = True
 
-    def await_workers(self) -> None:
+    def is_confirmed(self, _position: int) -> bool:
         self._shared.queue.confirm_cancellations()
+        return True
+
+    def _after_step(self, trial: Trial) -> bool:
+        return trial.after_step()
 
     def has_calls(self) -> bool:
         return self._shared.queue.has_calls()
@@ -182,7 +188,7 @@ class LocalRuntime:
     def begin(self, trials: Sequence[Trial]) -> None:
         (trial,) = trials
         flow = trial.flow
-        self._shared.queue.after_step = trial.after_step
+        self._shared.queue.after_step = partial(self._after_step, trial)
         trial.start()
         can_expire = any(send.expires for send in flow.sends)
         if can_expire and flow.seed % 2:

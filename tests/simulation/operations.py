@@ -13,10 +13,11 @@ from flowctl.errors import RecipeError, Refused
 from flowctl.features.backup.services import backups
 from flowctl.model.addresses import DEAD
 from flowctl.model.calls.call_queries import CallFilter
+from flowctl.model.calls.calls import Call
 from flowctl.model.calls.held_calls import HeldQuery, HoldReason
 from flowctl.model.cluster.retention import Age
 from flowctl.model.networks.flow import JoinMode, OnFailure
-from flowctl.model.states import CallStatus, Desired
+from flowctl.model.states import TERMINAL, CallStatus, Desired
 from flowctl.services import deletions
 from flowctl.services.cluster import processors, socket_pauses
 from flowctl.services.control import Control
@@ -57,6 +58,10 @@ class Operations:
         self.has_forgotten_records = False
         self.has_forgotten_failures = False
         """Whether a failure has neither a record nor a dead letter any more, so that it cannot be retried."""
+        self.has_forgotten_key = False
+        """Whether a repeated send was still queued when the record of its key was deleted, so that it runs."""
+        self.forgotten_runs: list[tuple[str, float, bool]] = []
+        """Each run whose first call was deleted, the time, and whether another call was open on record."""
         self.released_retries: set[str] = set()
         """The held retries that were purged: they return in their order, and so without their backoff."""
 
@@ -78,14 +83,31 @@ class Operations:
         control = self._stage.control
         failed = CallFilter(status=(CallStatus.FAILED,), limit=_ALL)
         before = {call.id for call in control.store.traffic.calls.page(failed)[0]}
+        first = {call.id for call in self._records() if call.id == call.run_id}
         retention.collect(
             control, [Age(kind=kind, seconds=0) for kind in ("calls", "events", "samples")]
         )
         self.has_forgotten_records = True
+        self._note_forgotten(first)
         kept = {call.id for call in control.store.traffic.calls.page(failed)[0]}
         dead = [name for name in self._filled_queues(control) if name.endswith(DEAD)]
         letters = {letter.id for name in dead for letter in queues.all_messages(control, name)}
         self.has_forgotten_failures |= bool(before - kept - letters)
+
+    def _records(self) -> list[Call]:
+        return self._stage.control.store.traffic.calls.page(CallFilter(limit=_ALL))[0]
+
+    def _note_forgotten(self, first_calls: set[str]) -> None:
+        control = self._stage.control
+        kept = self._records()
+        gone = first_calls - {call.id for call in kept}
+        unended = {call.run_id for call in kept if call.status not in TERMINAL}
+        now = control.clock.now().timestamp()
+        self.forgotten_runs += [(run, now, run in unended) for run in sorted(gone)]
+        for name in self._filled_queues(control):
+            self.has_forgotten_key |= any(
+                item.id in gone for item in queues.all_messages(control, name)
+            )
 
     def pause(self) -> None:
         """Pause a processor or a single task, and resume it."""

@@ -17,7 +17,9 @@ from tests.simulation.workers import runtime
 def simulate(flow: Flow) -> Outcome:
     if flow.cluster:
         return runtime.simulate(flow)
-    return histories.simulate(flow) if flow.operations else local.simulate(flow)
+    if flow.operations or flow.disturbances:
+        return histories.simulate(flow)
+    return local.simulate(flow)
 
 
 def _without_known_faults(outcome: Outcome) -> Outcome:
@@ -38,6 +40,8 @@ def failure_text(outcome: Outcome, *, is_local: bool = True) -> str:
     count = "--flows 1" if is_local else "--flows 0 --daemons 2"
     if outcome.flow.operations:
         count = "--flows 0 --histories 1"
+    if outcome.flow.disturbances:
+        count = "--flows 0 --disturbances 1"
     if outcome.flow.cluster:
         count = "--flows 0 --workers 1"
     return "\n".join(
@@ -45,6 +49,7 @@ def failure_text(outcome: Outcome, *, is_local: bool = True) -> str:
             *(f"{law}: {detail}" for law, detail in outcome.violations[:3]),
             describe(outcome.flow),
             *(f"at moment {moment}: {name}" for moment, name in outcome.flow.operations),
+            *(f"after {lines} lines: {name}" for lines, name in outcome.flow.disturbances),
             f"To repeat: python -m tests.simulation --first {outcome.flow.seed} {count}",
         ]
     )

@@ -42,6 +42,7 @@ def _rare_history(seed: int) -> Flow:
 TESTED = (
     Seeds("flows", SERIES["flows"], range(25), range(25, 250), _most_are_accepted),
     Seeds("histories", SERIES["histories"], range(25), range(25, 50), _operations_took_place),
+    Seeds("disturbances", SERIES["disturbances"], range(20), range(20, 45), _operations_took_place),
     # These once broke a law.
     Seeds("rare-flows", draw_plugs, (8471, 10092, 12909, 17709, 19319)),
     Seeds("rare-histories", _rare_history, (480, 577, 646, 1470, 1718, 2604, 2991)),

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from tests.simulation import histories
+from tests.simulation import disturbances, histories
 from tests.simulation.grammar import draw
 from tests.simulation.graph import Flow
 from tests.simulation.workers.backlogs import with_cluster
@@ -12,5 +12,6 @@ from tests.simulation.workers.backlogs import with_cluster
 SERIES: dict[str, Callable[[int], Flow]] = {
     "flows": draw,
     "histories": lambda seed: histories.with_operations(draw(seed)),
+    "disturbances": lambda seed: disturbances.with_disturbances(draw(seed)),
     "workers": lambda seed: with_cluster(draw(seed)),
 }

@@ -51,6 +51,8 @@ def _edits(flow: Flow) -> Iterator[Edit]:
     """Yield edits, those that remove most first."""
     for index in reversed(range(len(flow.operations))):
         yield lambda own, index=index: own.operations.pop(index)
+    for index in reversed(range(len(flow.disturbances))):
+        yield lambda own, index=index: own.disturbances.pop(index)
     if flow.cluster:
         for index in reversed(range(len(flow.cluster.crashes))):
             yield lambda own, index=index: own.cluster.crashes.pop(index)

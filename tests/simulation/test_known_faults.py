@@ -19,6 +19,7 @@ def one_fault(monkeypatch):
     monkeypatch.setattr(known_faults, "FAULTS", (fault,))
 
 
+@pytest.mark.slow
 def test_the_seed_of_each_known_fault_still_shows_it():
     outcomes = {f.name: report.simulate(SERIES[f.series](f.seed)) for f in known_faults.FAULTS}
     gone = [name for name, outcome in outcomes.items() if name not in known_faults.shown(outcome)]

@@ -72,6 +72,8 @@ class Trial:
         self.operations = 0
         self.has_forgotten_records = False
         self.has_forgotten_failures = False
+        self.has_forgotten_key = False
+        self.forgotten_runs: list[tuple[str, float, bool]] = []
         self.released_retries: set[str] = set()
         self.decided_at: dict[tuple[str, str], float] = {}
         """When a person acted at an approval, by its socket and input."""
@@ -85,17 +87,23 @@ class Trial:
         """Let the watchers look and act; return whether workers may have something new to do."""
         return any([watcher() for watcher in self.watchers])  # noqa: C419 - all must look
 
-    def _address(self, name: str) -> str:
+    def address(self, name: str) -> str:
         return f"{self.layout.network(HOME)}/{self.layout.socket(self.flow, name)}"
 
-    def _name(self, socket: str) -> str:
+    def name_of(self, socket: str) -> str:
         """Return the node of a socket; empty if it is of another flow."""
         node = self.layout.node(self.flow, socket)
         return node.name if node else ""
 
     def _calls(self, status: CallStatus) -> list[Call]:
         found = calls.page(self._control, CallFilter(status=(status,), limit=_ALL))[0]
-        return [call for call in found if self._name(call.socket)]
+        return [call for call in found if self.name_of(call.socket)]
+
+    def sends_by_run(self) -> dict[str, Send]:
+        """Return the runs so far; those of a schedule are known from their first function."""
+        if not self.flow.scheduled:
+            return dict(zip(self.runs, self.flow.sends, strict=False))
+        return dict.fromkeys((attempt.run for attempt in self.ledger.read()), self.flow.sends[0])
 
     def start(self) -> None:
         """Send the inputs, unless a schedule does."""
@@ -122,12 +130,12 @@ class Trial:
             delay=durations["delay"] if send.is_delayed else 0.0,
             is_checked=send.form == "typed",
         ).with_urgency(send.priority, durations["life"] if send.expires else None)
-        socket = sockets.find(self._control, self._address(send.target))
+        socket = sockets.find(self._control, self.address(send.target))
         return calls.send(self._control, socket, [body], options)[0]
 
     def stop_schedule(self) -> None:
         if node := self.flow.scheduled:
-            schedules.pause(self._control, self._address(node.name))
+            schedules.pause(self._control, self.address(node.name))
 
     def act(self) -> bool:
         """Decide at approvals, and cancel delayed calls; return whether there was any."""
@@ -135,7 +143,7 @@ class Trial:
         nodes = self.flow.nodes
         if any(node.kind == "approval" for node in nodes.values()):
             for approval in approvals.pending(self._control):
-                has_acted |= bool(self._name(approval.socket)) and self._decide(approval)
+                has_acted |= bool(self.name_of(approval.socket)) and self._decide(approval)
         if any(node.cancels == "delayed" for node in nodes.values()):
             for call_id in self._delayed_to_cancel():
                 self._cancel(call_id)
@@ -149,7 +157,7 @@ class Trial:
     def _delayed_to_cancel(self) -> list[str]:
         """Return IDs as `flowctl queue peek` shows them: not every delayed call has a record."""
         store = self._control.store
-        targets = {plug.queue: self._name(plug.spec.target) for plug in store.flows.plugs()}
+        targets = {plug.queue: self.name_of(plug.spec.target) for plug in store.flows.plugs()}
         return [
             message.id
             for queue, name in targets.items()
@@ -159,7 +167,7 @@ class Trial:
         ]
 
     def _decide(self, approval: Approval) -> bool:
-        node = self.flow.nodes[self._name(approval.socket)]
+        node = self.flow.nodes[self.name_of(approval.socket)]
         value = value_of(approval.value, self._control) if approval.value else None
         verdict = values.verdict(node, value, is_repaired=self.is_repaired)
         self.decided_at[node.name, values.text(value)] = self._control.clock.now().timestamp()
@@ -172,14 +180,14 @@ class Trial:
 
     def note_waits(self, waits: list[Wait]) -> None:
         for wait in waits:
-            if wait.reason in ("limit", "fair") and (name := self._name(wait.socket)):
+            if wait.reason in ("limit", "fair") and (name := self.name_of(wait.socket)):
                 self.most_held[name] = max(self.most_held[name], wait.count)
 
     def cancel_waiting(self) -> None:
         """Cancel the values that wait in the join that the flow has chosen."""
         if any(node.cancels == "waiting" for node in self.flow.nodes.values()):
             for call in self._calls(CallStatus.WAITING):
-                if self.flow.nodes[self._name(call.socket)].cancels == "waiting":
+                if self.flow.nodes[self.name_of(call.socket)].cancels == "waiting":
                     cancellations.request(self._control, call.id)
 
     def cancel_runs(self) -> None:
@@ -191,16 +199,18 @@ class Trial:
         """Do what `flowctl errors retry --all` does, for the sockets of this flow."""
         self.ledger.repair_mark.touch()
         self.is_repaired = True
+        replays.retry(self._control, self.retriable())
+
+    def retriable(self) -> list[Call]:
         control = self._control
         which = replays.Choice(filter=CallFilter(limit=_ALL))
         chosen = replays.failures(control, which) + replays.unrecorded(control, which)
-        chosen = [call for call in chosen if self._name(call.socket)]
-        chosen, _ = replays.retriable(control, chosen)
-        replays.retry(control, chosen)
+        chosen = [call for call in chosen if self.name_of(call.socket)]
+        return replays.retriable(control, chosen)[0]
 
     def observe(self) -> Observed:
         failed = [
-            ((self._name(call.socket), call.failure.type), call.failure.message)
+            ((self.name_of(call.socket), call.failure.type), call.failure.message)
             for call in self._calls(CallStatus.FAILED)
             if call.failure and not call.fails_with_step
         ]
@@ -216,7 +226,7 @@ class Trial:
             failures=Counter(key for key, _ in failed),
             messages=dict(failed),
             omitted=omitted,
-            joins={self._name(row.socket) for row in joins.list_joins(self._control)} - {""},
+            joins={self.name_of(row.socket) for row in joins.list_joins(self._control)} - {""},
             tags={
                 run: {f"{tag.name}={tag.value}" for tag in tags.of_run(self._control, run)}
                 for run in tagged

@@ -1,0 +1,183 @@
+"""The reported state of each run agrees with the ledger.
+
+At drawn steps, a user looks at one run in one view. A report that it has ended is a claim about the future, which the
+ledger refutes if a function of the run starts later. At rest, the user looks at all runs in all views.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from random import Random
+from typing import TYPE_CHECKING, NamedTuple
+
+from tests.simulation.functions import Attempt
+from tests.simulation.graph import HOME, Node
+from tests.simulation.influence import behind_joins, unrepairable
+from tests.simulation.interpreter import Expected
+from tests.simulation.laws import Violation
+from tests.simulation.run_views import FIND, RESULT, VIEWS, WAIT, Report, RunViews
+from tests.simulation.trial import Observed, Trial
+
+if TYPE_CHECKING:
+    from tests.simulation.course import Runtime
+
+_PATIENCE = (5.0,)
+"""Seconds for which a user waits while all workers pause."""
+_PATIENCE_AT_REST = (5.0, 20.0, 60.0)
+_IN_THE_LEDGER = {"DrawnError", "StepError"}
+Reports = dict[str, dict[str, Report]]
+"""By run and view."""
+
+
+class _Claim(NamedTuple):
+    at: float
+    text: str
+
+
+class StateLaws:
+    def __init__(self, runtime: Runtime, trial: Trial) -> None:
+        self._runtime = runtime
+        self._trial = trial
+        self._flow = trial.flow
+        self._random = Random(f"looks/{trial.flow.seed}")
+        self._views: dict[str, RunViews] = {}
+        self._claims: dict[tuple[str, str], _Claim] = {}
+        """The first report that a run has ended, by run and view."""
+
+    def _can_follow(self) -> bool:
+        """Return whether all calls are on record; the manual promises nothing else."""
+        is_recorded = self._flow.records_all and not self._trial.has_forgotten_records
+        return is_recorded and self._runtime.has_steps
+
+    def _views_of(self, run: str) -> RunViews:
+        if run not in self._views:
+            entry = self._flow.nodes[self._trial.sends_by_run()[run].target]
+            address = "" if entry.kind == "program" else self._trial.address(entry.name)
+            self._views[run] = RunViews(self._runtime.control, run, address)
+        return self._views[run]
+
+    def after_step(self) -> bool:
+        runtime = self._runtime
+        # The workers of a local run record no call before its end, and hold no message for the broker.
+        share = (0.0 if runtime.has_calls() else 0.4) if runtime.is_local else 0.1
+        is_drawn = self._random.random() < share and self._can_follow()
+        if is_drawn and (runs := list(self._trial.sends_by_run())):
+            run = self._random.choice(runs)
+            view = self._random.choice(VIEWS)
+            if (run, view) not in self._claims:
+                now = runtime.control.clock.now().timestamp()
+                report = self._views_of(run).report(view, () if runtime.has_calls() else _PATIENCE)
+                if report.has_ended:
+                    self._claims[run, view] = _Claim(now, report.text)
+        return False
+
+    def reports_at_rest(self) -> Reports:
+        """Return nothing if the runs cannot be followed."""
+        runs = self._trial.sends_by_run() if self._can_follow() else ()
+        return {
+            run: {view: self._views_of(run).report(view, _PATIENCE_AT_REST) for view in VIEWS}
+            for run in runs
+        }
+
+    def early_ends(self, observed: Observed) -> list[Violation]:
+        """Check the claims so far, and forget them: the user may now retry."""
+        found = []
+        for (run, view), claim in self._claims.items():
+            if late := [a for a in observed.attempts if a.run == run and a.start > claim.at]:
+                detail = f'{late[0].socket} ran after {view} had reported "{claim.text}"'
+                found.append(Violation("run is reported as ended too early", detail))
+        self._claims.clear()
+        while self._trial.forgotten_runs:
+            run, at, has_open_record = self._trial.forgotten_runs.pop()
+            if late := [a for a in observed.attempts if a.run == run and a.start > at]:
+                detail = f"{late[0].socket} ran later; {'a' if has_open_record else 'no'} call was open on record"
+                found.append(Violation("gc deletes the first call of an open run", detail))
+        return found
+
+    def at_rest(self, expected: Expected, observed: Observed) -> Iterator[Violation]:
+        """Compare the reports with the ledger and the interpreter."""
+        yield from self.early_ends(observed)
+        reports = self.reports_at_rest()
+        for run, own in reports.items():
+            if not (expected.may_wait or expected.keeps_absences):
+                yield from not_ended(own)
+            yield from self._failure(run, own, expected, observed)
+            if own[RESULT].has_ended:
+                yield from self._result(run, expected, observed)
+        if reports and expected.must_wait and all(own[WAIT].has_ended for own in reports.values()):
+            yield Violation(
+                "waiting run is reported as ended", ", ".join(sorted(expected.must_wait))
+            )
+        is_shown = any(own[FIND].has_failure for own in reports.values())
+        if reports and expected.failures and not self._trial.is_repaired and not is_shown:
+            yield Violation("failure is not reported", f"{min(expected.failures)[0]} in {FIND}")
+
+    def after_cancellation(self, observed: Observed) -> Iterator[Violation]:
+        """All runs were cancelled."""
+        yield from self.early_ends(observed)
+        for own in self.reports_at_rest().values():
+            yield from not_ended(own)
+
+    def _failure(
+        self, run: str, reports: dict[str, Report], expected: Expected, observed: Observed
+    ) -> Iterator[Violation]:
+        """A failure is reported if and only if there is one, and it can be retried."""
+        failed = _failed(observed.attempts)
+        own = [attempt for attempt in failed if attempt.run == run]
+        kinds = (*expected.failures, *expected.possible_failures, *expected.reported_failures)
+        for view in (WAIT, FIND):
+            report = reports[view]
+            if own and report.has_failure is False:
+                yield Violation(
+                    "failure is not reported", f"{own[0].socket} in {view}: {report.text}"
+                )
+            # `find` includes the runs in which a join continues this one.
+            may_have_failed = failed if view == FIND and behind_joins(self._flow) else own
+            has_others = any(kind not in _IN_THE_LEDGER for _, kind in kinds)
+            if report.has_failure and not (may_have_failed or has_others):
+                yield Violation("false failure is reported", f"{view}: {report.text}")
+        repairable = {attempt.socket for attempt in own} - unrepairable(self._flow)
+        awaits_repair = repairable and not self._trial.is_repaired
+        if awaits_repair and all(call.run_id != run for call in self._trial.retriable()):
+            yield Violation("failed run cannot continue", min(repairable))
+
+    def _result(self, run: str, expected: Expected, observed: Observed) -> Iterator[Violation]:
+        """`run_result` returns the value of a task that has had one call, and else raises."""
+        shared = behind_joins(self._flow) if len(self._trial.sends_by_run()) > 1 else set()
+        tasks = [n for n in self._flow.nodes.values() if _is_task(n) and n.name not in shared]
+        if not tasks:
+            return
+        node = self._random.choice(tasks)
+        attempts = [a for a in observed.attempts if (a.run, a.socket) == (run, node.name)]
+        succeeded = [attempt for attempt in attempts if attempt.succeeded]
+        found = self._views_of(run).result(self._trial.address(node.name))
+        if node.composes:  # the ledger does not show how its composition has ended
+            allowed = {text for name, text in expected.results if name == node.name}
+        else:
+            allowed = (
+                {succeeded[0].outputs[0]}
+                if len(succeeded) == 1 and not _failed(attempts)
+                else set()
+            )
+        may_raise = len(succeeded) != 1 or expected.has_losses or not allowed
+        if found not in allowed and not (found is None and may_raise):
+            yield Violation(
+                "wrong result of a run", f"{node.name}: {found} instead of {sorted(allowed)}"
+            )
+
+
+def not_ended(reports: dict[str, Report]) -> Iterator[Violation]:
+    """The reports are of a run that has nothing left."""
+    for view, report in reports.items():
+        if not report.has_ended:
+            yield Violation("ended run is reported as open", f"{view}: {report.text}")
+
+
+def _is_task(node: Node) -> bool:
+    return node.kind == "task" and node.network == HOME
+
+
+def _failed(attempts: list[Attempt]) -> list[Attempt]:
+    """Return the failed attempts that no successful one has followed."""
+    last = {(attempt.run, attempt.socket, attempt.input): attempt for attempt in attempts}
+    return [attempt for attempt in last.values() if not attempt.succeeded]
