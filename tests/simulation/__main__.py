@@ -35,12 +35,15 @@ def main() -> int:
     parser.add_argument(
         "--histories", type=int, default=0, help="flows to run locally with operations"
     )
-    parser.add_argument("--workers", type=int, default=0, help="flows to run on stepped workers")
     parser.add_argument(
         "--operation", action="append", choices=operations.NAMES, help="draw only these"
     )
     parser.add_argument(
         "--disturbances", type=int, default=0, help="flows to run with cancellations and purges"
+    )
+    parser.add_argument("--workers", type=int, default=0, help="flows to run on stepped workers")
+    parser.add_argument(
+        "--disturbed-workers", type=int, default=0, help="the same with cancellations and purges"
     )
     parser.add_argument("--first", type=int, default=0, metavar="SEED", help="the first seed")
     parser.add_argument(
@@ -68,6 +71,8 @@ def _run_parts(options: argparse.Namespace) -> Iterator[list[Outcome]]:
         yield _run_locally("disturbances", options.disturbances, SERIES["disturbances"], options)
     if options.workers:
         yield _run_locally("workers", options.workers, SERIES["workers"], options)
+    if count := options.disturbed_workers:
+        yield _run_locally("disturbed workers", count, SERIES["disturbed-workers"], options)
     if options.daemons:
         for name in PAIRS:
             yield _run_on_daemons(name, options)

@@ -218,6 +218,7 @@ class _DisturbedCourse(_Course):
         """Purged messages return before the retry, or into runs that are cancelled."""
         if self.trial.flow.ending == "cancel":
             self.trial.cancel_runs()
+            self._runtime.come_to_rest([self.trial])  # workers confirm the cancellations
             self._disturbances.undo_purges()
         else:
             self._disturbances.undo_purges()

@@ -145,14 +145,6 @@ FAULTS: tuple[KnownFault, ...] = (
         358,
     ),
     KnownFault(
-        "result waits behind inputs",
-        "The result of a composition returns through the queue of its task. So it waits behind the inputs that the rate of "
-        "the task, or its back-pressure, holds back.",
-        causes.waits_behind_inputs,
-        "workers",
-        289,
-    ),
-    KnownFault(
         "task that calls itself waits for its own queue",
         "A call stays unacknowledged while its steps wait for room. If they go to the full queue of its own task, such calls "
         "fill the prefetch, and nobody empties that queue. `plan` accepts the limit.",
@@ -166,7 +158,15 @@ FAULTS: tuple[KnownFault, ...] = (
         "neither looked up nor leased, so two workers can each run one copy, although neither has crashed.",
         lambda violation, _: violation.law == crashes.TWO_COPIES,
         "workers",
-        53,
+        488,
+    ),
+    KnownFault(
+        "result waits in the queue of inputs",
+        "The result of a composition returns through the queue of its task. So it waits behind the inputs that the rate of "
+        "the task, or its back-pressure, holds back. If that queue and that of a step are full, both wait for ever.",
+        causes.result_waits_in_queue,
+        "workers",
+        289,
     ),
     KnownFault(
         "slow rate starves held calls",
@@ -174,7 +174,7 @@ FAULTS: tuple[KnownFault, ...] = (
         "So if a worker gets less than one token in 30 seconds, it takes and gives back the same call for ever.",
         causes.has_slow_rate_for_held_calls,
         "workers",
-        293,
+        37,
     ),
     KnownFault(
         "limit forgets its rate",
@@ -182,7 +182,7 @@ FAULTS: tuple[KnownFault, ...] = (
         "`read_places` takes it for a clock that was set back, and lets the next call start at once.",
         lambda violation, _: violation.law == crashes.TAKEN_AGAIN,
         "workers",
-        41,
+        196,
     ),
     KnownFault(
         "run ends beside a failed step",
@@ -260,6 +260,13 @@ FAULTS: tuple[KnownFault, ...] = (
         lambda violation, _: violation.law == "step of a composition that cannot be cancelled",
         "disturbances",
         111,
+    ),
+    KnownFault(
+        "run ends while a worker holds its message",
+        "The end of a run is guessed from the depths of queues, and those of RabbitMQ omit the messages that a worker holds.",
+        causes.depends_on_hidden_deliveries,
+        "workers",
+        263,
     ),
 )
 

@@ -43,7 +43,8 @@ def failure_text(outcome: Outcome, *, is_local: bool = True) -> str:
     if outcome.flow.disturbances:
         count = "--flows 0 --disturbances 1"
     if outcome.flow.cluster:
-        count = "--flows 0 --workers 1"
+        option = "--disturbed-workers" if outcome.flow.disturbances else "--workers"
+        count = f"--flows 0 {option} 1"
     return "\n".join(
         [
             *(f"{law}: {detail}" for law, detail in outcome.violations[:3]),

@@ -32,6 +32,10 @@ def _operations_took_place(outcomes: list[Outcome]) -> bool:
     return sum(outcome.operations for outcome in outcomes) > len(outcomes) / 2
 
 
+def _processes_crashed(outcomes: list[Outcome]) -> bool:
+    return _most_are_accepted(outcomes) and sum(o.crashes for o in outcomes) > len(outcomes) / 3
+
+
 def _rare_history(seed: int) -> Flow:
     names = operations.NAMES
     if seed < 2500:  # they were found before this operation existed
@@ -43,6 +47,14 @@ TESTED = (
     Seeds("flows", SERIES["flows"], range(25), range(25, 250), _most_are_accepted),
     Seeds("histories", SERIES["histories"], range(25), range(25, 50), _operations_took_place),
     Seeds("disturbances", SERIES["disturbances"], range(20), range(20, 45), _operations_took_place),
+    Seeds("workers", SERIES["workers"], range(250, 267), range(267, 292), _processes_crashed),
+    Seeds(
+        "disturbed-workers",
+        SERIES["disturbed-workers"],
+        range(320, 325),
+        range(325, 334),
+        _operations_took_place,
+    ),
     # These once broke a law.
     Seeds("rare-flows", draw_plugs, (8471, 10092, 12909, 17709, 19319)),
     Seeds("rare-histories", _rare_history, (480, 577, 646, 1470, 1718, 2604, 2991)),

@@ -14,4 +14,5 @@ SERIES: dict[str, Callable[[int], Flow]] = {
     "histories": lambda seed: histories.with_operations(draw(seed)),
     "disturbances": lambda seed: disturbances.with_disturbances(draw(seed)),
     "workers": lambda seed: with_cluster(draw(seed)),
+    "disturbed-workers": lambda seed: with_cluster(disturbances.with_disturbances(draw(seed))),
 }

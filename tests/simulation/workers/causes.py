@@ -1,16 +1,29 @@
-"""The shapes of flows in which known faults of the engine keep due work from moving; see `known_faults.py`."""
+"""Recognizes the known faults of the engine that need stepped workers; see `known_faults.py`."""
 
 from __future__ import annotations
+
+from dataclasses import replace
 
 from tests.simulation.graph import Flow, Node
 from tests.simulation.laws import Violation
 from tests.simulation.recipes import SIMULATED
-from tests.simulation.workers import due_work
+from tests.simulation.workers import due_work, runtime
 
 _HALF_A_LEASE = 30.0
+_EARLY_ENDS = (
+    "run is reported as ended too early",
+    "run starts before the previous one has ended",
+    "scheduled runs overlap",
+)
+_compared: dict[str, list[Violation]] = {}
+"""The violations of the last flow that was run for a comparison."""
 
 
-def waits_behind_inputs(violation: Violation, flow: Flow) -> bool:
+def result_waits_in_queue(violation: Violation, flow: Flow) -> bool:
+    return _waits_behind_inputs(violation, flow) or _meets_full_queue(violation, flow)
+
+
+def _waits_behind_inputs(violation: Violation, flow: Flow) -> bool:
     """Return whether a late call needs the result of a composition whose task holds its inputs back."""
     if violation.law != due_work.LATE:
         return False
@@ -24,7 +37,7 @@ def waits_behind_inputs(violation: Violation, flow: Flow) -> bool:
     )
 
 
-def result_meets_full_queue(violation: Violation, flow: Flow) -> bool:
+def _meets_full_queue(violation: Violation, flow: Flow) -> bool:
     """Return whether work has stopped at a task whose queue is as limited as that of one of its steps."""
     return any(
         any(map(_is_limited, due_work.steps_of(flow, node))) for node in _full(violation, flow)
@@ -48,6 +61,23 @@ def has_slow_rate_for_held_calls(violation: Violation, flow: Flow) -> bool:
     )
     slow = (node for node in held if "rate" in node.keys and "scope" not in node.keys["rate"])
     return any(f".{node.processor}.deploy" in violation.detail for node in slow)
+
+
+def depends_on_hidden_deliveries(violation: Violation, flow: Flow) -> bool:
+    """Return whether a run was taken for ended, and is not with a broker that counts the messages in workers."""
+    if not (violation.law.endswith(_EARLY_ENDS) and flow.cluster and flow.cluster.hides_deliveries):
+        return False
+    counting = replace(flow, cluster=replace(flow.cluster, hides_deliveries=False))
+    key = repr(counting)
+    if key not in _compared:
+        _compared.clear()
+        _compared[key] = runtime.simulate(counting).violations
+    return all(not _is_same_claim(violation, other) for other in _compared[key])
+
+
+def _is_same_claim(one: Violation, other: Violation) -> bool:
+    """Compare the law, the late socket and the view, but not the wording of the report."""
+    return one.law == other.law and one.detail.split('"')[0] == other.detail.split('"')[0]
 
 
 def _is_limited(node: Node) -> bool:

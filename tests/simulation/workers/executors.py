@@ -28,6 +28,8 @@ from flowctl.portable.tasks import sending
 from tests.simulation.workers.stepping import Thread, Threads
 
 Head = dict[str, Any]
+_SENDING = 2e-4
+"""Seconds that a frame takes."""
 _DURATIONS = (0.00005, 0.002, 0.002, 0.05, 0.4, 1.2)
 """Mean seconds of calls, on both sides of each threshold of the prefetch; the last ones are recorded as running."""
 
@@ -205,7 +207,7 @@ class SteppedProcess(ExecutorProcess):
             raise error
         duration = host.durations.end()
         wire.frames[-1].head["duration"] = duration
-        start = host.threads.clock.seconds
+        start = host.threads.clock.seconds + _SENDING
         pause = duration / len(wire.frames)
         return deque((start + pause * at, frame) for at, frame in enumerate(wire.frames, 1))
 

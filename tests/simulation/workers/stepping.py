@@ -10,9 +10,9 @@ from math import inf
 from random import Random
 
 _START = datetime(2030, 1, 1, tzinfo=UTC)
-_READING = 2e-6
+_READING = timedelta(microseconds=1)
 _STEP = 2e-4
-"""Seconds that a reading of the time and a step take."""
+"""Seconds that a step takes."""
 _LAG = 0.03
 """Seconds that a step takes now and then, as on a busy host."""
 _SPEEDS = (1, 5, 25)
@@ -27,10 +27,12 @@ class Clock:
 
     def __init__(self) -> None:
         self.seconds = 1000.0
+        self._last = _START
 
     def now(self) -> datetime:
-        self.seconds += _READING
-        return _START + timedelta(seconds=self.seconds)
+        """Return a later time at each reading. The threads do not notice that, so a law may read it."""
+        self._last = max(self._last + _READING, _START + timedelta(seconds=self.seconds))
+        return self._last
 
     def monotonic(self) -> float:
         return self.seconds
