@@ -77,6 +77,14 @@ def _restore_logging() -> Iterator[None]:
     ]
 
 
+@pytest.fixture(scope="module", autouse=True)
+def _close_celery_session() -> Iterator[None]:
+    """Celery's senders keep one session for the process; a later module would reach the wrong cluster."""
+    yield
+    if module := sys.modules.get("flowctl.celery.cluster"):
+        module.CLUSTER.close()
+
+
 @pytest.fixture(scope="session")
 def shared_rabbit() -> Iterator[rabbitmq.RabbitServer]:
     """A RabbitMQ that all tests of this process share; those that stop it use `rabbit_server`."""
