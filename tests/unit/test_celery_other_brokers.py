@@ -95,6 +95,7 @@ def test_health_checks_fail_without_the_broker(tmp_path, monkeypatch) -> None:
     with socket.socket() as closed:
         closed.bind(("127.0.0.1", 0))
         monkeypatch.setenv("FLOWCTL_BROKER", f"amqp://u:p@127.0.0.1:{closed.getsockname()[1]}/")
+        CLUSTER.close()  # the settings are read when a session opens
         connection = app.connection()
         try:
             assert connection.default_channel  # a send does not wait for a check
