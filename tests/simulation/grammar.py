@@ -52,11 +52,15 @@ def _with_compositions(flow: Flow, random: Random) -> Flow:
     for _ in range(_MOST_EXTENSIONS):
         extended = deepcopy(flow)
         add_compositions(extended, random, {socket for socket, _ in ledger})
-        if is_specified(extended):
-            compositions = Interpreter(extended).run(extended.sends).compositions
-            if sum(len(own.steps) for own in compositions if own.node.composes) <= MOST_STEPS:
-                return extended
+        if is_specified(extended) and count_steps(extended) <= MOST_STEPS:
+            return extended
     return flow
+
+
+def count_steps(flow: Flow) -> int:
+    """Return how many steps of compositions run before any retry."""
+    compositions = Interpreter(flow).run(flow.sends).compositions
+    return sum(len(own.steps) for own in compositions if own.node.composes)
 
 
 def is_specified(flow: Flow) -> bool:

@@ -16,6 +16,7 @@ from tests.simulation.course import Outcome
 from tests.simulation.graph import Flow
 from tests.simulation.interpreter import Interpreter
 from tests.simulation.laws import Violation
+from tests.simulation.long_loops import has_long_loop
 from tests.simulation.workers import causes, crashes
 
 
@@ -113,7 +114,19 @@ def _misses_nested_composition(violation: Violation, flow: Flow) -> bool:
     return any(step in flow.nodes[name].called for name in influence.steps_of(flow, cancelled))
 
 
+def _overflows_in_long_loop(violation: Violation, flow: Flow) -> bool:
+    return violation.law == "exception (RecursionError)" and has_long_loop(flow)
+
+
 FAULTS: tuple[KnownFault, ...] = (
+    KnownFault(
+        "long loop cannot be retried",
+        "Each round of a loop is a canvas inside that of the round before, and a retry recurses through them. After a "
+        "failure some hundred rounds deep, `errors retry --all` dies of `RecursionError`.",
+        _overflows_in_long_loop,
+        "flows",
+        3073,
+    ),
     KnownFault(
         "early error plug",
         "The error plug of a task fires at the first failed step of its composition, while other branches still run.",

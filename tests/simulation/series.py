@@ -7,10 +7,11 @@ from collections.abc import Callable
 from tests.simulation import disturbances, histories
 from tests.simulation.grammar import draw
 from tests.simulation.graph import Flow
+from tests.simulation.long_loops import with_long_loop
 from tests.simulation.workers.backlogs import with_cluster
 
 SERIES: dict[str, Callable[[int], Flow]] = {
-    "flows": draw,
+    "flows": lambda seed: with_long_loop(draw(seed)),
     "histories": lambda seed: histories.with_operations(draw(seed)),
     "disturbances": lambda seed: disturbances.with_disturbances(draw(seed)),
     "workers": lambda seed: with_cluster(draw(seed)),
