@@ -37,7 +37,7 @@ class Suite:
     includes_slow: bool = False
     spare_seconds: float = 10.0
     """A case is endless after this CPU time, and ten times as much as it needs without a change."""
-    patience: float = 900.0
+    timeout: float = 900.0
     """Seconds on the clock after which a case that uses no CPU time is given up."""
 
 
@@ -78,7 +78,7 @@ def run(order: Order) -> Iterator[Result]:
             )
         try:
             own.send(order)
-            while result := _receive(own, process, order.suite.patience):
+            while result := _receive(own, process, order.suite.timeout):
                 yield result
                 own.send(True)
         finally:
@@ -89,10 +89,10 @@ def run(order: Order) -> Iterator[Result]:
             process.wait()
 
 
-def _receive(connection: Connection, process: subprocess.Popen, patience: float) -> Result | None:
-    if not connection.poll(patience):
+def _receive(connection: Connection, process: subprocess.Popen, timeout: float) -> Result | None:
+    if not connection.poll(timeout):
         process.kill()
-        raise Undecided(f"no result within {patience:g} s")
+        raise Undecided(f"no result within {timeout:g} s")
     try:
         return connection.recv()
     except (EOFError, ConnectionError):

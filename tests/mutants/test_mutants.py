@@ -113,7 +113,7 @@ def test_an_endless_loop_is_noticed_by_its_cpu_time(tmp_path):
 
 
 def test_a_blocked_process_is_not_noticed(tmp_path):
-    verdict, _ = judge(tmp_path, "done.set()", "pass", patience=0.3)
+    verdict, _ = judge(tmp_path, "done.set()", "pass", timeout=0.3)
     assert verdict == Verdict(affected=1, doubt="no result within 0.3 s")
 
 

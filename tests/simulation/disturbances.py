@@ -170,9 +170,9 @@ class Disturbances:
     def cancel_composition(self) -> bool:
         nodes = self._flow.nodes
         returned = [Target(a.run, a.socket, a.call) for a in self._trial.ledger.read()]
-        asked = {item.target for item in self.cancellations}
+        targets = {item.target for item in self.cancellations}
         targets = [
-            t for t in (*self._started(), *returned) if nodes[t.socket].called and t not in asked
+            t for t in (*self._started(), *returned) if nodes[t.socket].called and t not in targets
         ]
         return self._cancel(targets, cancellations.request)
 

@@ -42,13 +42,13 @@ def _retries_omitted_step(violation: Violation, flow: Flow) -> bool:
 
 
 def _cancels_composition_of_request(violation: Violation, flow: Flow) -> bool:
-    asked = [
+    targets = [
         plug.target
         for plug in flow.plugs
         if plug.on == "request" and "cancel" in flow.nodes[plug.source].table
     ]
     is_loss = violation.law.startswith(("missing call", "number of failures"))
-    return is_loss and any(flow.nodes[name].composes for name in asked)
+    return is_loss and any(flow.nodes[name].composes for name in targets)
 
 
 def _late_socket(violation: Violation) -> str:

@@ -60,12 +60,12 @@ class RunViews:
         self._progress = RunProgress(self._control, run)
         self._end = run_results.RunEnd(self._control, run)
 
-    def report(self, view: str, patience: tuple[float, ...] = ()) -> Report:
+    def report(self, view: str, waits: tuple[float, ...] = ()) -> Report:
         """Return what a view reports at once, or else after the user has waited for each of these seconds."""
         look: Callable[[], Report] = {WAIT: self._wait, RESULT: self._result, FIND: self._find}[
             view
         ]
-        for self._clock.waited in (0.0, *patience):
+        for self._clock.waited in (0.0, *waits):
             try:
                 report = look()
             except (NotFound, Refused, CallFailed) as error:

@@ -21,9 +21,9 @@ from tests.simulation.trial import Observed, Trial
 if TYPE_CHECKING:
     from tests.simulation.course import Runtime
 
-_PATIENCE = (5.0,)
+_WAITS = (5.0,)
 """Seconds for which a user waits while all workers pause."""
-_PATIENCE_AT_REST = (5.0, 20.0, 60.0)
+_WAITS_AT_REST = (5.0, 20.0, 60.0)
 _IN_THE_LEDGER = {"DrawnError", "StepError"}
 Reports = dict[str, dict[str, Report]]
 """By run and view."""
@@ -66,7 +66,7 @@ class StateLaws:
             view = self._random.choice(VIEWS)
             if (run, view) not in self._claims:
                 now = runtime.control.clock.now().timestamp()
-                report = self._views_of(run).report(view, () if runtime.has_calls() else _PATIENCE)
+                report = self._views_of(run).report(view, () if runtime.has_calls() else _WAITS)
                 if report.has_ended:
                     self._claims[run, view] = _Claim(now, report.text)
         return False
@@ -75,7 +75,7 @@ class StateLaws:
         """Return nothing if the runs cannot be followed."""
         runs = self._trial.sends_by_run() if self._can_follow() else ()
         return {
-            run: {view: self._views_of(run).report(view, _PATIENCE_AT_REST) for view in VIEWS}
+            run: {view: self._views_of(run).report(view, _WAITS_AT_REST) for view in VIEWS}
             for run in runs
         }
 
