@@ -170,9 +170,11 @@ class Disturbances:
     def cancel_composition(self) -> bool:
         nodes = self._flow.nodes
         returned = [Target(a.run, a.socket, a.call) for a in self._trial.ledger.read()]
-        targets = {item.target for item in self.cancellations}
+        cancelled = {item.target for item in self.cancellations}
         targets = [
-            t for t in (*self._started(), *returned) if nodes[t.socket].called and t not in targets
+            t
+            for t in (*self._started(), *returned)
+            if nodes[t.socket].called and t not in cancelled
         ]
         return self._cancel(targets, cancellations.request)
 

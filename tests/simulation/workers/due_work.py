@@ -14,7 +14,7 @@ from tests.simulation.graph import Flow, Node
 from tests.simulation.laws import Violation
 from tests.simulation.trial import Trial
 
-LONGEST_WAIT = 8.0
+IDLE_LIMIT = 8.0
 """Seconds for which due work may wait while no function runs: more than any polling takes, and less than any drawn rule."""
 MOST_STEPS = 4000
 """Steps after which a function must have started, or the flow have come to rest."""
@@ -45,7 +45,7 @@ def late_calls(trial: Trial, since: float) -> Iterator[Violation]:
             if attempt.socket == name and not _is_retry(trial.flow, attempt, earlier):
                 due = _last_event(trial, attempt, earlier, in_any_run=joins_runs)
                 if any(
-                    min(end, attempt.start) - max(start, due) > LONGEST_WAIT for start, end in idle
+                    min(end, attempt.start) - max(start, due) > IDLE_LIMIT for start, end in idle
                 ):
                     delay = attempt.start - max(due, since)
                     yield Violation(LATE, f"{name} <- {attempt.input}: after {delay:.0f} s")
@@ -55,7 +55,7 @@ def late_calls(trial: Trial, since: float) -> Iterator[Violation]:
 def _idle_spans(busy: Sequence[Span], since: float) -> list[Span]:
     spans = []
     for start, end in sorted(busy):
-        if start - since > LONGEST_WAIT:
+        if start - since > IDLE_LIMIT:
             spans.append((since, start))
         since = max(since, end)
     return spans

@@ -16,13 +16,13 @@ from flowctl.state.db.fields import micros
 from tests.simulation.recipes import SIMULATED
 from tests.simulation.workers.broker import BrokerFile
 from tests.simulation.workers.crashes import RECOVERY
-from tests.simulation.workers.due_work import LONGEST_WAIT
+from tests.simulation.workers.due_work import IDLE_LIMIT
 from tests.simulation.workers.scheduler import connection_of
 from tests.simulation.workers.worker import WorkerProcess
 
 _SHORTEST = 0.03
 _LONGEST = 2.0
-"""The bounds of the seconds by which polls are late, until `LONGEST_WAIT` is over."""
+"""The bounds of the seconds by which polls are late, until `IDLE_LIMIT` is over."""
 _LONGEST_WAIT = RECOVERY + 3 * SIMULATED["turn"]
 """Seconds after which work that has not moved has stopped; three workers share the slowest rate."""
 _RENEWAL = 10.0
@@ -54,7 +54,7 @@ class IdleTime:
 
     def skip(self) -> bool:
         """Let time pass; return False if nothing will happen any more."""
-        if self._quiet() < LONGEST_WAIT:
+        if self._quiet() < IDLE_LIMIT:
             self.skip_briefly()
             return True
         due = min(self._next_turn(), self._next_listed_time())
