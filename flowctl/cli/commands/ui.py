@@ -11,6 +11,7 @@ import sys
 import termios
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
+from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 from queue import SimpleQueue
@@ -84,6 +85,17 @@ Host = Annotated[
 ]
 
 
+@dataclass(frozen=True)
+class _Endpoint:
+    """The address and TLS options of `--serve`; `Options` of the server needs the extra `web`."""
+
+    host: str
+    port: int
+    certificate: str
+    key: str
+    behind_proxy: bool
+
+
 @app.command(
     name="ui",
     epilog=(
@@ -122,7 +134,7 @@ def ui(
         words = _served_options(command, theme, keymap, is_ascii=bool(ascii_), readonly=readonly)
         for_terminals = {"--bell": is_given(ctx, "bell"), "--no-mouse": not mouse}
         warn_ignored(session.flags, for_terminals, "with --serve")
-        _serve_at(session, words, (host, port, certificate, key, behind_proxy))
+        _serve_at(session, words, _Endpoint(host, port, certificate, key, behind_proxy))
         return
     if host or certificate or key or behind_proxy:
         raise InvalidInput("--host and options for TLS need --serve and --host")
@@ -336,16 +348,21 @@ def _refuse_without_terminal() -> None:
         raise InvalidInput("this terminal does not support the cockpit", remedy="flowctl status")
 
 
-def _serve_at(session: Session, words: list[str], place: tuple[str, int, str, str, bool]) -> None:
-    """Serve all users if `place` has a host, and otherwise one browser of this machine."""
-    host, port, certificate, key, behind_proxy = place
-    if host:
-        refuse_unencrypted(host, certificate, key, behind_proxy=behind_proxy)
-        _serve_all(session, words, place)
+def _serve_at(session: Session, words: list[str], endpoint: _Endpoint) -> None:
+    """Serve all users if `endpoint` has a host, and otherwise one browser of this machine."""
+    if endpoint.host:
+        refuse_unencrypted(
+            endpoint.host, endpoint.certificate, endpoint.key, behind_proxy=endpoint.behind_proxy
+        )
+        _serve_all(session, words, endpoint)
     else:
-        for_tls = {"--certificate": certificate, "--key": key, "--behind-proxy": behind_proxy}
+        for_tls = {
+            "--certificate": endpoint.certificate,
+            "--key": endpoint.key,
+            "--behind-proxy": endpoint.behind_proxy,
+        }
         warn_ignored(session.flags, for_tls, "without --host")
-        _serve(session, words, port)
+        _serve(session, words, endpoint.port)
 
 
 def _serve(session: Session, words: list[str], port: int) -> None:
@@ -363,11 +380,8 @@ def _serve(session: Session, words: list[str], port: int) -> None:
         serve(shlex.join(_command(words)), _environment(session), port, on_ready)
 
 
-def _serve_all(session: Session, words: list[str], place: tuple[str, int, str, str, bool]) -> None:
-    """Serve cockpits to all users with an API token or an account.
-
-    `place` has host, port, certificate, key and `behind_proxy`, in the order of `Options`.
-    """
+def _serve_all(session: Session, words: list[str], endpoint: _Endpoint) -> None:
+    """Serve cockpits to all users with an API token or an account."""
     from flowctl.services.access import accounts
 
     with _web_extra():
@@ -379,11 +393,18 @@ def _serve_all(session: Session, words: list[str], place: tuple[str, int, str, s
             session.flags, "Users log in with a token or an account. Press Ctrl-C to stop."
         )
 
-    with session.control() as control, _port_in_use(place[1]):
+    options = Options(
+        host=endpoint.host,
+        port=endpoint.port,
+        certificate=endpoint.certificate,
+        key=endpoint.key,
+        behind_proxy=endpoint.behind_proxy,
+    )
+    with session.control() as control, _port_in_use(endpoint.port):
         accounts.check_logins_possible(control)
         command = _command([*words, "--remote"])
         environment = _environment(session)
-        serve_all(command, environment, Options(*place), control, on_ready)
+        serve_all(command, environment, options, control, on_ready)
 
 
 def _command(words: list[str]) -> list[str]:
