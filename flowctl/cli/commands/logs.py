@@ -13,7 +13,14 @@ from msgspec.structs import replace
 from flowctl.cli.frame.completion import complete_processor
 from flowctl.cli.frame.flags import Flags, OutputFormat
 from flowctl.cli.frame.lazy import command_app
-from flowctl.cli.frame.output import emit, emit_csv, print_message, show_lines, show_object
+from flowctl.cli.frame.output import (
+    emit,
+    emit_csv,
+    print_message,
+    show_lines,
+    show_object,
+    warn_ignored,
+)
 from flowctl.cli.frame.parameters import Since, Tagged, Until
 from flowctl.cli.frame.session import session_of
 from flowctl.errors import InvalidInput
@@ -79,6 +86,8 @@ def logs(
     session = session_of(ctx)
     if follow and until:
         raise InvalidInput("give --follow or --until, not both")
+    if not grep:
+        warn_ignored(session.flags, {"--around": around, "--context": context}, "without --grep")
     with session.control() as control:
         refuse_unknown(control)
         log_filter = service.Filter(

@@ -63,6 +63,21 @@ def test_an_unused_option_is_named(
     assert f"warning: {warning}\n" in flowctl(*command.split()).err
 
 
+@pytest.mark.parametrize(
+    ("command", "warning", "needed"),
+    [
+        ("logs --around 2", "--around has no effect without --grep", "--grep=price"),
+        ("logs --context 2", "--context has no effect without --grep", "--grep=price"),
+        ("tree --users", "--users has no effect without a name", "processor/store"),
+    ],
+)
+def test_an_option_is_named_only_without_what_it_needs(
+    flowctl: Command, command: str, warning: str, needed: str
+) -> None:
+    assert f"warning: {warning}\n" in flowctl.ok(*command.split()).err
+    assert "has no effect" not in flowctl.ok(*command.split(), needed).err
+
+
 def test_a_cockpit_for_this_machine_warns_that_it_has_no_tls(flowctl: Command) -> None:
     process = flowctl.begin("ui", "--serve", "--certificate", "c", "--key", "k", "--behind-proxy")
     assert process.stdout is not None

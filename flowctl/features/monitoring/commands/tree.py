@@ -8,7 +8,7 @@ import typer
 
 from flowctl.cli.frame.completion import complete_address
 from flowctl.cli.frame.lazy import command_app
-from flowctl.cli.frame.output import show_table
+from flowctl.cli.frame.output import show_table, warn_ignored
 from flowctl.cli.frame.parameters import Watch
 from flowctl.cli.frame.session import session_of
 from flowctl.cli.frame.watch import watch
@@ -49,6 +49,8 @@ def tree(
     session = session_of(ctx)
     kind, slash, name = what.partition("/")
     kind, name = (kind_of(kind), name) if slash else ("network", what)
+    if not name:
+        warn_ignored(session.flags, {"--users": users}, "without a name")
 
     def look(control: Control) -> Table:
         if not name:
