@@ -51,6 +51,8 @@ def pair(a, b):
 )
 SLOW = """
 def slow(n):
+    if n in range(300, 400):  # however long a cancellation takes, calls are left for it
+        return gated(n)
     note(n)
     time.sleep(0.05)
 """
@@ -301,6 +303,7 @@ def test_no_call_starts_after_cancel_returns(cluster: Cluster) -> None:
         singles = {word for word in net.executions() if len(word) == 4}
         net.command("cancel", "--run", run)
         started = Counter(net.executions())
+        net.open_gate()
         wait_until_drained(net, "a.slow")
         assert runs(net) == started
         assert {word for word in started if len(word) == 4} == singles
