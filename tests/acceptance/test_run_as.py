@@ -10,6 +10,7 @@ import subprocess
 import sys
 import tempfile
 from collections.abc import Iterator
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
@@ -122,11 +123,12 @@ def test_cancelling_ends_all_processes_of_the_user(cluster: Cluster) -> None:
     sent = cluster.flowctl("send", "price.sleep", "1").strip()
 
     def sleepers() -> list[psutil.Process]:
-        return [
-            process
-            for process in cluster.processes()
-            if process.uids().effective == NOBODY.pw_uid and process.name() == "sleep"
-        ]
+        found = []
+        for process in cluster.processes():
+            with suppress(psutil.NoSuchProcess):
+                if process.uids().effective == NOBODY.pw_uid and process.name() == "sleep":
+                    found.append(process)
+        return found
 
     until(sleepers, "the call runs")
     cluster.flowctl("cancel", sent)
