@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import json
+import os
 from collections.abc import Iterator
+from contextlib import suppress
 from hashlib import sha256
 from pathlib import Path
 
@@ -67,6 +69,17 @@ def await_error(shop: Stage, part: str) -> None:
     assert part in shop.command("why", "pay")
 
 
+def read_files(top: Path) -> dict[Path, bytes]:
+    """Return the contents of all files below a folder, in which daemons replace and delete some."""
+    contents = {}
+    for folder, _, names in os.walk(top):
+        for path in (Path(folder, name) for name in names):
+            with suppress(FileNotFoundError):
+                if path.is_file():
+                    contents[path] = path.read_bytes()
+    return contents
+
+
 def test_calls_wait_until_the_secret_has_a_value(shop: Stage) -> None:
     await_error(shop, 'secret "api-key" has no value; flowctl secret set shop/api-key')
     waiting = shop.send("pay.digest", [None])
@@ -107,9 +120,9 @@ def test_secret_value_is_never_exposed(shop: Stage) -> None:
             ("db", "dump"),
         )
     ]
-    files = [path for path in cluster.home.rglob("*") if path.is_file()]
+    files = read_files(cluster.home)
     assert any(path.name.startswith("state.db") for path in files)
-    contents = [*(text.encode() for text in outputs), *(path.read_bytes() for path in files)]
+    contents = [*(text.encode() for text in outputs), *files.values()]
     for part in (*FIRST.splitlines(), SECOND):
         assert [content for content in contents if part.encode() in content] == []
     assert "secret api-key set" in cluster.flowctl("history")

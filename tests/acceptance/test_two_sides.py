@@ -14,6 +14,7 @@ import pytest
 from agentd.worker.call.status_file import read_status
 from flowctl.client import Flow
 from flowctl.model.cluster.rollouts import Rollout
+from flowctl.process.workers import agent_folder
 from flowctl.services.control import Control
 from flowctl.services.networks import applying, canaries, recipes
 from tests.cluster import TIMEOUT, Cluster, until
@@ -66,7 +67,8 @@ class Shop:
 
     def has_canary(self) -> bool:
         """Return whether any worker still starts calls of a canary."""
-        reports = [read_status(str(path)) for path in self.folder.parent.rglob("*.status")]
+        files = agent_folder(self.cluster.settings.paths, "a1").glob("*.status")
+        reports = [read_status(str(path)) for path in files]
         return any(report and report.canary for report in reports)
 
     def send(self, count: int) -> None:
