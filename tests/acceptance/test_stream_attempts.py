@@ -55,6 +55,8 @@ def each(names):
     return [blocked(name) for name in names]
 """
 )
+TTL = 10
+"""Seconds; the calls that must not expire have to start within them, also on a busy machine."""
 
 
 def apply(net: Stage, *, streams: bool = True) -> None:
@@ -81,7 +83,7 @@ def apply(net: Stage, *, streams: bool = True) -> None:
         {"from": "source.retried", "to": "target.book"},
         {"from": "source.endless", "to": "target.hourly"},
         {"from": "source.bounded", "to": "target.bounded", "name": "bounded", "queue": {"max_length": 50}},
-        {"from": "source.same", "to": "target.blocked", "queue": {"ttl": "3s"}},
+        {"from": "source.same", "to": "target.blocked", "queue": {"ttl": f"{TTL}s"}},
     ]  # fmt: skip
     net.apply({"source": source, "target": target}, plugs)
 
@@ -159,11 +161,17 @@ def test_dead_letter_continues_only_behind_the_same_large_values(
 
 
 def test_held_call_expires_after_the_ttl_of_its_plug(net: Stage, flow: Flow) -> None:
+    def has_arrived() -> bool:
+        queue = "attempts.source.same-target.blocked"
+        held = net.control.store.traffic.partitions.lengths([queue], 1)[queue]
+        return bool(held or net.calls("target.blocked", CallStatus.FAILED))
+
     flow.source.same.send("first")
     until(lambda: "began-first" in net.executions(), "the first call has the place")
     flow.source.same("second", timeout=TIMEOUT)
-    sent = net.control.clock.monotonic()
-    until(lambda: net.control.clock.monotonic() > sent + 5, "the ttl is over")
+    until(has_arrived, "the second call is held")
+    arrived = net.control.clock.monotonic()
+    until(lambda: net.control.clock.monotonic() > arrived + TTL + 1, "the ttl is over")
     write(net, "first")
     (late,) = until(lambda: net.calls("target.blocked", CallStatus.FAILED), "it fails")
     assert late.failure
