@@ -14,7 +14,7 @@ from flowctl import Flow, pipeline
 from flowctl.broker.base import Depth
 from flowctl.model.calls.call_queries import CallFilter
 from tests.chaos.pairs import pair
-from tests.cluster import until
+from tests.cluster import TIMEOUT, until
 from tests.cluster_fixtures import start_cluster
 from tests.inbox import depth
 
@@ -116,7 +116,7 @@ def held_eagerly(network, threads):
         if not network.depth("gate").unacked:
             return result, first + 100
         network.let_pass(first + 100)
-        result.result(90)
+        result.result(TIMEOUT)
     raise AssertionError
 
 
@@ -131,11 +131,11 @@ def test_steps_in_one_worker_are_recorded_but_not_published(embedded):
 
 def test_a_long_eager_step_is_left_to_its_worker_and_keeps_a_queue_occupied(embedded, threads):
     result, number = held_eagerly(embedded, threads)
-    assert embedded.depth("more").unacked == 1
+    until(lambda: embedded.depth("more").unacked == 1, "only the last delivery is open")
     until(lambda: not embedded.list_unsent(), "it is leased")
     assert embedded.depth("gate") == Depth(consumers=1)
     embedded.let_pass(number)
-    assert result.result(90) == number + 2
+    assert result.result(TIMEOUT) == number + 2
     assert embedded.started_steps().count(number) == 1
     until(lambda: not embedded.depth("more").unacked, "the first step is acknowledged")
 
@@ -149,7 +149,7 @@ def test_an_eager_step_holds_its_message_if_that_is_published(embedded, threads)
     until(lambda: embedded.depth("gate").unacked, "it is delivered")
     embedded.kill_worker()
     embedded.let_pass(number)
-    assert result.result(90) == number + 2
+    assert result.result(TIMEOUT) == number + 2
 
 
 @pytest.mark.parametrize("embedded", [{"FLOWCTL_CLAIM_AFTER": "2"}], indirect=True)
@@ -159,7 +159,7 @@ def test_a_claim_replaces_the_message_in_the_outbox(embedded, threads):
     until(lambda: not embedded.depth("more").unacked, "it is claimed")
     assert embedded.outbox_entry("gate") is None
     embedded.let_pass(number)
-    assert result.result(90) == number + 2
+    assert result.result(TIMEOUT) == number + 2
 
 
 def test_a_pipeline_continues_after_its_worker_was_killed(network, threads):
@@ -168,7 +168,7 @@ def test_a_pipeline_continues_after_its_worker_was_killed(network, threads):
     until(lambda: 50 in network.started_steps(), "the gate is reached")
     network.kill_worker()
     network.let_pass(50)
-    assert result.result(90) == 52
+    assert result.result(TIMEOUT) == 52
     assert network.started_steps() == [*range(51), 50, 51]
 
 
@@ -181,4 +181,4 @@ def test_a_halted_processor_runs_no_further_steps(embedded, threads, halt, resum
     until(lambda: embedded.depth("more").ready, "the next step is published")
     assert embedded.started_steps()[-1] == number
     embedded.cluster.flowctl(resume, "eager/p")
-    assert result.result(90) == number + 2
+    assert result.result(TIMEOUT) == number + 2
