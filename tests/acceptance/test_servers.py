@@ -52,7 +52,6 @@ def cluster(request: pytest.FixtureRequest, rabbit_url: str, postgres_module_url
         env={
             "FLOWCTL_LEASE_TTL": "4",
             "FLOWCTL_LEASE_RENEW": "1",
-            "FLOWCTL_SUSPECT_AFTER": "6",
             "FLOWCTL_LOST_AFTER": "12",
             "FLOWCTL_CLAIM_AFTER": "1",
             "FLOWCTL_CLAIM_LEASE": "10",
@@ -159,8 +158,14 @@ def test_other_agent_takes_over_from_a_lost_agent(cluster: Cluster) -> None:
 
 
 def test_no_password_is_shown_anywhere(cluster: Cluster) -> None:
-    shown = cluster.flowctl("config", "view") + cluster.flowctl("info") + cluster.flowctl("doctor")
-    assert PASSWORD not in shown
+    def is_healthy() -> bool:
+        doctor = cluster.invoke("doctor")
+        assert PASSWORD not in doctor.stdout + doctor.stderr
+        return doctor.returncode == 0
+
+    # A stall of the machine can cost the scheduler its short lease.
+    until(is_healthy, "`doctor` finds no failure")
+    assert PASSWORD not in cluster.flowctl("config", "view") + cluster.flowctl("info")
     logs = cluster.settings.paths.logs.rglob("*.log")
     assert not [log for log in logs if PASSWORD in log.read_text(errors="replace")]
     for process in cluster.processes():
@@ -183,7 +188,7 @@ def test_logs_of_other_hosts_are_merged(cluster: Cluster, tmp_path: Path) -> Non
             return sorted(json.loads(line)["text"] for line in lines)
 
         expected = [f"cry number {n}" for n in (1, 2, 3)]
-        assert cries(cluster.env) == expected
+        until(lambda: cries(cluster.env) == expected, "the lines are logged")
         # A host that does not answer within a few seconds is left out.
         until(lambda: cries(elsewhere) == expected, "the logs of the other hosts")
 
