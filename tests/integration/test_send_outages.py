@@ -6,10 +6,9 @@ import asyncio
 import hmac
 import os
 import time
-import timeit
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing
+from contextlib import closing, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 from urllib.parse import urlsplit
@@ -50,9 +49,9 @@ processors:
       hook: {{task: mail, webhook: true}}
       signed: {{task: mail, webhook: {{signature: github}}}}
 """
-BRIDGED = 2.0
-AT_ONCE = 0.9
-"""Less than any timeout of a send."""
+FOR_EVER = 600.0
+AT_ONCE = 25.0
+"""Less than `FOR_EVER`, and than the 30 seconds after which any publish ends."""
 
 
 @dataclass
@@ -76,9 +75,20 @@ def through(url: str, *proxies: Proxy) -> str:
     return url.replace(f"127.0.0.1:{urlsplit(url).port}", hosts)
 
 
-def least_seconds(act: Callable[[], object]) -> float:
-    """Return the time of the faster of two runs; the first one may import modules."""
-    return min(timeit.repeat(act, number=1, repeat=2))
+@contextmanager
+def at_once(*modules: str) -> Iterator[None]:
+    """Assert that the block does not wait; waits in these modules of the database last for ever."""
+    with pytest.MonkeyPatch.context() as patch:
+        for module in modules:
+            patch.setattr(f"flowctl.state.db.{module}.time_left", lambda _most: FOR_EVER)
+        began = time.monotonic()
+        yield
+        assert time.monotonic() - began < AT_ONCE
+
+
+def bridge(monkeypatch: pytest.MonkeyPatch, seconds: float) -> None:
+    """Set how long sends wait for the broker; a short time also fails those to a slow one."""
+    monkeypatch.setattr("flowctl.broker.rabbit.publish.BRIDGED", seconds)
 
 
 def error_of(act: Callable[[], object]) -> FlowError:
@@ -110,8 +120,7 @@ def shop(
     monkeypatch: pytest.MonkeyPatch,
 ) -> Iterator[Shop]:
     monkeypatch.setattr("flowctl.client.session.FRESH", 0.0)
-    monkeypatch.setattr("flowctl.state.db.outage.DATABASE_TIMEOUT", 1.0)
-    monkeypatch.setattr("flowctl.broker.rabbit.publish.BRIDGED", BRIDGED)
+    bridge(monkeypatch, FOR_EVER)
     postgres_url = shared_postgres.database()
     with closing(open_store(postgres_url)) as store:
         migrate(store)
@@ -137,7 +146,9 @@ def shop(
 
 @pytest.mark.quick("refuses")
 @pytest.mark.parametrize("fault", ["refuses", "hangs"])
-def test_plain_sends_need_no_database(shop: Shop, fault: str) -> None:
+def test_plain_sends_need_no_database(
+    shop: Shop, fault: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
     tasks = shop.flow.tasks
     interrupt(shop.database, fault)
     with ThreadPoolExecutor(4) as threads:
@@ -148,7 +159,8 @@ def test_plain_sends_need_no_database(shop: Shop, fault: str) -> None:
         lambda: tasks.other.options(tags={"order": 1}, priority="high", expires="1h").send(1),
         lambda: asyncio.run(tasks.other.asend(1)),
     ):
-        assert least_seconds(lambda send=send: handles.append(send())) < AT_ONCE
+        with at_once("database", "outage"):
+            handles.append(send())
     assert shop.queued("other") == {handle.id for handle in handles}
 
     for subject, send in {
@@ -163,7 +175,11 @@ def test_plain_sends_need_no_database(shop: Shop, fault: str) -> None:
         assert str(error).startswith(f"{subject} needs the database: ")
         assert str(error).endswith("; nothing was sent")
         assert (error.may_be_accepted, error.outcomes) == (False, ("unsent",))
-    assert least_seconds(lambda: error_of(lambda: tasks.other.send(1, delay="1h"))) < AT_ONCE
+    # An outage that is older than the timeout is not waited for.
+    monkeypatch.setattr("flowctl.state.db.outage.DATABASE_TIMEOUT", FOR_EVER)
+    shop.flow._session.control.store.timers.database._outage._since -= FOR_EVER
+    with at_once("database"):
+        error_of(lambda: tasks.other.send(1, delay="1h"))
 
     shop.database.restore()
     until(lambda: works(lambda: tasks.other.send(1, delay="1h")), "delays work again")
@@ -209,7 +225,9 @@ def test_django_enqueues_without_the_database(shop: Shop, monkeypatch: pytest.Mo
     with closing(DjangoTasks()) as tasks:
         ids = {tasks.enqueue(enqueued)}
         shop.database.cut(refuse=True)
-        assert least_seconds(lambda: ids.add(tasks.enqueue(enqueued))) < AT_ONCE
+        ids.add(tasks.enqueue(enqueued))
+        with at_once("database", "outage"):
+            ids.add(tasks.enqueue(enqueued))
     assert {message.id for message in shop.broker.peek(queue, limit=10)} == ids
     shop.broker.delete_all([queue])
 
@@ -229,18 +247,27 @@ def test_a_forked_sender_needs_no_database(shop: Shop) -> None:
 
 @pytest.mark.quick("refuses")
 @pytest.mark.parametrize("fault", ["refuses", "hangs"])
-def test_only_the_first_send_waits_for_the_broker(shop: Shop, fault: str) -> None:
+def test_only_the_first_send_waits_for_the_broker(
+    shop: Shop, fault: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
     other = shop.flow.tasks.other
+    bridge(monkeypatch, 2.0)
     interrupt(shop.rabbit, fault)
     first = error_of(lambda: other.send(1))
     assert isinstance(first, BrokerUnavailable)
     if fault == "hangs":
         assert str(first).endswith("; the message may have been accepted")
         assert (first.may_be_accepted, first.outcomes) == (True, ("unconfirmed",))
+
+    publisher = shop.flow._session.control.broker._publisher
+    until(lambda: publisher._link.connection is None, "the sender has given up its connection")
+    assert publisher.is_down
+    # The outage stays older than the bridged time, but a send that waited would now wait long.
+    bridge(monkeypatch, FOR_EVER)
+    publisher._down_since -= FOR_EVER
     for send in (other.send, other.options(priority="high").send, other.send):
-        began = time.monotonic()
-        later = error_of(lambda send=send: send(1))
-        assert time.monotonic() - began < BRIDGED * 0.9
+        with at_once():
+            later = error_of(lambda send=send: send(1))
         assert (str(later).endswith("; nothing was sent"), later.may_be_accepted) == (True, False)
     assert error_of(lambda: other.send_many(range(3))).outcomes == ("unsent",) * 3
 
@@ -250,9 +277,8 @@ def test_only_the_first_send_waits_for_the_broker(shop: Shop, fault: str) -> Non
 
 
 def test_a_short_outage_of_the_broker_is_bridged(
-    shop: Shop, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+    shop: Shop, caplog: pytest.LogCaptureFixture
 ) -> None:
-    monkeypatch.setattr("flowctl.broker.rabbit.publish.BRIDGED", 20.0)
     shop.rabbit.cut(refuse=True)
     with ThreadPoolExecutor(1) as thread:
         sent = thread.submit(shop.flow.tasks.other.send, 1)
@@ -265,12 +291,12 @@ def test_a_short_outage_of_the_broker_is_bridged(
 def test_a_send_leaves_a_node_that_hangs(
     shop: Shop, rabbit_url: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("flowctl.broker.rabbit.publish.BRIDGED", 6.0)
     with closing(Proxy(urlsplit(rabbit_url).port or 0)) as second:
         second.cut(refuse=True)
         nodes = through(rabbit_url, shop.rabbit, second)
         with Flow(shop.name, state=shop.cluster.settings.state, broker=nodes) as flow:
             flow.tasks.first.send(1)
+            bridge(monkeypatch, 20.0)  # half of it for each node
             second.restore()
             shop.rabbit.swallow()
             assert {flow.tasks.other.send(1).id} == shop.queued("other")
@@ -289,6 +315,7 @@ def test_an_error_names_the_accepted_values(shop: Shop, monkeypatch: pytest.Monk
 
     def hang_after_one_batch(batch: list[object]) -> object:
         if batches:
+            bridge(monkeypatch, 2.0)
             shop.rabbit.swallow()
         batches.append(batch)
         return publish_soon(batch)
