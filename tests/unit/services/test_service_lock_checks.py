@@ -176,7 +176,7 @@ def test_a_tool_runs_once_and_may_be_missing_or_hang(
     program.write_text('#!/bin/sh\necho run >> "$0.log"\nexec sleep 600\n')
     program.chmod(0o755)
     monkeypatch.setattr(lock_checks, "find_uv", lambda: str(program))
-    monkeypatch.setattr(lock_checks, "_TIMEOUT", 1)
+    monkeypatch.setattr(lock_checks, "_TIMEOUT", 5)
     assert warnings(control, project) == warnings(control, project) == []
     assert program.with_suffix(".log").read_text() == "run\n"
 

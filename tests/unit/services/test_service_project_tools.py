@@ -20,6 +20,7 @@ from flowctl.errors import BuildFailed, Refused
 from flowctl.services.access import secret_values
 from flowctl.services.control import Control
 from flowctl.services.editing import copies
+from flowctl.services.sources import lock_checks
 from flowctl.system.programs import find_uv
 from tests.needs import need_program
 from tests.package_index import PASSWORD, USER, Indexes, digest, serving
@@ -48,6 +49,7 @@ def indexes(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Indexes
     """Indexes with a private package, of which the mirror of the host has a stranger's copy."""
     for name in [name for name in os.environ if name.startswith(("PIP_", "UV_"))]:
         monkeypatch.delenv(name)
+    monkeypatch.setattr(lock_checks, "_TIMEOUT", 600.0)  # a tool that exceeds it causes no warning
     with serving(tmp_path / "www") as found:
         monkeypatch.setenv("PIP_CONFIG_FILE", os.devnull)
         monkeypatch.setenv("PIP_INDEX_URL", f"{found.url}/public")
