@@ -36,9 +36,10 @@ class Broker:
         future: Future[None] = Future()
         with self.lock:
             self.tries += 1
-            reasons = {} if self.is_away else dict(filter(None, map(self._take, messages)))
+            is_away = self.is_away  # the test changes it as soon as `tried` is set
+            reasons = {} if is_away else dict(filter(None, map(self._take, messages)))
             self.tried.set()
-        if self.is_away:
+        if is_away:
             future.set_exception(BrokerUnavailable("gone"))
         elif reasons:
             future.set_exception(PublishFailed(reasons))
