@@ -92,7 +92,8 @@ def test_a_send_ends_at_its_deadline_and_does_not_arrive_after_the_alarm(
     home: Control, rabbit_server: RabbitServer
 ) -> None:
     def send() -> None:
-        with open_control(home.settings, name="sender") as control, within(0.5):
+        # In this time, it must connect and learn of the alarm.
+        with open_control(home.settings, name="sender") as control, within(10.0):
             calls.send(control, save(control), [calls.json_payload('"refused"')])
 
     rabbit_server.limit_memory("10MB")

@@ -15,6 +15,7 @@ from flowctl.state.db import transaction_ids
 from flowctl.state.store import Store, open_store
 from tests import stores
 from tests.accounts import Team
+from tests.cluster import until
 from tests.servers.postgres import PostgresServer
 
 AHEAD = 99_999_999_999
@@ -22,6 +23,9 @@ AHEAD = 99_999_999_999
 
 def add(store: Store, name: str) -> None:
     store.events.add([Event(id=0, at=stores.NOON, kind="test", object=name, action="", note="")])
+    until(
+        lambda: store.events.first_held_at() is None, "no transaction of autovacuum holds it back"
+    )
 
 
 def read_after(store: Store, position: Mark | None) -> list[str]:

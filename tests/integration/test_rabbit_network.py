@@ -10,7 +10,7 @@ import pytest
 from flowctl.broker.base import QueueSpec
 from flowctl.broker.rabbit.broker import RabbitBroker
 from flowctl.model.ids import new_id
-from tests.inbox import consume_into_inbox, outgoing, publish, until
+from tests.inbox import TIMEOUT, consume_into_inbox, outgoing, publish, until
 from tests.servers.proxy import Proxy
 
 LONG = 300.0
@@ -89,7 +89,7 @@ def test_publishing_continues_after_a_disconnect_during_the_probe(
         future = broker.publish_soon([outgoing(queue, "1")])
         until(lambda: broker._publisher._ready)
     proxy.cut()
-    assert future.result(20) is None
+    assert future.result(TIMEOUT) is None
     assert "unexpected error" not in caplog.text
 
 
@@ -99,9 +99,9 @@ def test_publishing_continues_after_an_error_while_a_connection_ends(
 ) -> None:
     publish(broker, queue, 1)
     channel = broker._publisher._channel
-    broker._loop.call_and_wait(lambda: channel.add_on_close_callback(lambda *_: 1 / 0), 20)
+    broker._loop.call_and_wait(lambda: channel.add_on_close_callback(lambda *_: 1 / 0), TIMEOUT)
     proxy.cut()
-    assert broker.publish_soon([outgoing(queue, "2")]).result(20) is None
+    assert broker.publish_soon([outgoing(queue, "2")]).result(TIMEOUT) is None
     assert "ZeroDivisionError" in caplog.text
 
 
