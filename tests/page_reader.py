@@ -20,6 +20,22 @@ _VARYING = re.compile(
     r"\b(?:[0-9a-f]{32}|[0-9a-f]{12}|[\d.]+m?s|myhost|\d{4}-\d\d-\d\d|\d\d:\d\d:\d\d)\b|(?<= @)\d+"
 )
 _OMISSION = "..."
+_PROGRESS = (
+    r"waiting: .*",
+    r"waiting for .*; to interrupt, .*",  # down
+    r"\[[#.]+\]  [\d,]+ of [\d,]+ calls, .*",  # run
+    r"(\S+ is \w+|0 calls ended, \d+ running)  \d[\w.]*",  # run, before its first call
+    r"\S+: (choosing|reading) recorded calls",  # plan --against, as are the next two
+    r"\S+: building and loading the code",
+    r"\S+: [\d,]+ of [\d,]+ calls",
+)
+"""The lines that commands print only if they take long."""
+
+
+def without_progress(output: str) -> str:
+    """Return the output of a command with single spaces, and without reports of progress."""
+    lines = [line for line in output.splitlines() if not re.fullmatch("|".join(_PROGRESS), line)]
+    return "".join(" ".join(line.split()) + "\n" for line in lines)
 
 
 def pattern(shown: str) -> str:
@@ -76,8 +92,7 @@ class Shell:
         )
         has_error = re.search(r"^error: ", done.stdout, re.MULTILINE)
         assert done.returncode == 0 or has_error, f"$ {line}\n{done.stdout}"
-        lines = [" ".join(printed.split()) for printed in done.stdout.splitlines()]
-        return "".join(f"{printed}\n" for printed in lines if not printed.startswith("waiting:"))
+        return without_progress(done.stdout)
 
     def expect(self, line: str, shown: str) -> None:
         """Run a command, which must print what the page shows."""
