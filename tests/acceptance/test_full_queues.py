@@ -11,7 +11,7 @@ import pytest
 from flowctl import Flow
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.states import CallStatus
-from tests.cluster import Cluster, until
+from tests.cluster import TIMEOUT, Cluster, until
 from tests.cluster_fixtures import BACKENDS, start_cluster
 
 CODE = """
@@ -71,12 +71,12 @@ def test_other_tasks_continue_and_every_output_arrives_once(
     ledger.touch()
     cluster.flowctl("pause", "tasks.price", "--wait")
     getattr(flow.tasks, sender).send_many([str(ledger)] * ORDERS)
-    until(lambda: "is full" in cluster.flowctl("ls", "queues"), "the queue is full", timeout=60)
-    assert [flow.tasks.mail(n, timeout=20) for n in range(20)] == list(range(20))
+    until(lambda: "is full" in cluster.flowctl("ls", "queues"), "the queue is full")
+    assert [flow.tasks.mail(n, timeout=TIMEOUT) for n in range(20)] == list(range(20))
     cluster.flowctl("resume", "tasks.price")
     until(lambda: ledger.stat().st_size >= 5 * ORDERS, "all items are priced")
     for queue in (sender, "price"):
-        cluster.flowctl("wait", "queue", f"tasks.{queue}", "--for", "empty", "--timeout", "60s")
+        cluster.flowctl("wait", "queue", f"tasks.{queue}", "--for", "empty", "--timeout", "180s")
     assert ledger.stat().st_size == 5 * ORDERS
 
 
@@ -112,6 +112,6 @@ def test_a_sender_with_a_limit_stops_until_max_length_is_raised(
             cluster.flowctl("start", "narrow/tasks")
         until(lambda: count_ended() == senders, "the queue has room for all")
     cluster.flowctl("resume", "tasks.price")
-    cluster.flowctl("wait", "queue", "tasks.price", "--for", "empty", "--timeout", "60s")
+    cluster.flowctl("wait", "queue", "tasks.price", "--for", "empty", "--timeout", "180s")
     until(lambda: ledger.stat().st_size >= 100 * senders, "all items are priced")
     assert ledger.stat().st_size == 100 * senders

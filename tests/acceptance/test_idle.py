@@ -20,7 +20,7 @@ from tests.cluster_fixtures import BACKENDS, start_cluster
 from tests.idle import IDLE, PIDS, until_idle, until_spare
 from tests.network_driver import STEPS, stage
 
-SLOW_START = STEPS + "\ntime.sleep(float(os.environ['START_SECONDS']))\n"
+HELD_START = STEPS + "\nwhile os.path.exists(os.environ['BLOCKER']): time.sleep(0.02)\n"
 
 
 @pytest.fixture(scope="module", params=BACKENDS)
@@ -120,20 +120,24 @@ def test_a_restarted_agent_keeps_the_worker_that_a_message_started(cluster: Clus
             lambda: net.control.store.fleet.agent("a1").pid not in (0, former),
             "the next agent reports",
         )
+        assert net.pid("a") == worker
         net.open_gate()
         assert net.values(sent) == [7]
-        assert net.pid("a") == worker
+        assert set(net.pids("a").values()) <= {worker}  # it may be idle already
         assert net.executions() == ["7"]
         until_idle(net)
 
 
-def test_a_worker_that_dies_while_it_starts_loses_nothing(cluster: Cluster) -> None:
+def test_a_worker_that_dies_while_it_starts_loses_nothing(cluster: Cluster, tmp_path: Path) -> None:
+    blocker = tmp_path / "blocker"
     with stage(cluster, "killed") as net:
-        env = {"START_SECONDS": "2"}
-        net.apply({"a": net.code_processor(SLOW_START, "step", idle_after="1s", env=env)})
+        env = {"BLOCKER": str(blocker)}
+        net.apply({"a": net.code_processor(HELD_START, "step", idle_after="1s", env=env)})
         until_idle(net)
+        blocker.touch()
         sent = net.send("a.step", [1, 2, 3])
         psutil.Process(net.pid("a")).kill()
+        blocker.unlink()
         assert net.values(sent) == [1, 2, 3]
         assert net.executions() == ["1", "2", "3"]
 

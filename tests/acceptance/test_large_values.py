@@ -14,7 +14,7 @@ from flowctl import CallFailed, FileCopy, Flow, funnel, pipeline, segment
 from flowctl.portable.formats.references import LARGE
 from flowctl.services.values import collection
 from tests.api import Api
-from tests.cluster import Cluster, until
+from tests.cluster import TIMEOUT, Cluster, until
 from tests.cluster_fixtures import start_cluster
 
 # Functions run with the interpreter of the system, which need not have numpy.
@@ -218,7 +218,7 @@ def test_cancelled_calls_do_not_wait_for_a_store_that_is_gone(
     cluster.flowctl("resume", "p")
     until(lambda: f"store {shared} is not available" in cluster.invoke("why", "p").stdout, "why")
     cluster.flowctl("cancel", *stranded)
-    assert flow.p.size(b"y" * SIZE, timeout=30) == SIZE
+    assert flow.p.size(b"y" * SIZE, timeout=TIMEOUT) == SIZE
     until(lambda: "not available" not in cluster.invoke("why", "p").stdout, "nothing waits")
 
 

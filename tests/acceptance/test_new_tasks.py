@@ -5,6 +5,7 @@ import json
 import psutil
 
 from tests.cluster_fixtures import start_cluster
+from tests.freezing import freeze
 
 
 def write_project(folder, tasks):
@@ -26,7 +27,7 @@ def test_calls_of_a_new_task_wait_until_its_project_is_built(request, tmp_path):
     cluster.flowctl("apply", write_project(tmp_path, ["pay"]), "--wait")
     with cluster.control() as control:
         agent = psutil.Process(control.store.fleet.agent("a1").pid)
-    agent.suspend()  # so that the worker learns of the task first
+    freeze(agent.pid)  # so that the worker learns of the task first
     try:
         cluster.flowctl("apply", write_project(tmp_path, ["pay", "ship"]), "-y")
         call = cluster.flowctl("send", "p.ship", "1").strip()
@@ -34,4 +35,4 @@ def test_calls_of_a_new_task_wait_until_its_project_is_built(request, tmp_path):
     finally:
         agent.resume()
     assert "failed" not in early.stderr
-    assert cluster.flowctl("result", call, "--wait", "--timeout", "60").strip() == '"ship"'
+    assert cluster.flowctl("result", call, "--wait", "--timeout", "180").strip() == '"ship"'

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from flowctl import Flow
-from tests.cluster import Cluster, until
+from tests.cluster import TIMEOUT, Cluster, until
 from tests.cluster_fixtures import BACKENDS, start_cluster
 
 RECIPE = """network: paused
@@ -94,8 +94,8 @@ def test_a_step_of_a_canvas_waits_and_all_views_name_the_pause(
     until(lambda: reason in cluster.flowctl("ls", "queues"), "the step waits")
     for words in (["status"], ["why", "tasks"], ["show", "socket", "tasks.plain"]):
         assert reason in cluster.invoke(*words).stdout, words
-    called = cluster.invoke("call", "tasks.plain", json.dumps(value), "--timeout", "1s")
-    assert reason in called.stderr
+    called = cluster.invoke("call", "tasks.plain", json.dumps(value), "--timeout", "10s")
+    assert reason in called.stderr.partition("after 10 s: ")[2], called.stderr
     assert "still paused: tasks.plain" in cluster.invoke("resume", "tasks").stderr
     assert "flowctl resume paused/tasks.plain" in cluster.invoke("resume", "plain").stderr
     assert numbers(tmp_path / "ledger") == []
@@ -109,7 +109,7 @@ def test_calls_that_wait_for_its_full_queue_hold_back_no_other_task(
     cluster.flowctl("pause", "tasks.narrow", "--wait")
     flow.tasks.order.send_many(range(2000))
     until(lambda: "is full" in cluster.flowctl("ls", "queues"), "the queue is full")
-    assert [flow.tasks.mail(n, timeout=20) for n in range(20)] == list(range(20))
+    assert [flow.tasks.mail(n, timeout=TIMEOUT) for n in range(20)] == list(range(20))
     cluster.flowctl("queue", "purge", "tasks.order", "-y")
     cluster.flowctl("resume", "tasks.narrow")
 
@@ -122,6 +122,7 @@ def test_the_worker_becomes_idle_and_returns_for_the_held_calls(
     flow.sleepy.limited.send_many(
         [{"path": str(ledger), "n": n, "while": str(barrier)} for n in range(3)]
     )
+    until(lambda: numbers(ledger) == [0], "the first call runs")
     until(lambda: "2 calls" in cluster.invoke("why", "sleepy").stdout, "two calls are held")
     cluster.flowctl("pause", "sleepy.limited", "--wait")
     barrier.unlink()
