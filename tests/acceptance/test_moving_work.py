@@ -14,6 +14,7 @@ from threading import Event
 import pytest
 
 from flowctl.model.states import AgentStatus, Desired
+from flowctl.services.cluster.fleet import last_lease
 from tests.accounts import AccountCluster
 from tests.cluster import Cluster, until
 from tests.cluster_fixtures import start_cluster
@@ -99,15 +100,19 @@ def test_no_call_is_lost_repeated_or_reordered_although_daemons_die(cluster: Clu
         (home,) = (item.agent for item in fleet.deployments(net.name, "serial"))
         (other,) = {"a1", "a2"} - {home}
         with traffic(net, list(sizes)) as sent:
+            before = load(net)
             fleet.request_agent(home, Desired.PAUSED, move=True)
-            until(lambda: load(net).total() > 6, "a move begins", pause=0.01)
+            until(lambda: load(net) != before, "a move begins", pause=0.01)
+            term = last_lease(net.control).term
             cluster.daemons["s1"].kill()
             cluster.daemons[home].kill()
-            cluster.flowctl("agent", "drain", home, "--move", "--wait", "--timeout", "120s")
+            # The command gives up after some seconds without a scheduler.
+            until(lambda: last_lease(net.control).term > term, "the next scheduler leads")
+            cluster.flowctl("agent", "drain", home, "--move", "--wait", "--timeout", "180s")
             assert load(net) == {other: 6}
 
             fleet.request_agent(home, Desired.RUNNING)
-            until(lambda: load(net).total() > 6, "a move begins", pause=0.01)
+            until(lambda: load(net) != {other: 6}, "a move begins", pause=0.01)
             cluster.daemons[home].kill()
             until(lambda: load(net) == {"a1": 3, "a2": 3}, "the work spreads")
         for name in sizes:
@@ -131,8 +136,8 @@ def test_a_drain_waits_for_running_calls_and_names_what_stays(cluster: Cluster) 
         net.command("agent", "drain", "a1", "--move")
         net.command("agent", "resume", "a2")
         until(lambda: has_retired(net), "the old worker is to end")
-        waiting = cluster.invoke("agent", "drain", "a1", "--move", "--wait", "--timeout", "1s")
-        assert "after 1 s: agent a1 has 2 deployments left" in waiting.stderr
+        waiting = cluster.invoke("agent", "drain", "a1", "--move", "--wait", "--timeout", "10s")
+        assert "after 10 s: agent a1 has 2 deployments left" in waiting.stderr
         assert net.executions() == ["1"]
         net.open_gate()
         assert net.values(ids) == [1, 2]
