@@ -23,6 +23,7 @@ import psutil
 from flowctl.config.settings import Settings, load
 from flowctl.errors import Unavailable
 from flowctl.model.cluster.fleet import Worker
+from flowctl.services.cluster import fleet
 from flowctl.services.control import Control, open_control
 from tests import warm_cli
 from tests.stores import migrate
@@ -158,7 +159,7 @@ class Cluster:
         self.daemons: dict[str, Daemon] = {}
 
     def start(self) -> Cluster:
-        """Migrate the database, start the daemons and wait until all agents beat; or leave none."""
+        """Migrate the database, start the daemons and wait until all of them work; or leave none."""
         try:
             self._start()
         except BaseException:
@@ -175,6 +176,21 @@ class Cluster:
             self.start_agent(f"a{number}")
         with self.control() as control:
             until(lambda: len(control.store.fleet.agents()) == self._agents, "agents beat")
+        if self._schedulers:
+            self.until_leader()
+
+    def until_leader(self, *, other_than: str = "") -> str:
+        """Wait until a scheduler leads, and return the holder of the lease.
+
+        Commands with `--wait` give up after five seconds without a leader.
+        """
+        with self.control() as control:
+
+            def holder() -> str:
+                lease = fleet.leader(control)
+                return lease.holder if lease and lease.holder != other_than else ""
+
+            return until(holder, "a scheduler leads")
 
     def start_agent(self, name: str) -> None:
         """Start an agent that drains its workers when it is stopped."""

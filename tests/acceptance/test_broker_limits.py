@@ -43,6 +43,8 @@ def cluster(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFac
     home.mkdir(parents=True)
     running = start_cluster(request, request.param, home=home, agents=0)
     running.start_agent(HOST)
+    with running.control() as control:
+        until(control.store.fleet.agents, "the agent beats")
     running.flowctl("apply", "-", "--wait", stdin=RECIPE)
     return running
 

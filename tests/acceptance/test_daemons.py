@@ -118,8 +118,9 @@ def test_schedule_fires_each_due_time_once_across_leader_changes(cluster: Cluste
         net.apply({"a": beat})
         for count in (2, 5, 8):
             net.await_executions(count)
-            leader = net.control.store.scheduling.lease().holder.partition("#")[0]
-            cluster.daemons[leader].kill()
+            holder = cluster.until_leader()
+            cluster.daemons[holder.partition("#")[0]].kill()
+            cluster.until_leader(other_than=holder)
 
         def due() -> list[datetime]:
             return sorted(call.sent_at for call in net.calls("a.tick"))
@@ -269,6 +270,7 @@ def test_a_running_call_can_be_cancelled(cluster: Cluster) -> None:
         )
         ids = net.send("a.gated", [1])
         until(lambda: net.calls("a.gated", CallStatus.RUNNING), "the call is seen to run")
+        net.await_executions(1)
         net.command("cancel", ids[0])
         (call,) = net.wait_for_end(ids).values()
         assert call.status is CallStatus.CANCELLED

@@ -133,7 +133,9 @@ def test_missed_schedule_times_run_according_to_catchup(cluster: Cluster) -> Non
             _due_since(net.control.store.flows, f"{net.name}.a.{how}", began)
         cluster.start_daemon("s1", "schedulerd", "--name", "s1")
         net.wait_for_finished("a.all", 6)
+        holder = cluster.until_leader()
         cluster.daemons["s1"].kill()
+        cluster.until_leader(other_than=holder)
         wait_until_drained(net, "a.step")
         assert runs(net) == Counter({"once": 1, "all": 6})
 

@@ -83,6 +83,8 @@ def cluster(request: pytest.FixtureRequest, open_home: Path) -> Cluster:
     made.start()
     command = [python, "-m", "agentd", "--name", "a1", "--slots", "4", "--stop-workers"]
     made.daemons["a1"] = Daemon(command, made.env, made.settings.paths.logs / "a1.log")
+    with made.control() as control:
+        until(control.store.fleet.agents, "the agent beats")
     return made
 
 
