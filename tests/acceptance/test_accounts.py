@@ -32,7 +32,7 @@ from tests import account_commands, stores
 from tests.account_commands import EVERYWHERE, IN_NETWORK, OWNER, READ
 from tests.cluster import Cluster, until
 from tests.cluster_fixtures import start_cluster
-from tests.command import Command
+from tests.command import Answer, Command
 from tests.inbox import outgoing
 from tests.network_driver import Stage, stage
 from tests.servers.ports import free_port
@@ -401,6 +401,18 @@ def test_delayed_messages_follow_the_rights_to_queues(people: dict[str, Person])
     assert count_delayed() == 0
 
 
+def complete_logs(person: Person) -> Answer:
+    """Return logs that include those of the agent, for which the command waits only five seconds."""
+
+    def read() -> Answer | None:
+        done = person.ok("logs", "--limit", "0")
+        return None if "the logs of its host are missing" in done.err else done
+
+    found = until(read, "the agent sends its logs")
+    assert found is not None
+    return found
+
+
 def test_two_teams_do_not_see_each_other(people: dict[str, Person]) -> None:
     ana, rival = people["developer"], people["rival"]
     for person, own, other in ((ana, "shop", "orders"), (rival, "orders", "shop")):
@@ -409,10 +421,8 @@ def test_two_teams_do_not_see_each_other(people: dict[str, Person]) -> None:
             assert f'"{other}' not in output, kind
         # The agent has logged the start of the workers of both.
         started = "worker a1.{}.price.worker.1 started"
-        assert started.format(other) in people["admin"].ok("logs", "--limit", "0").out
-        done = person.ok("logs", "--limit", "0")
-        assert "did not respond" not in done.err
-        assert other not in done.out
+        assert started.format(other) in complete_logs(people["admin"]).out
+        assert other not in complete_logs(person).out
         assert f'"{own}"' in person.ok("ls", "networks", "-o", "json").out
         assert person("-n", other, "call", "price.echo", "1").code
         assert person("-n", own, "call", "price.echo", "1").out == "1\n"

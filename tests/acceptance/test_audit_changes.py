@@ -86,7 +86,7 @@ def test_dead_letters_count_when_their_socket_is_deleted(live: Command) -> None:
 
 
 def test_send_to_a_full_queue_reports_the_accepted_messages(live: Command) -> None:
-    live.ok("stop", "b")
+    live.ok("stop", "b", "--wait", "--timeout", "120s")
     live.ok("apply", "-", stdin=recipe(limits=", queue: {max_length: 2}"))
     events = ("events", "queue/change.b.keep", "-o", "json")
     until(

@@ -177,6 +177,11 @@ def test_failure_names_its_branch_and_can_be_repaired(scene: Stage) -> None:
         assert flow.handle(handle.id).result(TIMEOUT) == [2, 2, 2]
 
 
+def _actions(scene: Stage, call_id: str) -> list[str]:
+    events = json.loads(scene.command("events", "call", call_id, "-o", "json"))["items"]
+    return [event["action"] for event in events]
+
+
 @pytest.mark.quick("embedded")
 def test_recipe_canvas_is_replayed_and_client_canvas_gets_a_hint(scene: Stage) -> None:
     with Flow("sums") as flow:
@@ -191,8 +196,10 @@ def test_recipe_canvas_is_replayed_and_client_canvas_gets_a_hint(scene: Stage) -
         assert "is a canvas (pipeline) that is not in a recipe" in result.stderr
         broken = parallel(flow.a.inc, flow.a.brittle).send(1)
         until(lambda: flow.handle(broken.id).done, "it fails")
+        (step,) = (call for call in scene.calls("a.brittle") if call.run_id == broken.id)
         result = scene.cluster.invoke("-n", "sums", "errors", "retry", broken.id)
         assert "1 call sent again" in result.stderr
+        until(lambda: _actions(scene, step.id).count("failed") == 2, "the step fails again")
         scene.open_gate()
         scene.command(
             "errors",

@@ -67,7 +67,7 @@ def test_schedules_run_and_sends_are_drawn(
     expected = {f"celery.{name} sends celery.shop-note" for name in ("shop-add", "first-monday")}
     until(lambda: sends() == {*expected, "celery-beat.check sends celery.shop-note"}, "sends")
     until(lambda: notes.read_text().count("own") == 2, "both runs of the custom schedule")
-    assert set(notes.read_text().split()) == {"3", "7", "own"}
+    until(lambda: set(notes.read_text().split()) == {"3", "7", "own"}, "the sent notes are written")
 
 
 STORED = """

@@ -67,6 +67,8 @@ def test_changes_report_the_processor_status(live: Command) -> None:
     refused = live("start", "off", "--wait")
     assert refused.code == 5
     assert "off is disabled" in refused.err
+    # The drain of an earlier test may have begun to move it.
+    live.ok("wait", "processor", "words", "--timeout", "120s")
     live.ok("call", "words.shout", '"hi"', "--timeout", "120s")
     assert "words is running, concurrency 1 of 1" in live.ok("start", "words").err
     assert "words: paused" in live.ok("pause", "words", "--wait", "--timeout", "120s").err

@@ -101,7 +101,9 @@ def test_socket_is_callable_like_a_function(shop: Flow) -> None:
 def test_the_steps_of_a_call_add_up_to_its_time(shop: Flow, cluster: Cluster) -> None:
     done = cluster.invoke("call", "shop/price.total", "[1, 2]", "--timing")
     assert (done.returncode, done.stdout) == (0, "3\n"), done.stderr
-    lines = [line.split(" ms  ") for line in done.stderr.splitlines()]
+    # After two seconds it tells what it waits for.
+    timed = [line for line in done.stderr.splitlines() if not line.startswith("waiting: ")]
+    lines = [line.split(" ms  ") for line in timed]
     steps = {name: float(time) for time, name in lines}
     total = steps.pop("total")
     assert {"function", "commit", "reply"} <= steps.keys()

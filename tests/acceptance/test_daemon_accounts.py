@@ -172,8 +172,12 @@ def test_the_http_api_needs_no_administrator(shop: Stage) -> None:
         signature = "sha256=" + hmac.digest(b"It's a Secret to Everybody", b"5", "sha256").hex()
         accepted = api("POST", hook, data=b"5", headers={"X-Hub-Signature-256": signature})
         assert shop.values([CallId(accepted.headers["flowctl-call"])]) == [20]
-        assert api("POST", hook, data=b"5").status_code == 401
-        assert "refused" in shop.command("events", "socket", "price.signed")
+
+        def is_refusal_recorded() -> bool:  # the server gives the record only one second
+            assert api("POST", hook, data=b"5").status_code == 401
+            return "refused" in shop.command("events", "socket", "price.signed")
+
+        until(is_refusal_recorded, "a refusal is recorded", pause=1.0)
         shop.command("pause", "price", "--wait")
         call = api("POST", socket, token, json=4, headers=later).headers["location"].split("/")[3]
         waiting = api("GET", "/v1/queues/shop.price.total/messages", token).json()["items"]
