@@ -120,7 +120,7 @@ def test_errors_are_those_of_the_command_line(api: Api, web: str, cluster: Clust
 
 @pytest.mark.quick
 def test_request_wait_time_is_bounded(api: Api, web: str, shop: Stage) -> None:
-    late = api("POST", at("gated"), web, json=1, headers={"Prefer": "wait=1"})
+    late = api("POST", at("gated"), web, json=1, headers={"Prefer": "wait=4"})
     assert late.status_code == 504
     place = late.json()["remedy"].partition("GET ")[2]
     accepted = api("POST", at("gated"), web, json=2, headers=LATER)
@@ -362,7 +362,7 @@ def test_deep_values_are_refused_or_can_be_read(api: Api, shop: Stage, web: str)
 
 @pytest.mark.quick
 def test_timeout_response_contains_the_result_url(api: Api, shop: Stage, web: str) -> None:
-    late = api("POST", at("named?named"), web, json={"a": 2}, headers={"Prefer": "wait=1"})
+    late = api("POST", at("named?named"), web, json={"a": 2}, headers={"Prefer": "wait=4"})
     assert late.status_code == 504
     assert late.headers["Flowctl-Call"] == late.json()["call"]
     assert late.headers["Location"] == late.json()["result"]

@@ -46,7 +46,7 @@ def result(api: Api, place: str, token: str) -> object:
 
 
 def test_sockets_change_while_50_requests_wait(shop: Stage, token: str) -> None:
-    api = Api(shop.cluster)
+    api = Api(shop.cluster, "--max-wait", f"{TIMEOUT:.0f}s")
     price = shop.code_processor(STEPS, "step", "gated")
     more = price | {"sockets": {"step": "step", "gated": "gated", "again": "step"}}
     again = STEP.replace("step", "again")

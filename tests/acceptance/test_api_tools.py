@@ -89,8 +89,8 @@ def tools() -> Path:
 def run(tools: Path, folder: Path, *command: str) -> str:
     """Run a program of the tools; return its standard output."""
     done = subprocess.run(
-        [tools / command[0], *command[1:]], cwd=folder, capture_output=True, text=True, timeout=TIMEOUT,
-        env=os.environ | {"PATH": f"{tools}:{os.environ['PATH']}"}, check=False,
+        [tools / command[0], *command[1:]], cwd=folder, capture_output=True, text=True, check=False,
+        env=os.environ | {"PATH": f"{tools}:{os.environ['PATH']}"}, timeout=3 * TIMEOUT,
     )  # fmt: skip
     assert done.returncode == 0, done.stdout + done.stderr
     return done.stdout

@@ -38,7 +38,7 @@ processors:
         def keep(value): return value
     sockets:
       double: {batch: {size: 32, wait: 10ms}}
-      limited: {task: double, batch: {size: 2, wait: 1m}, timeout: 1s}
+      limited: {task: double, batch: {size: 2, wait: 1m}, timeout: 4s}
       describe: {batch: {size: 3, wait: 1m}}
       hold: {batch: {size: 2, wait: 1m}}
       keep: keep
@@ -100,7 +100,7 @@ def test_a_crash_among_several_batches_in_one_executor_fails_one_call(flow: Flow
 def test_only_the_slow_value_times_out(flow: Flow) -> None:
     good, slow = flow.p.limited.send_many([1, "hang"])
     assert (good.result(60), good.call.attempt) == (2, 1)
-    with pytest.raises(CallFailed, match="longer than 1 s"):
+    with pytest.raises(CallFailed, match="longer than 4 s"):
         slow.result(60)
 
 

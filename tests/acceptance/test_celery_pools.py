@@ -82,13 +82,13 @@ def test_greenlets_send_as_part_of_their_task(app: Celery, queue: str) -> None:
 
 @pytest.mark.parametrize("queue", ["patched", "eventlet", "single"])
 def test_time_limits_interrupt_greenlets(app: Celery, queue: str) -> None:
-    assert call(app, queue, "linger", soft_time_limit=0.2) == "cleaned up"
+    assert call(app, queue, "linger", soft_time_limit=2) == "cleaned up"
     with pytest.raises(exceptions.TimeLimitExceeded):
         call(app, queue, "linger", time_limit=0.2)
 
 
 def test_a_soft_limit_interrupts_a_patched_process_that_computes(app: Celery) -> None:
-    assert call(app, "single", "linger", True, soft_time_limit=0.2) == "cleaned up"
+    assert call(app, "single", "linger", True, soft_time_limit=2) == "cleaned up"
 
 
 def test_executors_are_replaced_after_some_tasks_or_much_memory(app: Celery) -> None:

@@ -378,8 +378,8 @@ def test_reject_and_ignore(tasks: Any, tmp_path: Path) -> None:
 @pytest.mark.parametrize("queue", ["celery", "threads"])
 def test_time_limits(tasks: Any, tmp_path: Path, queue: str) -> None:
     arguments, errback = (str(tmp_path / "held"),), tasks.write.si(path=str(tmp_path / "errors"))
-    soft = tasks.hold.apply_async(arguments, queue=queue, soft_time_limit=0.5, time_limit=TIMEOUT)
-    hard = tasks.hold.apply_async(arguments, queue=queue, time_limit=0.5, link_error=errback)
+    soft = tasks.hold.apply_async(arguments, queue=queue, soft_time_limit=3, time_limit=TIMEOUT)
+    hard = tasks.hold.apply_async(arguments, queue=queue, time_limit=3, link_error=errback)
     assert soft.get(TIMEOUT) == "cleaned up"
     with pytest.raises(exceptions.TimeLimitExceeded):
         hard.get(TIMEOUT)

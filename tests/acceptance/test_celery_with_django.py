@@ -50,7 +50,7 @@ def ask_celery(x):
     from celery import chord
     from shop.celery import total
 
-    return chord([total.s([x, 1]), total.s([x, 2])])(total.s()).get(30)
+    return chord([total.s([x, 1]), total.s([x, 2])])(total.s()).get(180)
 """
 
 

@@ -176,7 +176,7 @@ def test_unplaceable_processor_reports_the_reason_and_times_out(live: Command) -
 def test_stop_keeps_incoming_messages_and_start_processes_them(live: Command) -> None:
     live.ok("stop", "words", "--wait", "--timeout", "120s")
     call_id = live.ok("send", "words.shout", '"later"').out.strip()
-    assert live("call", "words.ask", "1", "--timeout", "1s").code == 124
+    assert live("call", "words.ask", "1", "--timeout", "5s").code == 124
     live.ok("start", "words", "--wait", "--timeout", "120s")
     assert live.ok("result", call_id, "--wait", "--timeout", "120s").out == '"LATER"\n'
 

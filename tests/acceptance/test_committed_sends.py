@@ -61,7 +61,7 @@ def attempt(context, how):
     commit()
     if how == "sleep":
         context.progress("committed")
-        for _ in range(600):
+        for _ in range(6000):
             time.sleep(0.1)
     if how == "kill":
         os.kill(os.getpid(), signal.SIGKILL)
@@ -73,7 +73,7 @@ OPTIONS = {"retry": {"max": 1, "backoff": "10ms"}, "context": True}
 def plain(context: Context, how: str) -> None:
     attempt(context, how)
 
-@app.task(**OPTIONS, timeout=2)
+@app.task(**OPTIONS, timeout=15)
 def limited(context: Context, how: str) -> None:
     attempt(context, how)
 

@@ -33,6 +33,7 @@ def start_call(net: Stage) -> CallId:
     net.apply({"price": net.code_processor(CODE, "work")})
     (sent,) = net.send("price.work", [7])
     until(lambda: has_status(net, sent, CallStatus.RUNNING), "the call runs")
+    net.await_executions(1)
     return sent
 
 
@@ -40,7 +41,7 @@ def test_restart_and_stop_wait_for_a_call_and_name_it(cluster: Cluster) -> None:
     with stage(cluster, "waiting") as net:
         sent = start_call(net)
         for verb in ("restart", "stop"):
-            done = cluster.invoke(verb, "waiting/price", "--wait", "--timeout", "1s")
+            done = cluster.invoke(verb, "waiting/price", "--wait", "--timeout", "5s")
             assert done.returncode
             assert f"1 running call ({sent[:12]} of price.work)" in done.stderr
             assert "--force" in done.stderr
