@@ -60,6 +60,14 @@ def next_start(places: Places, now: int) -> int:
     return now if places.next_start < now - CATCH_UP else places.next_start
 
 
+def allowed_starts(limit: PartitionLimit, places: Places, now: int) -> int:
+    """Return how many calls with places the rate of their partition lets start now.
+
+    That is all to which `free_places` gave one, unless calls have returned or the rate was lowered.
+    """
+    return max(0, (now + CATCH_UP - next_start(places, now)) // interval(limit) + 1)
+
+
 def latest_start(limit: PartitionLimit | None, now: int) -> int:
     """Return the latest `Places.next_start` that is valid.
 

@@ -196,6 +196,43 @@ def test_a_rate_counts_starts_and_needs_no_living_worker(store: Store) -> None:
     assert (line.take(after=10), line.take()) == ("a4", "")
 
 
+@pytest.mark.quick
+@pytest.mark.parametrize("concurrency", [0, 1])
+def test_the_call_of_a_dead_worker_waits_for_the_rate(store: Store, concurrency: int) -> None:
+    rate = Rate(calls=1, per=100)
+    line = Line(store, limit=PartitionLimit(by="key", concurrency=concurrency, rate=rate))
+    line.send("a1 a2")
+    assert line.take(lease="lost") == "a1"
+    line.partitions.recover([SOCKET], ["lost"])
+    line.send("b1")
+    assert (line.take(after=10), line.take(after=89)) == ("b1", "")
+    assert (line.take(after=1), line.taken["a1"].starts) == ("a1", 2)
+    line.end("a1")
+    assert (line.take(), line.take(after=99), line.take(after=1)) == ("", "", "a2")
+
+
+@pytest.mark.quick
+def test_the_calls_of_a_dead_worker_start_again_one_by_one(store: Store) -> None:
+    line = Line(store, limit=PartitionLimit(by="key", rate=Rate(calls=1)))
+    line.send("a1 a2 a3")
+    assert [line.take(after=1, lease="lost") for _ in range(3)] == ["a1", "a2", "a3"]
+    line.partitions.recover([SOCKET], ["lost"])
+    assert line.take(after=80) == "a1"
+    line.send("a4")
+    assert [line.take(after=0.5) for _ in range(6)] == ["", "a2", "", "a3", "", "a4"]
+
+
+@pytest.mark.quick
+def test_a_call_that_is_given_back_counts_once_for_the_rate(store: Store) -> None:
+    line = Line(store, limit=PartitionLimit(by="key", rate=Rate(calls=1, per=100)))
+    line.send("a1 a2")
+    assert line.take() == "a1"
+    line.partitions.give_back([SOCKET], "w", [])
+    assert line.take(after=10) == "a1"
+    line.end("a1")
+    assert (line.take(), line.take(after=99), line.take(after=1)) == ("", "", "a2")
+
+
 def test_a_changed_or_removed_limit_applies_to_held_calls(store: Store) -> None:
     line = Line(store, limit=PartitionLimit(by="key", rate=Rate(calls=1, per=3600)))
     line.send("a1 a2 a3 a4 a5")

@@ -182,22 +182,6 @@ FAULTS: tuple[KnownFault, ...] = (
         289,
     ),
     KnownFault(
-        "slow rate starves held calls",
-        "A held call that has waited in its worker for half a lease is given back, and uses the token of the rate for that. "
-        "So if a worker gets less than one token in 30 seconds, it takes and gives back the same call for ever.",
-        causes.has_slow_rate_for_held_calls,
-        "workers",
-        37,
-    ),
-    KnownFault(
-        "limit forgets its rate",
-        "A held call that is taken again counts twice for the rate of its partition. The next start is then so late that "
-        "`read_places` takes it for a clock that was set back, and lets the next call start at once.",
-        lambda violation, _: violation.law == crashes.TAKEN_AGAIN,
-        "workers",
-        196,
-    ),
-    KnownFault(
         "run ends beside a failed step",
         "The end of a run is guessed from the queues of plugs. Once a composition has failed, nothing shows the steps that "
         "its other branches have queued, so the run counts as ended after 3.5 seconds.",

@@ -520,10 +520,8 @@ class Admission:
                     self._include_next(waiting, decision, decisions)
                 return
             waiting.popleft()
-            if self.socket_rates and self._holds(call, decision):
-                continue
-            if rate.per_second:
-                rate.take()
+            if self.socket_rates or rate.per_second:
+                self._apply_rates(call, decision)
 
     def _include_next(
         self, waiting: deque[ActiveCall], decision: Decision, decisions: Decisions
@@ -542,14 +540,20 @@ class Admission:
                     call.suspect = False
                     decisions.starts.append(call)
 
-    def _holds(self, call: ActiveCall, decision: Decision | None) -> bool:
-        """Keep a call that waits for the rate of its socket, or else count it."""
+    def _apply_rates(self, call: ActiveCall, decision: Decision | None) -> None:
+        """Keep a call that waits for the rate of its socket, or else count it.
+
+        One that is given back or has expired leaves its token to the next call. Otherwise a held
+        call that waits longer than `_TAKEN_FOR` for each token would never start.
+        """
         socket = call.route.socket.name
         if decision is Action.STAND_ASIDE:
             self.rate_limited.setdefault(socket, []).append(call)
-        elif socket in self.socket_rates:
-            self.socket_rates[socket].take()
-        return decision is Action.STAND_ASIDE
+        elif decision is not Action.GIVE_BACK and decision is not EXPIRED:
+            if socket in self.socket_rates:
+                self.socket_rates[socket].take()
+            if self.rate.per_second:
+                self.rate.take()
 
     def _socket_delay(self, socket: str, now: float) -> float:
         return self.socket_rates[socket].wait(now) if socket in self.socket_rates else 0.0

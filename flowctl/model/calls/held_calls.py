@@ -27,7 +27,7 @@ class HoldReason(StrEnum):
     DEBOUNCE = "debounce"  # a time without a later value of its partition
     LIMIT = "limit"  # a place in its partition, or the rate of its partition
     FAIR = "fair"  # a free executor, in turn with other partitions; it has its place
-    RETRY = "retry"  # its next attempt; it keeps the only place of its partition
+    RETRY = "retry"  # its next attempt, or the rate after it has returned; it keeps its place
 
 
 class HeldCall(Struct, frozen=True, kw_only=True):

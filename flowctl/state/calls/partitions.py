@@ -7,7 +7,8 @@
 
 The words in the picture are the values of the column `reason`; `places.py` defines *place*, *turn*
 and *rank*. A worker stores every call of such a socket with `hold`, and gets those whose turn has
-come with `take`. They run under its *lease*, and return to `fair` if the worker dies.
+come with `take`. They run under its *lease*, and return to `fair` if the worker dies. If the rate
+of its partition does not allow another start yet, such a call waits as a `retry`.
 
 - A call has its place in its partition from `fair` to `ended`; the commit of its outcome ends it.
 - Whatever may let a partition continue sets `due_at` of one of its rows. The next `take` of any
@@ -18,7 +19,6 @@ Times in SQL are microseconds, and `seq` is the number of a row.
 
 from __future__ import annotations
 
-from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
 from datetime import datetime
 from itertools import zip_longest
@@ -34,7 +34,8 @@ from flowctl.model.calls.held_calls import HeldCall, HoldReason, Place, Room, Ta
 from flowctl.model.calls.messages import LOW, Message, rank_of
 from flowctl.model.ids import CallId
 from flowctl.model.networks.flow import SocketSpec
-from flowctl.planning.partitions import SECOND, interval, next_start
+from flowctl.model.networks.limits import PartitionLimit
+from flowctl.planning.partitions import SECOND, allowed_starts, interval, next_start
 from flowctl.state.calls import debouncing
 from flowctl.state.calls.commit import known_calls
 from flowctl.state.calls.held_calls import (
@@ -240,16 +241,21 @@ class Partitions(Repository):
         superseded, passed = debouncing.continue_due(database, sockets, debounced, at)
         expired = _continue_due(database, sockets, due, passed, at)
         chosen = [row for room in rooms for row in _next_in_turn(database, *room, rank)]
-        _use_rates(database, sockets, chosen, at)
-        calls = _lease_calls(database, sockets, lease, [row.seq for row in chosen], expired)
+        early = _use_rates(database, sockets, chosen, at)
+        starting = [row.seq for row in chosen if row.seq not in early]
+        calls = _lease_calls(database, sockets, lease, starting, expired)
         return Taken(calls, superseded)
 
     @idempotent_writing
     def give_back(self, sockets: Collection[QueueName], lease: str, kept: Collection[int]) -> None:
-        """Let the calls under a lease await an executor again, in turn, except the rows `kept`."""
+        """Let the calls under a lease await an executor again, in turn, except the rows `kept`.
+
+        They have not started, so they no longer count for the rates of their partitions.
+        """
         lock_held(self.database, sockets)
         others = SQL(f"NOT {seq_in(self.database, kept)}")
-        _return_to_ready(self.database, sockets, [lease], others, starts=HeldCallRow.starts - 1)
+        starts = HeldCallRow.starts - 1
+        _return_to_ready(self.database, sockets, [lease], others, starts=starts, next_start=0)
 
     @idempotent_writing
     def end(self, places: Sequence[Place]) -> None:
@@ -471,23 +477,35 @@ def _next_in_turn(
     return sorted(alternating, key=attrgetter("priority"))[:most]
 
 
-def _use_rates(database: Database, sockets: Sockets, chosen: Sequence[_Ready], now: int) -> None:
-    """Count starts against their partitions' rates.
+def _use_rates(
+    database: Database, sockets: Sockets, chosen: Sequence[_Ready], now: int
+) -> set[int]:
+    """Count starts against their partitions' rates; return the calls that are too early for them.
 
-    The last call of each partition is due at its next start.
+    The last starting call of each partition is due at its next start. So are the early ones, which
+    keep their places until then, like retries.
     """
-    rated = [
-        (row.seq, (row.limit_name, row.limit_partition), limit)
-        for row in chosen
-        if row.limit_name and (limit := sockets[row.socket].limit) and limit.rate
-    ]
-    starts: Counter[Partition] = Counter(partition for _, partition, _ in rated)
-    places = read_places(database, {key: limit for _, key, limit in rated}, now)
-    last = {
-        partition: (seq, next_start(places[partition], now) + starts[partition] * interval(limit))
-        for seq, partition, limit in rated
-    }
-    set_numbers(database, "next_start = new.column2, due_at = new.column2", list(last.values()))
+    limits: dict[Partition, PartitionLimit] = {}
+    calls: dict[Partition, list[int]] = {}
+    for row in chosen:
+        if row.limit_name and (limit := sockets[row.socket].limit) and limit.rate:
+            partition = row.limit_name, row.limit_partition
+            limits[partition] = limit
+            calls.setdefault(partition, []).append(row.seq)
+    places = read_places(database, limits, now)
+    last = []
+    early = []
+    for partition, limit in limits.items():
+        rows = calls[partition]
+        starts = min(len(rows), allowed_starts(limit, places[partition], now))
+        due_at = next_start(places[partition], now) + starts * interval(limit)
+        if starts:
+            last.append((rows[starts - 1], due_at))
+        early += [(seq, due_at) for seq in rows[starts:]]
+    set_numbers(database, "next_start = new.column2, due_at = new.column2", last)
+    waits = "reason = 'retry', partition = limit_partition, due_at = new.column2"
+    set_numbers(database, waits, early)
+    return {seq for seq, _ in early}
 
 
 def _lease_calls(

@@ -6,10 +6,8 @@ from dataclasses import replace
 
 from tests.simulation.graph import Flow, Node
 from tests.simulation.laws import Violation
-from tests.simulation.recipes import SIMULATED
 from tests.simulation.workers import due_work, runtime
 
-_HALF_A_LEASE = 30.0
 _EARLY_ENDS = (
     "run is reported as ended too early",
     "run starts before the previous one has ended",
@@ -50,17 +48,6 @@ def is_cycle_of_full_queues(violation: Violation, flow: Flow) -> bool:
         any(step is node for step in due_work.steps_of(flow, node))
         for node in _full(violation, flow)
     )
-
-
-def has_slow_rate_for_held_calls(violation: Violation, flow: Flow) -> bool:
-    """Return whether work has stopped in a worker that holds calls for a rate of less than one in half a lease."""
-    if violation.law != due_work.STOPPED or flow.workers * SIMULATED["turn"] <= _HALF_A_LEASE:
-        return False
-    held = (
-        node for node in flow.nodes.values() if {"limit", "fair", "debounce"} & node.keys.keys()
-    )
-    slow = (node for node in held if "rate" in node.keys and "scope" not in node.keys["rate"])
-    return any(f".{node.processor}.deploy" in violation.detail for node in slow)
 
 
 def depends_on_hidden_deliveries(violation: Violation, flow: Flow) -> bool:

@@ -20,7 +20,6 @@ RECOVERY = 85.0
 """Seconds after a restart in which work may wait for a lease of the dead process, and for the scheduler to notice its end."""
 TWO_COPIES = "two copies of a message ran"
 """The law for a call that ran twice because a crashed sender's message was published again."""
-TAKEN_AGAIN = "rate of a limit exceeded after a call was taken again"
 _LAWS_OF_REPEATS = ("call ran again", "number of attempts", "retry before its backoff")
 _UNSEEN = 2.0
 """Seconds after its start within which a call has a record or a lease."""
@@ -46,8 +45,6 @@ class Crashes:
         self._starts: dict[Key, _Start] = {}
         """The last one of each attempt, unless it was lost."""
         self._with_two_copies: set[str] = set()
-        self._taken_again: set[str] = set()
-        """The sockets of which a held call was returned, and taken again."""
 
     def note_outage(self, seconds: float) -> None:
         self.count += 1
@@ -62,8 +59,6 @@ class Crashes:
         earlier = self._starts.get(key_of(call.message))
         self._starts[key_of(call.message)] = start
         socket = trial.layout.node(trial.flow, call.route.socket.name).name
-        if call.place and call.redelivered:
-            self._taken_again.add(socket)
         if not (self.count and earlier and earlier.is_repaired == start.is_repaired):
             return
         if not _is_recorded(call):  # its `track` lets duplicates run after a crash
@@ -85,11 +80,8 @@ class Crashes:
         """Yield violations. Those whose cause was seen get a law that names it, for `known_faults.py`."""
         for law, detail in violations:
             sockets = set(re.findall(r"(?:^|[;,] )(s\d+)\b", detail))
-            rated = re.match(r"the rate of (s\d+) ", detail)
             if law.endswith(_LAWS_OF_REPEATS) and sockets and sockets <= self._with_two_copies:
                 yield Violation(TWO_COPIES, f"{law}: {detail}")
-            elif law == "limit exceeded" and rated and rated[1] in self._taken_again:
-                yield Violation(TAKEN_AGAIN, detail)
             else:
                 yield Violation(law, detail)
 

@@ -14,6 +14,7 @@ from agentd.worker.call.routing import MAX_HOPS
 from agentd.worker.intake.admission import Admission, Decisions
 from flowctl.clock import SystemClock
 from flowctl.model.calls.canvas import BOUND
+from flowctl.model.calls.held_calls import Place
 from flowctl.model.calls.tickets import ABSENT
 from flowctl.model.ids import alone
 from flowctl.model.networks.flow import Argument, Task
@@ -179,6 +180,45 @@ def test_the_rate_holds_calls(admission: Admission, executors: Executors) -> Non
     assert (executors.started, admission.delay(0.0)) == (["c1"], 0.5)
     admission.admit((), 0.5)
     assert executors.started == ["c1", "c2"]
+
+
+def limit_to_one_a_minute(admission: Admission, owner: str) -> None:
+    rate = Rate(calls=1, per=60.0)
+    if owner == "processor":
+        admission.assign(make_assignment(rate=rate))
+    else:
+        admission.assign(structs.replace(make_assignment(), sockets=(socket(rate=rate),)))
+
+
+def taken(call_id: str, at: float) -> ActiveCall:
+    """Return a held call whose turn has come."""
+    call = new(call_id)
+    call.place = Place(call.route.socket.queue, 1, "lease")
+    call.delivered = at
+    return call
+
+
+@pytest.mark.parametrize("owner", ["processor", "socket"])
+def test_a_held_call_that_is_given_back_does_not_count_for_the_rate(
+    admission: Admission, executors: Executors, owner: str
+) -> None:
+    limit_to_one_a_minute(admission, owner)
+    late = taken("c2", at=0.0)
+    admission.admit([taken("c1", at=0.0), late], 0.0)
+    assert admission.admit((), 61.0).stale == [late]
+    admission.admit([taken("c2", at=61.0), taken("c3", at=61.0)], 61.0)
+    assert executors.started == ["c1", "c2"]
+
+
+@pytest.mark.parametrize("owner", ["processor", "socket"])
+def test_an_expired_call_does_not_count_for_the_rate(
+    admission: Admission, executors: Executors, owner: str
+) -> None:
+    limit_to_one_a_minute(admission, owner)
+    expired = new("c1", expires=NOW - timedelta(days=3650))
+    decisions = admission.admit([expired, new("c2"), new("c3")], 0.0)
+    assert [call for call, _ in decisions.refused] == [expired]
+    assert executors.started == ["c2"]
 
 
 def test_bound_values_wait_for_the_parameters_of_the_task(
