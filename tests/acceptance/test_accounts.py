@@ -406,7 +406,8 @@ def complete_logs(person: Person) -> Answer:
 
     def read() -> Answer | None:
         done = person.ok("logs", "--limit", "0")
-        return None if "the logs of its host are missing" in done.err else done
+        # The other agents of these tests are only records, and never respond.
+        return None if "agent a1 " in done.err else done
 
     found = until(read, "the agent sends its logs")
     assert found is not None
