@@ -47,9 +47,10 @@ from flowctl.model.calls.tags import TagRow, paths_checksum
 from flowctl.model.calls.tickets import ABSENT
 from flowctl.model.calls.values import Value
 from flowctl.model.cluster.placement import Assignment
-from flowctl.model.networks.flow import Argument, Task
+from flowctl.model.networks.flow import DEFAULT_MAX_ROUNDS, Argument, Task
 from flowctl.model.networks.limits import Rate
 from flowctl.portable.formats.references import MARK, SIGN
+from flowctl.text.formatting import plural
 
 _CYCLE = Failure(type="cycle", message=f"it passed more than {MAX_HOPS} plugs")
 _TAKEN_FOR = current().claim_lease / 2
@@ -93,6 +94,20 @@ def refuse_cycle(call: ActiveCall, _admission: Admission) -> Decision | None:
     """Refuse a message that passed too many plugs, but not the absence that follows from this."""
     message = call.message
     return _CYCLE if message.hops > MAX_HOPS and message.content_type != ABSENT else None
+
+
+def refuse_endless_loop(call: ActiveCall, _admission: Admission) -> Decision | None:
+    """Refuse the round of a loop that exceeds the `max_rounds` of its task."""
+    if not call.message.round:
+        return None
+    most = call.route.socket.spec.max_rounds or DEFAULT_MAX_ROUNDS
+    if call.message.round < most:
+        return None
+    text = (
+        f"the loop has not ended after {plural(most, 'round')}; "
+        "if it needs more, raise `max_rounds` of the task and retry this call"
+    )
+    return Failure(type="cycle", message=text)
 
 
 def end_cancelled(call: ActiveCall, admission: Admission) -> Decision | None:
@@ -247,6 +262,7 @@ def count_start(call: ActiveCall, admission: Admission) -> Decision | None:
 ARRIVAL_RULES: list[Rule] = [
     refuse_cycle,
     end_cancelled,
+    refuse_endless_loop,
     pass_on_result,
     refuse_without_time,
     join_value,

@@ -204,6 +204,8 @@ class Message(Value, frozen=True, kw_only=True):
     attempt: int = 1
     hops: int = 0
     """Rises with each plug on the way to it; a limit on the number ends endless cycles."""
+    round: int = 0
+    """The round of a task that returns a call of itself; its first call is round 0."""
     gathers: tuple[Gather, ...] = ()
     """Its tickets for the gathers and joins that it can reach; see `tickets.py`."""
     canvas: str = ""

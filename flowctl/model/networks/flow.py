@@ -56,6 +56,8 @@ from flowctl.model.networks.waits import JoinMode as JoinMode
 from flowctl.model.networks.webhooks import Webhook
 from flowctl.model.states import Desired, ProcessorStatus
 
+DEFAULT_MAX_ROUNDS = 1000
+
 
 class Original(Struct, frozen=True, kw_only=True):
     """The processor that another one is a copy of."""
@@ -166,6 +168,15 @@ class SocketSpec(Struct, frozen=True, kw_only=True):
             "Pass on each value of the generator when it is yielded, not when the call ends."
         ),
     ] = False
+    max_rounds: Annotated[
+        int | None,
+        RecipeKey(
+            "Maximum number of calls in the loop of a task that returns a call of itself.",
+            default=str(DEFAULT_MAX_ROUNDS),
+            least=1,
+            most=1_000_000_000,
+        ),
+    ] = None
     priority: Annotated[
         str,
         RecipeKey(

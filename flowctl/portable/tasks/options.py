@@ -134,6 +134,8 @@ class TaskOptions(TypedDict, total=False):
     overlap: Literal["allow", "skip", "queue-one"]
     paused: bool
     stream: bool
+    max_rounds: int
+    """The most calls in a loop, if the task returns a call of itself; by default 1,000."""
     pure: bool
     wait: Literal["all"]
     routes: Mapping[str, str]

@@ -154,8 +154,18 @@ def _check_socket(path: str, owner: ProcessorSpec, socket: SocketSpec, notes: No
         _check_batch(f"{path}.batch", owner, socket, notes)
     _check_stream(f"{path}.stream", owner, socket, notes)
     _check_pure(f"{path}.pure", owner, socket, notes)
+    _check_max_rounds(f"{path}.max_rounds", owner, socket, notes)
     if rule := _RULES.get(owner.type):
         rule(path, owner, socket, notes)
+
+
+def _check_max_rounds(path: str, owner: ProcessorSpec, socket: SocketSpec, notes: Notes) -> None:
+    if socket.max_rounds is None or owner.type is ProcessorType.APPROVAL:  # it lists its own keys
+        return
+    source = owner.source
+    is_foreign = source.kind is SourceKind.COMMAND or source.application
+    if owner.type is not ProcessorType.TASK or owner.network or is_foreign:
+        notes.add(path, "only a task of an App can return a call of itself", "remove it")
 
 
 def _check_pure(path: str, owner: ProcessorSpec, socket: SocketSpec, notes: Notes) -> None:

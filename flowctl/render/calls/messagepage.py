@@ -44,6 +44,7 @@ def _details(message: Message, queue: str, now: datetime, reason: str) -> Iterat
         ("argument", message.argument),
         ("attempt", str(message.attempt) if message.attempt > 1 else ""),
         ("hops", str(message.hops) if message.hops else ""),
+        ("round", str(message.round) if message.round else ""),
         ("replays", message.replays),
         ("origin", message.origin),
         *((key, value) for key, value in sorted(message.extra.items())),

@@ -317,6 +317,7 @@ def _socket_properties(spec: SocketSpec) -> tuple[tuple[str, str], ...]:
         **_partition_rules(spec),
         "batch": f"{spec.batch.size} within {duration(spec.batch.wait)}" if spec.batch else "",
         "stream": "yes" if spec.stream else "",
+        "max rounds": str(spec.max_rounds or ""),
         "tags": ", ".join(f"{name} from {path}" for name, path in spec.tags.items()),
         "pure": "yes" if spec.pure else "",
     }

@@ -149,6 +149,20 @@ def test_an_absent_value_is_skipped_and_a_cycle_is_refused(
     assert executors.started == []
 
 
+@pytest.mark.parametrize(("max_rounds", "most"), [(None, 1000), (1, 1), (50_000, 50_000)])
+def test_a_loop_has_as_many_rounds_as_its_task_allows(
+    admission: Admission, executors: Executors, max_rounds: int | None, most: int
+) -> None:
+    last, surplus = new("c1", round=most - 1), new("c2", round=most)
+    plain = last.route.socket
+    limited = structs.replace(plain, spec=structs.replace(plain.spec, max_rounds=max_rounds))
+    last.route = surplus.route = replace(last.route, socket=limited)
+    ((refused, why),) = admission.admit([last, surplus], 0.0).refused
+    assert (refused, why.type, executors.started) == (surplus, "cycle", ["c1"])
+    assert f"after {most:,} round" in why.message
+    assert "`max_rounds`" in why.message
+
+
 @pytest.mark.parametrize(
     ("cancelled", "ended"),
     [("gone", ["c1"]), ("r1", ["c1", "c2", "c3"]), (alone("c2"), ["c2"]), (alone("r1"), [])],
