@@ -38,6 +38,7 @@ if TYPE_CHECKING:
     from flowctl.state.calls.partitions import Partitions
     from flowctl.state.calls.retried_calls import RetriedCalls
     from flowctl.state.calls.reused_keys import ReusedKeys
+    from flowctl.state.calls.runs import Runs
     from flowctl.state.calls.streams import Streams
     from flowctl.state.calls.task_entries import TaskEntries
     from flowctl.state.calls.timers import Timers
@@ -110,7 +111,9 @@ class Traffic:
     recorder: Recorder = _repository("state.calls.commit", "Recorder")
     """Records the starts and outcomes of calls."""
     calls: Calls = _repository("state.calls.calls", "Calls")
-    """Recorded calls, results and runs."""
+    """Recorded calls and their results."""
+    runs: Runs = _repository("state.calls.runs", "Runs")
+    """The state of runs."""
     outbox: Outbox = _repository("state.calls.outbox", "Outbox")
     """Messages that the broker has not confirmed."""
     joins: Joins = _repository("state.calls.joins", "Joins")

@@ -181,8 +181,8 @@ def test_incomplete_joins_are_counted_by_socket(store: Store) -> None:
 
 def test_a_join_is_reported_when_nothing_in_its_run_can_complete_it(store: Store) -> None:
     incomplete, later = store.traffic.joins.incomplete, NOON + timedelta(days=3650)
-    first = finished_commit("r1")
-    first.call = structs.replace(first.call, run_id=RunId("r1"), outputs=2)
+    branches = (outgoing(id_, run_id=RunId("r1"), parent="r1") for id_ in ("v1", "other"))
+    first = finished_commit("r1", *branches, run_id=RunId("r1"))
     value = arrival("v1", "a", "a", "b", key="r1")
     record = structs.replace(value.call, run_id=RunId("r1"), parent="r1", started_at=None)
     store.traffic.recorder.commit([first])

@@ -160,6 +160,7 @@ def _refused_input(item: ActiveCall) -> Value | None:
 
 
 def _commit(item: ActiveCall, finished: Finished) -> Commit:
+    finished.is_scheduled = item.message.scheduled
     return Commit(item, add_place(item, finished) if item.place else finished)
 
 

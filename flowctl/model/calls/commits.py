@@ -51,6 +51,8 @@ class Finished(Struct, kw_only=True):
     """Its size in bytes, also if it is too large to be recorded."""
     is_reported: bool = False
     """Whether the start of this attempt was reported as an event."""
+    is_scheduled: bool = False
+    """Whether a schedule has sent its message, which then counts in its run while it is queued."""
     traceparent: str = ""
     """The `traceparent` of the message."""
     pointer: str = ""

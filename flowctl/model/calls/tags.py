@@ -10,7 +10,6 @@ import re
 import zlib
 from collections.abc import Iterable, Mapping, Sequence
 from datetime import datetime
-from enum import StrEnum
 from typing import NamedTuple
 
 from msgspec import Struct
@@ -19,6 +18,7 @@ from flowctl.errors import InvalidInput
 from flowctl.model.addresses import QueueName, SocketName
 from flowctl.model.calls.field_paths import canonical, find
 from flowctl.model.calls.messages import Message
+from flowctl.model.calls.runs import RunStatus
 from flowctl.model.calls.values import Value
 from flowctl.model.ids import CallId, RunId
 from flowctl.model.networks.flow import Argument, Socket
@@ -56,24 +56,6 @@ class Match(NamedTuple):
     """When that was, or the end of its delay."""
     key: str = ""
     """The idempotency key, if that has matched."""
-
-
-class RunStatus(StrEnum):
-    """Where a run is; one that is in several places has the first of them."""
-
-    RUNNING = "running"
-    RETRYING = "retrying"
-    APPROVAL = "approval"
-    JOIN = "join"
-    HELD = "held"  # by a limit, for its turn, or by a debounce
-    DELAYED = "delayed"
-    QUEUED = "queued"
-    DEAD = "dead letter"
-    FAILED = "failed"
-    PARTIAL = "partial"  # a gather or join continued without a value
-    CANCELLED = "cancelled"
-    DONE = "done"
-    UNKNOWN = "unknown"
 
 
 class RunPlace(Struct, frozen=True):

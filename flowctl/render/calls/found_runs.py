@@ -9,7 +9,8 @@ from collections import Counter
 from collections.abc import Sequence
 from datetime import datetime
 
-from flowctl.model.calls.tags import FoundRun, RunPlace, RunStatus, tags_text
+from flowctl.model.calls.runs import RunStatus
+from flowctl.model.calls.tags import FoundRun, RunPlace, tags_text
 from flowctl.render.basics.table import Field, Table, attributes, build
 from flowctl.text.formatting import NOTHING, age, one_line, printable
 

@@ -22,7 +22,7 @@ from itertools import islice
 
 from msgspec import Struct, structs
 
-from flowctl.errors import PublishFailed, Refused
+from flowctl.errors import FlowError, PublishFailed, Refused
 from flowctl.model.addresses import (
     NO_QUEUE,
     QueueName,
@@ -655,10 +655,12 @@ def _input_of(control: Control, old: Call, edited: Payload | None) -> Value:
 def _send(control: Control, socket: Socket, message: Message, queue: QueueName = NO_QUEUE) -> None:
     queues.declare(control, queues.socket_specs(socket))
     outgoing = [Outgoing(queue=queue or socket.queue, message=message)]
+    control.store.traffic.runs.expect(outgoing)
     try:
         control.broker.publish(outgoing)
-    except PublishFailed as error:
-        if not error.is_full:
+    except FlowError as error:
+        if not (isinstance(error, PublishFailed) and error.is_full):
+            control.store.traffic.runs.withdraw(outgoing)
             raise
         backlog.wait_for_room(control, outgoing)
 

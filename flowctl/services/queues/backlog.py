@@ -137,7 +137,11 @@ def move(
     if _is_requested(control) or not _is_return(control, source, target):
         return _move(control, source, target, ids, limit)
     # First, so that no worker receives a message whose call counts as ended.
-    returning = ids or _returning_ids(control, source, limit)
+    returning = ids or _returning_ids(control, source, target, limit)
+    if ids:
+        named = set(ids)
+        for page in browse(control, source):
+            expect(control, target, [message for message in page if message.id in named])
     control.store.traffic.retries.restore(returning)
     try:
         return _move(control, source, target, ids, limit)
@@ -158,8 +162,14 @@ def move_delayed(control: Control, source: QueueName, target: QueueName) -> int:
     return DelayedMessages(control).move(source, target, None, 0)
 
 
-def _returning_ids(control: Control, source: QueueName, limit: int) -> list[str]:
-    """Return the IDs of the first messages of a queue, or of all.
+def expect(control: Control, target: QueueName, messages: Iterable[Message]) -> None:
+    """Count messages in their runs before they return to a queue; they may have no record."""
+    outgoing = [Outgoing(queue=target, message=message) for message in messages]
+    control.store.traffic.runs.expect(outgoing)
+
+
+def _returning_ids(control: Control, source: QueueName, target: QueueName, limit: int) -> list[str]:
+    """Return the IDs of the first messages of a queue, or of all, and `expect` them.
 
     Messages whose key was sent again since are deleted instead.
     """
@@ -168,7 +178,9 @@ def _returning_ids(control: Control, source: QueueName, limit: int) -> list[str]
     for page in [peek(control, source, limit=limit)] if limit else browse(control, source):
         keyed = {message.id: message.sent_at for message in page if message.keyed}
         later = control.store.traffic.retries.find_sent_again(keyed) if keyed else set()
-        ids += [message.id for message in page if message.id not in later]
+        returning = [message for message in page if message.id not in later]
+        expect(control, target, returning)
+        ids += [message.id for message in returning]
         replaced += later
     if replaced:
         delete(control, source, replaced)

@@ -371,7 +371,7 @@ def _move(
     if is_dead(source):
         read = partial(all_messages, control, source)
         letters = letters_to_send(control, network_of(target), read, named or (), limit)
-        return send_again(control, source, target, [letter.id for letter in letters])
+        return send_again(control, source, target, letters)
     if named is None and not limit:
         return move_all(control, source, target)
     return backlog.move(control, source, target, ids=named, limit=limit)
@@ -389,9 +389,9 @@ def return_letters(
     """
     socket_queue = live_queue(dead)
     present_origin = origin_finder(control, socket_queue)
-    origins: dict[QueueName, list[str]] = {}
+    origins: dict[QueueName, list[Message]] = {}
     for letter in letters:
-        origins.setdefault(present_origin(letter.origin), []).append(letter.id)
+        origins.setdefault(present_origin(letter.origin), []).append(letter)
     present = model_queue_names(control)
     if origins and socket_queue not in present:
         raise Refused(
@@ -399,20 +399,24 @@ def return_letters(
             remedy=f"flowctl queue move {dead} QUEUE, or purge it",
         )
     ensure(control, [*origins, socket_queue])
-    homes: dict[QueueName, list[str]] = {}
-    for origin, ids in origins.items():
+    homes: dict[QueueName, list[Message]] = {}
+    for origin, group in origins.items():
         # The queue of a deleted plug may still exist, but has no consumer.
-        homes.setdefault(origin if origin in present else socket_queue, []).extend(ids)
-    return {home: send_again(control, dead, home, ids) for home, ids in homes.items()}
+        homes.setdefault(origin if origin in present else socket_queue, []).extend(group)
+    return {home: send_again(control, dead, home, group) for home, group in homes.items()}
 
 
-def send_again(control: Control, dead: QueueName, target: QueueName, ids: Sequence[str]) -> int:
+def send_again(
+    control: Control, dead: QueueName, target: QueueName, letters: Sequence[Message]
+) -> int:
     """Send dead letters to a queue and return how many; those that do not fit wait for room."""
     traffic = control.store.traffic
     count = 0
-    left = list(ids)
+    ids: list[str] = [letter.id for letter in letters]
+    left = ids
     if not ids:
         return 0
+    backlog.expect(control, target, letters)
     # RabbitMQ hides some or all messages while another process reads the queue.
     for _ in poll(_HIDDEN_PAUSES, attempts=5):
         if count:  # those that were sent may have failed again

@@ -277,7 +277,9 @@ def _remove_calls(
 ) -> int:
     traffic = control.store.traffic
     if with_cancellations:
-        traffic.cancels.forget_dropped(min(before, control.clock.now() - LONGEST_QUEUED))
+        forgotten_before = min(before, control.clock.now() - LONGEST_QUEUED)
+        traffic.runs.forget_cancelled(forgotten_before)
+        traffic.cancels.forget_dropped(forgotten_before)
     traffic.entries.expire(before, network)
     letters = _dead_letter_sockets(control, before, network)
     total = 0

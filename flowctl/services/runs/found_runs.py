@@ -29,7 +29,8 @@ from flowctl.model.calls.calls import Call
 from flowctl.model.calls.held_calls import HeldQuery, HoldReason
 from flowctl.model.calls.plug_messages import SKIPPED
 from flowctl.model.calls.relays import own_failures, without_relays
-from flowctl.model.calls.tags import FoundRun, Match, RunPlace, RunStatus, Selector
+from flowctl.model.calls.runs import RunStatus
+from flowctl.model.calls.tags import FoundRun, Match, RunPlace, Selector
 from flowctl.model.ids import CallId
 from flowctl.model.states import CallStatus
 from flowctl.services.calls import calls, queued, run_progress

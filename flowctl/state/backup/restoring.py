@@ -129,12 +129,17 @@ def _set_timers(database: Database, at: datetime) -> None:
 
 
 def _delete_incomplete(database: Database) -> int:
-    """Delete the active calls whose message is in no table, and return their number."""
-    missing = " AND ".join(
-        f"NOT EXISTS (SELECT 1 FROM {table} WHERE {declared.messages.call_column} = call.id)"
+    """Delete the open calls whose message is in no table; return the number of their records."""
+    database.execute(f"DELETE FROM queued_call WHERE {_lacks_message('queued_call.call_id')}")
+    statuses = ", ".join(f"'{status}'" for status in ACTIVE)
+    is_incomplete = f"status IN ({statuses}) AND {_lacks_message('call.id')}"
+    return int(database.execute(f"DELETE FROM call WHERE {is_incomplete}").rowcount)
+
+
+def _lacks_message(call_id: str) -> str:
+    """Return the condition that no table has the message of the call in a column."""
+    return " AND ".join(
+        f"NOT EXISTS (SELECT 1 FROM {table} WHERE {declared.messages.call_column} = {call_id})"
         for table, declared in catalogue.TABLES.items()
         if declared.messages
     )
-    statuses = ", ".join(f"'{status}'" for status in ACTIVE)
-    cursor = database.execute(f"DELETE FROM call WHERE status IN ({statuses}) AND {missing}")
-    return int(cursor.rowcount)

@@ -36,9 +36,10 @@ from flowctl.state.calls.cancels import forget_cancelled
 from flowctl.state.calls.canvas import patterns_of
 from flowctl.state.calls.left_values import delete_values
 from flowctl.state.calls.reused_keys import forget_inputs
+from flowctl.state.calls.run_rows import forget_calls
 from flowctl.state.calls.streams import shorten
 from flowctl.state.db import catalogue, table_life
-from flowctl.state.db.bulk_sql import chunks
+from flowctl.state.db.bulk_sql import chunks, look_up
 from flowctl.state.db.database import Repository, reading, snapshot, writing
 from flowctl.state.db.fields import moment
 from flowctl.state.db.rows import count, delete, load, select
@@ -500,12 +501,14 @@ class Calls(Repository):
         if with_cancellations:
             # The message of a call that no worker has ended may still be queued.
             forget_cancelled(self.database, [row[:3] for row in rows if not row[3]])
-        ids += patterns_of(self.database, ids)
+        patterns = self._with_runs(patterns_of(self.database, ids), without=ids)
+        ids += [id_ for _, id_ in patterns]
         canvas_deletion.forget_canvases(self.database, ids)
         # The purge of a network leaves the canvases whose steps were in its queues.
         if unrun := [id_ for id_, _, _, is_unrun, _ in rows if is_unrun]:
             canvas_deletion.forget_abandoned(self.database, CallRow.id.in_(unrun))
         delete_values(self.database, ids)
+        forget_calls(self.database, [(row[4], row[0]) for row in rows] + patterns)
         for declared in catalogue.with_fate(table_life.Retention.WITH_CALL):
             delete(self.database, declared.table, declared.table.call_id.in_(ids))
         delete(self.database, EventRow, EventRow.kind == "call", EventRow.object.in_(ids))
@@ -514,6 +517,11 @@ class Calls(Repository):
         for network in sorted({row[1] for row in rows}):
             forget_inputs(self.database, network, [row[0] for row in rows if row[1] == network])
         return deleted
+
+    def _with_runs(self, ids: Sequence[str], without: Sequence[str]) -> list[tuple[str, str]]:
+        """Return the run and ID of each of these calls that is recorded."""
+        looks = [(id_,) for id_ in sorted(set(ids).difference(without))]
+        return look_up(self.database, "SELECT run_id, id FROM call WHERE id = {0}", looks)
 
 
 def _sort_column(call_filter: CallFilter) -> tuple[Any, bool]:

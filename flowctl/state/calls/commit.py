@@ -43,6 +43,7 @@ from flowctl.state.calls.call_rows import (
 from flowctl.state.calls.canvas import KEEP_ROW, Canvases, are_sent_canvases
 from flowctl.state.calls.outbox import forget, load_unsent, put
 from flowctl.state.calls.places import commit_places
+from flowctl.state.calls.run_rows import close_calls, count_finished
 from flowctl.state.calls.sent_calls import add_outputs, count_sent_earlier, record_sent_calls
 from flowctl.state.calls.task_entries import commit_entries
 from flowctl.state.db.bulk_sql import Row, chunks, delete_keys, insert_new, non_empty, upsert
@@ -63,6 +64,7 @@ MAX_ONE_STATEMENT = 1000
 """Maximum messages of a commit in one statement."""
 
 _origin = itemgetter(*map(COLUMNS.index, ("network", "processor", "worker", "agent")))
+_call = attrgetter("call")
 _place = attrgetter("place")
 _entries = attrgetter("entries")
 _STATUS = COLUMNS.index("status")
@@ -164,6 +166,8 @@ def write_commit(
     """Write a commit in the present transaction; see `Recorder.commit`."""
     if sent:
         forget(database, sent)
+    if queued := _queued_calls(batch):
+        close_calls(database, queued)
     if reports := [outcome for outcome in batch if outcome.failed_canvas]:
         Canvases(database, cache).supersede_outdated(reports)
     if not any(outcome.pointer or outcome.launch for outcome in batch):
@@ -174,6 +178,7 @@ def write_commit(
         accepted, repeated = canvases.create(batch)
         new, won = _write_outcomes(database, accepted)
         committed = canvases.advance(batch, new, won | repeated)
+    count_finished(database, map(_call, new))
     if storing := list(filter(_entries, batch)):
         recorded = set(map(id, new))
         storing = [outcome for outcome in storing if id(outcome) in recorded or not outcome.record]
@@ -181,6 +186,16 @@ def write_commit(
     if any(map(_place, batch)):  # last, since all held calls of the network wait for it
         commit_places(database, batch, committed.won)
     return committed
+
+
+def _queued_calls(batch: Sequence[Finished]) -> list[tuple[str, str]]:
+    """Return the run and ID of the calls that may have counted as queued, and no longer do."""
+    return [
+        (outcome.call.run_id, outcome.call.id)
+        for outcome in batch
+        if (str(outcome.call.id) != outcome.call.run_id or outcome.is_scheduled)
+        and (outcome.record or outcome.call.status in TERMINAL)
+    ]
 
 
 def _write_outcomes(
@@ -225,7 +240,7 @@ def _write_outcomes(
         if not (message.delay and outcome.call.id in with_timers)
     ]
     if outgoing:
-        put(database, outgoing)
+        put(database, outgoing, recorded={call.id for sender in senders for call in sender.sent})
     _delete_dependents(database, winners, untracked)
     if untracked:
         _close_untracked(database, {outcome.call.id: outcome.call for outcome in untracked})

@@ -35,6 +35,7 @@ from flowctl.model.ids import CallId, derived_id
 from flowctl.model.states import CallStatus
 from flowctl.state.calls.call_rows import write_calls
 from flowctl.state.calls.join_values import CLOSE, Contribution, load_values, take, write
+from flowctl.state.calls.run_rows import close_recorded
 from flowctl.state.db.bulk_sql import chunks, delete_rows, insert_rows, look_up
 from flowctl.state.db.database import Database
 from flowctl.state.db.fields import micros
@@ -350,7 +351,9 @@ def _end_late(
     """Record that values are not used, and delete those that were stored."""
     if not late:
         return
-    write_calls(database, [fresh[CallId(id_)].call for id_ in late if id_ in fresh])
+    calls = [fresh[CallId(id_)].call for id_ in late if id_ in fresh]
+    write_calls(database, calls)
+    close_recorded(database, calls)
     take(database, sorted(late))
     absent = {id_ for id_, slot in late.items() if slot.message.content_type == ABSENT}
     for failure, ids in ((SKIPPED, absent), (_NOT_AWAITED, late.keys() - absent)):

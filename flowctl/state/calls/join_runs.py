@@ -59,10 +59,11 @@ def write_across_runs(
     write(database, fresh, fired, spent)
     if started:
         write_calls(database, [call for _, call, _ in started])
-        # The continuation is the only output of its parent. These counts show when a run is done.
+        # The continuation is the only output of its parent.
         for chunk in chunks([call.parent for _, call, _ in started]):
             update(database, CallRow, [CallRow.id.in_(chunk)], outputs=1)
-        put(database, [(owner, outgoing) for owner, _, outgoing in started])
+        messages = [(owner, outgoing) for owner, _, outgoing in started]
+        put(database, messages, recorded={call.id for _, call, _ in started})
     write_events(database, events)
 
 

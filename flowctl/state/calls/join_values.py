@@ -26,6 +26,7 @@ from flowctl.model.calls.messages import REMOVED
 from flowctl.model.ids import CallId
 from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.state.calls.call_rows import write_calls
+from flowctl.state.calls.run_rows import close_recorded
 from flowctl.state.db.bulk_sql import chunks, delete_keys, look_up
 from flowctl.state.db.database import Database
 from flowctl.state.db.fields import micros
@@ -122,6 +123,7 @@ def write(
         for id_, arrival in fresh.items()
     ]
     write_calls(database, calls)
+    close_recorded(database, calls)
     close(database, sorted(used - fresh.keys() - set(moved)))
 
 

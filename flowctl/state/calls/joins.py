@@ -44,7 +44,7 @@ from flowctl.model.calls.joining import (
 from flowctl.model.calls.messages import UNKNOWN_TOTAL, Gather, Message, Outgoing
 from flowctl.model.calls.tickets import ABSENT, Reason, reason_of
 from flowctl.model.ids import CallId
-from flowctl.model.states import TERMINAL, CallStatus
+from flowctl.model.states import CallStatus
 from flowctl.state.calls import gathers
 from flowctl.state.calls.join_runs import write_across_runs
 from flowctl.state.calls.join_values import Contribution, find_answered, slot_of, take
@@ -54,7 +54,8 @@ from flowctl.state.db.database import Database, Repository, idempotent_writing, 
 from flowctl.state.db.fields import moment
 from flowctl.state.db.place_locks import lock_places, lock_socket_names
 from flowctl.state.db.rows import exactly, load, update
-from flowctl.state.db.traffic_tables import CallRow, GatheringRow, SlotRow
+from flowctl.state.db.traffic_tables import IS_OPEN_CALL, CallRow, GatheringRow, SlotRow
+from flowctl.state.records.retention import has_unrecorded_call
 
 Place = tuple[QueueName, str]
 """Socket and key, which identify a join."""
@@ -300,17 +301,9 @@ def _is_in_run(state: str) -> Any:
     slot = SlotRow.alias("value")
     in_run = slot.select(SQL("1")).where(slot.call_id == other.id, _is_of_one_run(slot, other))
     is_value = (status == CallStatus.WAITING.value) & fn.EXISTS(in_run)
-    is_open = ~(status.in_([ended.value for ended in TERMINAL]) | is_value)
-    # A queued call has no record, but its parent counts it. Without a first call, some are not
-    # recorded.
-    has_parent = Case(None, [((other.parent != "") & (other.replays == ""), 1)], 0)
-    has_ended = (
-        (fn.SUM(Case(None, [(is_open, 1)], 0)) == 0)
-        & (fn.SUM(other.outputs) == fn.SUM(has_parent))
-        & (fn.MIN(other.parent) == "")
-    )
     is_output = CallRow.parent != ""  # a sender's other arguments may be queued
-    return is_output & fn.EXISTS(run.columns(other.run_id).group_by(other.run_id).having(has_ended))
+    has_open_record = fn.EXISTS(run.columns(SQL("1")).where(SQL(IS_OPEN_CALL), ~is_value))
+    return is_output & ~has_open_record & ~has_unrecorded_call(CallRow.run_id)
 
 
 def _is_of_one_run(slot: Any, call: Any) -> Any:

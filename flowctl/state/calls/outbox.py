@@ -11,19 +11,19 @@ empty. A *claim* holds the message of a long call (`call_owners.py`).
 
 from __future__ import annotations
 
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Container, Sequence
 from datetime import datetime, timedelta
 from typing import Any
 
 from msgspec import structs
 from peewee import SQL, fn
 
-from flowctl.model.addresses import QueueName, is_trash
+from flowctl.model.addresses import QueueName, is_dead, is_trash
 from flowctl.model.calls.canvas import read_pointer
 from flowctl.model.calls.commits import Claim, Finished
 from flowctl.model.calls.messages import Outgoing, Timer
 from flowctl.model.ids import CallId
-from flowctl.state.calls import call_owners, sent_calls
+from flowctl.state.calls import call_owners, run_rows, sent_calls
 from flowctl.state.db.bulk_sql import delete_rows, insert_new, look_up
 from flowctl.state.db.database import Database, Repository, idempotent_writing, reading, writing
 from flowctl.state.db.drivers import Rows
@@ -104,7 +104,8 @@ class Outbox(Repository):
         sent_calls.record_sent_calls(self.database, [new])
         if new.events:
             write_events(self.database, new.events)
-        put(self.database, [(sender.call.id, outgoing) for outgoing in new.outgoing])
+        messages = [(sender.call.id, outgoing) for outgoing in new.outgoing]
+        put(self.database, messages, recorded={call.id for call in new.sent})
         return list(new.outgoing)
 
     @idempotent_writing
@@ -146,8 +147,19 @@ def _message(queue: QueueName, outgoing: Outgoing) -> Outgoing:
     return structs.replace(outgoing, queue=queue)
 
 
-def put(database: Database, messages: Sequence[tuple[str, Outgoing]]) -> None:
-    """Write messages with their owners, leaving existing ones; delayed ones become timers."""
+def put(
+    database: Database, messages: Sequence[tuple[str, Outgoing]], *, recorded: Container[str] = ()
+) -> None:
+    """Write messages with their owners, leaving existing ones; delayed ones become timers.
+
+    New calls become open work of their runs, except those that this transaction has `recorded`.
+    """
+    new_calls = (
+        sent
+        for owner, sent in messages
+        if sent.message.id != owner and sent.message.id not in recorded and not is_dead(sent.queue)
+    )
+    run_rows.open_calls(database, new_calls)
     if delayed := [outgoing for _, outgoing in messages if outgoing.delay]:
         put_timers(database, timers_of(delayed, server_time(database)))
         messages = [(owner, outgoing) for owner, outgoing in messages if not outgoing.delay]

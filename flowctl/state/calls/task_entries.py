@@ -173,7 +173,7 @@ def commit_entries(database: Database, outcomes: Sequence[Finished], committed: 
             sender = last.call.id
             (call, outgoing) = last.chord_call(chord)
             write_calls(database, [call], FIRST)
-            put(database, [(sender, outgoing)])
+            put(database, [(sender, outgoing)], recorded=[call.id])
             committed.next_steps[sender] = (*committed.next_steps.get(sender, ()), outgoing)
 
 

@@ -26,6 +26,7 @@ from flowctl.state.calls.commit import write_commit
 from flowctl.state.calls.join_values import find_answered
 from flowctl.state.calls.joins import Joins, take_expired
 from flowctl.state.calls.outbox import put
+from flowctl.state.calls.run_rows import close_calls, may_have_row
 from flowctl.state.db.bulk_sql import look_up
 from flowctl.state.db.database import Repository, reading, writing
 from flowctl.state.db.rows import load, select
@@ -62,6 +63,9 @@ class UnrunCalls(Repository):
     def end_unrun(self, calls: Sequence[UnrunCall]) -> Consequences:
         """Record these ends; messages of calls that have ended or run are ignored as duplicates."""
         by_id = {unrun.message.id: unrun for unrun in calls}
+        # Also those of the calls that `track` excludes, which get no record.
+        queued = [unrun.message for unrun in by_id.values() if may_have_row(unrun.message)]
+        close_calls(self.database, [(message.run_id, message.id) for message in queued])
         ended, earlier = self._sort(by_id)
         joined = find_answered(self.database, sorted(Joins(self.database).find_fired(ended)))
         now = self.database.clock.now()
@@ -82,7 +86,8 @@ class UnrunCalls(Repository):
             for arrival in arrivals
             if inputs[arrival.call.id]
         ]
-        put(self.database, [(sent.message.parent, sent) for sent in last])
+        joined_ids = {sent.message.id for sent in last}
+        put(self.database, [(sent.message.parent, sent) for sent in last], recorded=joined_ids)
         answers = [(by_id[finished.call.id].message, _answer(finished)) for finished in batch]
         return Consequences([*outgoing, *last], [*answers, *committed.answers])
 

@@ -669,6 +669,53 @@ RUN_TAG = Declaration(
     backup=Backup.RESTORED,
 )
 
+QUEUED_CALL = Declaration(
+    table=traffic_tables.QueuedCallRow,
+    network=InFullName("queue"),
+    names={"queue": Name.QUEUE},
+    rights=Rights(
+        writes={
+            "send": "INSERT, DELETE",
+            "operate": "INSERT, DELETE",
+            "develop": "INSERT, UPDATE (queue), DELETE",
+            "administer": "DELETE",
+            "agent": "INSERT, DELETE",
+            "scheduler": "INSERT, DELETE",
+        },
+    ),
+    renaming=ByCode("networks/name_changes.py", "A plug may keep its queue."),
+    deletion=Deletion.PURGED,
+    retention=ByCode(
+        "calls/run_rows.py", "A row goes with the record or cancellation of its call."
+    ),
+    backup=ByCode("backup/restoring.py", "Rows whose message is missing are deleted."),
+    older_schema="'' AS run_id, '' AS call_id, '' AS queue, '' AS parent",
+)
+
+_ADD_TO_COUNT = "INSERT, UPDATE (calls)"
+FINISHED_COUNT = Declaration(
+    table=traffic_tables.FinishedCountRow,
+    network=Indirect("It is that of any call of the run."),
+    # A canvas may end when it is sent, or with a step that expired.
+    rights=Rights(
+        rows=refers("finished_count.run_id", "call", "run_id"),
+        writes={
+            "send": _ADD_TO_COUNT,
+            "operate": "DELETE",
+            "develop": "DELETE",
+            "administer": "DELETE",
+            "agent": _ADD_TO_COUNT,
+            "scheduler": f"{_ADD_TO_COUNT}, DELETE",
+        },
+    ),
+    scope=_READ_BY_ID,
+    renaming=_ONLY_IDS,
+    deletion=ByCode("networks/network_deletion.py", "A run may continue in another network."),
+    retention=ByCode("calls/run_rows.py", "Counts are deleted with the last call of their run."),
+    backup=Backup.RESTORED,
+    older_schema="'' AS run_id, 0 AS writer, 0 AS calls",
+)
+
 # Messages that wait in the database
 
 OUTBOX = Declaration(

@@ -23,10 +23,13 @@ from flowctl.state.db.deferred_writes import DeferredWrites, NeedsTransaction
 from flowctl.state.db.drivers import Rows, json_rows
 from flowctl.state.db.tables import Table, column_names
 from flowctl.state.db.traffic_tables import (
+    ADD_FINISHED,
     DEPENDENT_TABLES,
     CallRow,
     EventRow,
+    FinishedCountRow,
     OutboxRow,
+    QueuedCallRow,
     ResultRow,
 )
 
@@ -49,8 +52,12 @@ _INSERTS = {
     "result": _columns(ResultRow),
     "event": _columns(EventRow, "id"),
     "outbox": _columns(OutboxRow),
+    "queued_call": _columns(QueuedCallRow),
+    "finished_count": _columns(FinishedCountRow),
 }
-_DELETES = {"outbox": {"message_id", "attempt", "queue"}}
+_DELETES = {"outbox": {"message_id", "attempt", "queue"}, "queued_call": {"run_id", "call_id"}}
+_RULES = {"queued_call": "ON CONFLICT DO NOTHING", "finished_count": ADD_FINISHED}
+"""For the tables in which a row may exist."""
 _HAS_DEPENDENTS = " OR ".join(
     f"EXISTS (SELECT FROM {table} WHERE call_id = ANY (ids))" for table in DEPENDENT_TABLES
 )
@@ -102,12 +109,40 @@ def _is_large(writes: DeferredWrites) -> bool:
 
 _PARAMETERS = {"call": "calls", "result": "results", "event": "told", "outbox": "posted"}
 """Workers of earlier releases call the procedure, too: its parameters must not change."""
-_CALL = "SELECT record_fresh(%s, %s, %s, %s, %s)"
-_CALL_IN_CANVAS = (
-    f"{_CALL} FROM (SELECT FROM canvas WHERE id = %s AND NOT failed FOR UPDATE SKIP LOCKED)"
-    " AS running"
+_RECORD = "record_fresh(%s, %s, %s, %s, %s)"
+_CALL = f"SELECT {_RECORD}"
+_CALL_IN_RUNS = f"SELECT CASE WHEN {_RECORD} THEN record_in_runs(%s, %s, %s) ELSE FALSE END"
+"""Runs of a single call do not need the second procedure, and earlier releases do not know it."""
+_IN_CANVAS = (
+    " FROM (SELECT FROM canvas WHERE id = %s AND NOT failed FOR UPDATE SKIP LOCKED) AS running"
 )
-"""The procedure runs only if the canvas can be locked, so no cancellation overlaps with it."""
+"""The procedures run only if the canvas can be locked, so no cancellation overlaps with them."""
+_IN_RUNS = f"""
+CREATE OR REPLACE FUNCTION record_in_runs(closed json, opened json, counted json)
+RETURNS boolean LANGUAGE plpgsql
+SET lock_timeout = '5s' SET enable_seqscan = off SET jit = off AS $$
+DECLARE
+    gone record;
+BEGIN
+    IF closed IS NOT NULL THEN
+        FOR gone IN SELECT * FROM json_to_recordset(closed) AS keys (run_id text, call_id text) LOOP
+            DELETE FROM queued_call WHERE run_id = gone.run_id AND call_id = gone.call_id;
+        END LOOP;
+    END IF;
+    IF opened IS NOT NULL THEN
+        INSERT INTO queued_call SELECT * FROM json_populate_recordset(NULL::queued_call, opened)
+        {_RULES["queued_call"]};
+    END IF;
+    IF counted IS NOT NULL THEN
+        INSERT INTO finished_count
+        SELECT * FROM json_populate_recordset(NULL::finished_count, counted)
+        {_RULES["finished_count"]};
+    END IF;
+    RETURN TRUE;
+END
+$$
+"""
+"""It deletes row by row, through the index: a plan lasts, and may be made for an empty table."""
 _DEFAULTS = """
 SELECT relname, attname, pg_get_expr(adbin, adrelid) FROM pg_attrdef
 JOIN pg_attribute ON attrelid = adrelid AND attnum = adnum AND attnotnull
@@ -122,7 +157,7 @@ def install(database: Database) -> None:
 
 
 def procedure(defaults: Mapping[tuple[str, str], str]) -> str:
-    """Return the definition of the procedure, which returns false if it has written nothing.
+    """Return the definitions of both procedures; the first returns false if it wrote nothing.
 
     `defaults` are SQL expressions by table and column: workers of earlier releases omit newer
     columns.
@@ -146,8 +181,8 @@ BEGIN
 EXCEPTION WHEN unique_violation THEN
     RETURN FALSE;
 END
-$$
-"""
+$$;
+{_IN_RUNS}"""
 
 
 def _insert(table: str, defaults: Mapping[tuple[str, str], str]) -> str:
@@ -166,11 +201,20 @@ def _insert(table: str, defaults: Mapping[tuple[str, str], str]) -> str:
 
 def _call_procedure(cursor: Any, writes: DeferredWrites) -> bool:
     groups = [*map(writes.inserted.get, _PARAMETERS), writes.deleted.get("outbox")]
-    documents = [json_rows(*group) if group else None for group in groups]
+    of_runs = [
+        writes.deleted.get("queued_call"),
+        writes.inserted.get("queued_call"),
+        writes.inserted.get("finished_count"),
+    ]
+    statement = _CALL
+    if any(of_runs):
+        statement = _CALL_IN_RUNS
+        groups += of_runs
+    values = [json_rows(*group) if group else None for group in groups]
     if writes.canvas:
-        cursor.execute(_CALL_IN_CANVAS, [*documents, writes.canvas])
-    else:
-        cursor.execute(_CALL, documents)
+        statement += _IN_CANVAS
+        values.append(writes.canvas)
+    cursor.execute(statement, values)
     return bool(cursor.fetchone() == (True,))
 
 
@@ -212,7 +256,8 @@ def _send_columns(cursor: Any, writes: DeferredWrites) -> bool:
         statements.append(f"DELETE FROM {table} WHERE ({', '.join(group.columns)}) IN ({select})")
     for table, group in writes.inserted.items():
         select = _select(group, values)
-        statements.append(f"INSERT INTO {table} ({', '.join(group.columns)}) {select}")
+        names = ", ".join(group.columns)
+        statements.append(f"INSERT INTO {table} ({names}) {select} {_RULES.get(table, '')}")
     cursor.execute(";".join(statements), values)  # statements of one message are one transaction
     return True
 

@@ -2,7 +2,7 @@
 
 The modules of `state/calls/` explain the tables of calls: `outbox.py`, `timers.py`, `partitions.py`
 and `places.py` (`held_call`), `cancels.py` (`dropped`), `join_values.py` (`slot`, `firing`),
-`gathers.py` (`gathering`) and `call_owners.py`.
+`gathers.py` (`gathering`), `run_rows.py` (`queued_call`, `finished_count`) and `call_owners.py`.
 """
 
 from __future__ import annotations
@@ -21,6 +21,7 @@ from flowctl.model.cluster.charts import Traffic
 from flowctl.model.cluster.extensions import SchedulerExtensions
 from flowctl.model.cluster.journal import Difference, Shift
 from flowctl.model.cluster.requests import RequestKind
+from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.state.db.fields import BytesColumn, EnumColumn, JsonColumn, TextColumn, TimeColumn
 from flowctl.state.db.tables import Table
 
@@ -31,6 +32,13 @@ STEP_MARK = "(step)"
 """Begins the `error` of a call that fails with a step; not every account may read `failure`."""
 IS_UNFINISHED = "status <> 'finished'"
 """The SQL condition of the index on the status of calls; SQLite needs queries to repeat it."""
+_OPEN_STATUSES = ", ".join(f"'{status}'" for status in CallStatus if status not in TERMINAL)
+IS_OPEN_CALL = f"{IS_UNFINISHED} AND status IN ({_OPEN_STATUSES})"
+"""The SQL condition that a recorded call has not ended."""
+ADD_FINISHED = (
+    "ON CONFLICT (run_id, writer) DO UPDATE SET calls = finished_count.calls + excluded.calls"
+)
+"""The rule by which rows are added to `finished_count`."""
 CLAIMS = "(SELECT call_id FROM call_owner WHERE queue <> '') AS claims"
 """The claimed calls, in place of a table in SQL."""
 DEPENDENT_TABLES = (CLAIMS, "firing")
@@ -122,6 +130,29 @@ class RunTagRow(Table):
 
     class Meta:
         primary_key = False
+
+
+class QueuedCallRow(Table):
+    """Calls that were sent in a run, and have no record yet."""
+
+    run_id = TextField()
+    call_id = TextField()
+    queue = TextField()
+    parent = TextField()
+
+    class Meta:
+        primary_key = CompositeKey("run_id", "call_id")
+
+
+class FinishedCountRow(Table):
+    """How many finished calls of a run each process has recorded."""
+
+    run_id = TextField()
+    writer = BigIntegerField()
+    calls = BigIntegerField()
+
+    class Meta:
+        primary_key = CompositeKey("run_id", "writer")
 
 
 class ReusedKeyRow(Table):

@@ -50,6 +50,7 @@ from flowctl.state.db.traffic_tables import (
     FireRow,
     HeldCallRow,
     OutboxRow,
+    QueuedCallRow,
     SlotRow,
     TimerRow,
     TrashRow,
@@ -237,7 +238,7 @@ def _write(database: Database, network: str, old: str, new: str, *, keeps_keys: 
 def _rename_waiting(
     database: Database, old: QueueName, new: QueueName, *, is_network: bool
 ) -> None:
-    """Rename the sockets of waiting values, of held calls and of the trash.
+    """Rename the sockets of waiting values, of queued and held calls, and of the trash.
 
     What waits at a removed socket keeps its name, like the queue with its other messages.
     """
@@ -255,6 +256,8 @@ def _rename_waiting(
     is_processor = is_prefix(old) and not is_network
     is_direct = [HeldCallRow.queue == HeldCallRow.socket] if is_processor else []
     rename_in(database, HeldCallRow.queue, old, new, *is_direct, *has_socket)
+    is_of_socket = is_of_present(QueuedCallRow.queue) if is_processor else []
+    rename_in(database, QueuedCallRow.queue, old, new, *is_of_socket)
     for column in (HeldCallRow.limit_name, HeldCallRow.socket):
         rename_in(database, column, old, new, *has_socket)
     # A socket continues what a removed one of its new name has left.

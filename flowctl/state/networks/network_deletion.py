@@ -25,6 +25,7 @@ from flowctl.state.db.tables import (
 from flowctl.state.db.traffic_tables import (
     IS_UNRUN,
     CallRow,
+    FinishedCountRow,
     HeldCallRow,
     RunTagRow,
     SlotRow,
@@ -83,8 +84,16 @@ def _purge(database: Database, network: str) -> dict[str, int]:
     is_left = CallRow.id.in_(SlotRow.select(SlotRow.call_id))
     is_deleted = is_own, ~is_purged, ~is_left
     canvas_deletion.forget_abandoned(database, *is_deleted)
+    _forget_counts(database, is_own & ~is_purged & ~is_left)
     deleted_calls = delete(database, CallRow, *is_deleted)
     return {"call": deleted_calls, "result": counts["result"], "event": counts["event"]}
+
+
+def _forget_counts(database: Database, is_deleted: Any) -> None:
+    """Delete the counts of the runs that are about to lose all their records."""
+    runs = CallRow.select(CallRow.run_id).where(is_deleted)
+    kept = CallRow.select(SQL("1")).where(CallRow.run_id == FinishedCountRow.run_id, ~is_deleted)
+    delete(database, FinishedCountRow, FinishedCountRow.run_id.in_(runs), ~fn.EXISTS(kept))
 
 
 def _purged(kind: type) -> list[table_life.Declaration]:

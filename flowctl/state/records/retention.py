@@ -26,12 +26,14 @@ from flowctl.state.db.database import Repository, reading, writing
 from flowctl.state.db.rows import count, delete, expire, insert, load, update, within
 from flowctl.state.db.tables import SocketRow
 from flowctl.state.db.traffic_tables import (
+    IS_OPEN_CALL,
     IS_UNFINISHED,
     CallRow,
     EventRow,
     FiringRow,
     HeldCallRow,
     JournalRow,
+    QueuedCallRow,
     RetentionRow,
     SampleRow,
     SlotRow,
@@ -218,16 +220,19 @@ def _begins_open_run() -> Any:
     The other calls of such a run expire, or a run without an end would fill the database.
     """
     other = CallRow.alias("other")
-    # The concatenation keeps the planner from using the index of all calls with a status.
-    is_open = other.status.concat("").not_in([status.value for status in sorted(TERMINAL)])
-    is_held = HeldCallRow.run_id == CallRow.run_id, SQL("run_id <> call_id AND reason <> 'ended'")
-    is_delayed = TimerRow.run_id == CallRow.run_id, SQL("in_trash + 0 = 0")
-    goes_on = (
-        fn.EXISTS(other.select(SQL("1")).where(other.run_id == CallRow.run_id, is_open))
-        | fn.EXISTS(HeldCallRow.select(SQL("1")).where(*is_held))
-        | fn.EXISTS(TimerRow.select(SQL("1")).where(*is_delayed))
-    )
-    return (CallRow.parent == "") & (CallRow.outputs > 0) & goes_on
+    recorded = other.select(SQL("1")).where(other.run_id == CallRow.run_id, SQL(IS_OPEN_CALL))
+    # A failure or a purge resets `outputs`.
+    may_have_sent = (CallRow.outputs > 0) | (CallRow.status != CallStatus.FINISHED)
+    goes_on = fn.EXISTS(recorded) | has_unrecorded_call(CallRow.run_id)
+    return (CallRow.parent == "") & may_have_sent & goes_on
+
+
+def has_unrecorded_call(run_id: Any) -> Any:
+    """Return the condition that a call of the run in a column was sent, and has no record yet."""
+    record = CallRow.alias("record")
+    is_recorded = fn.EXISTS(record.select(SQL("1")).where(record.id == QueuedCallRow.call_id))
+    in_run = QueuedCallRow.run_id == run_id
+    return fn.EXISTS(QueuedCallRow.select(SQL("1")).where(in_run, ~is_recorded))
 
 
 def event_may_expire() -> Any:

@@ -1,0 +1,153 @@
+"""The state of a run: one status, the numbers of its calls, and why it waits.
+
+A call is *open* from its send to its end, whether or not it has a record. A run has ended when it
+has no open call, and no gather or join awaits the retry of a failed one.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from enum import StrEnum
+
+from msgspec import Struct
+
+from flowctl.model.addresses import QueueName, socket_of
+from flowctl.model.ids import CallId, RunId
+from flowctl.text.formatting import first_of, plural
+
+
+class RunStatus(StrEnum):
+    """Where a run is; one that is in several places has the first of them."""
+
+    RUNNING = "running"
+    RETRYING = "retrying"
+    APPROVAL = "approval"
+    JOIN = "join"
+    HELD = "held"  # by a limit, for its turn, or by a debounce
+    DELAYED = "delayed"
+    QUEUED = "queued"
+    DEAD = "dead letter"  # only `find` reads the queues that tell it from `FAILED`
+    FAILED = "failed"
+    PARTIAL = "partial"  # a gather or join continued without a value
+    CANCELLED = "cancelled"
+    DONE = "done"
+    UNKNOWN = "unknown"
+
+
+_REASONS = {
+    RunStatus.RUNNING: "running",
+    RunStatus.RETRYING: "waiting for a retry",
+    RunStatus.APPROVAL: "waiting for a decision",
+    RunStatus.JOIN: "waiting in a join",
+    RunStatus.HELD: "held",
+    RunStatus.DELAYED: "delayed",
+    RunStatus.QUEUED: "not started",
+    RunStatus.UNKNOWN: "hidden from this account",
+}
+_AT_REST = (RunStatus.APPROVAL, RunStatus.JOIN)
+"""These calls continue only after a decision or a further send."""
+NEXT_STEP = "its next step has not started"
+
+
+class OpenCalls(Struct, frozen=True, kw_only=True):
+    """The open calls of a run that have the same status at one place."""
+
+    status: RunStatus
+    queue: QueueName
+    """That of their socket, under its name at that time; without a record, that of the messages."""
+    count: int
+    call: CallId
+    """One of them."""
+    is_recorded: bool = True
+    is_exempt: bool = False
+    """Whether `overlap` ignores them: values in joins, and delayed sends of tasks until due."""
+
+
+class RunState(Struct, frozen=True, kw_only=True):
+    """A run at one moment. Of the calls that have ended, only those on record are counted."""
+
+    id: RunId
+    finished: int = 0
+    failed: int = 0
+    """Failures without a retry. A call that fails with a step of its composition is not another."""
+    cancelled: int = 0
+    omitted: int = 0
+    """Calls that make the run partial."""
+    waits: tuple[OpenCalls, ...] = ()
+    """The open calls, except the `compositions`."""
+    compositions: int = 0
+    """The calls that wait for their steps."""
+    awaited: tuple[CallId, ...] = ()
+    """The calls without a result for whose retry a gather or join waits."""
+
+    @property
+    def open(self) -> int:
+        """The number of open calls."""
+        return self.compositions + sum(calls.count for calls in self.waits)
+
+    @property
+    def has_ended(self) -> bool:
+        """Whether nothing is left to do; a retry can reopen the run."""
+        return not (self.open or self.awaited)
+
+    @property
+    def is_at_rest(self) -> bool:
+        """Whether the run has ended, or waits only for decisions, values of joins and repairs."""
+        if not self.waits:
+            return not self.compositions
+        return all(calls.status in _AT_REST for calls in self.waits)
+
+    @property
+    def holds_schedule(self) -> bool:
+        """Whether the next run of its schedule would overlap with it."""
+        return bool(self.compositions) or not all(calls.is_exempt for calls in self.waits)
+
+    @property
+    def status(self) -> RunStatus:
+        """What the run waits for, or how it has ended."""
+        statuses = {calls.status for calls in self.waits}
+        if self.compositions and not statuses:
+            return RunStatus.QUEUED
+        if self.awaited:
+            statuses.add(RunStatus.JOIN)
+        if statuses:
+            return first_status(statuses)
+        if self.failed:
+            return RunStatus.FAILED
+        if self.omitted:
+            return RunStatus.PARTIAL
+        return RunStatus.CANCELLED if self.cancelled else RunStatus.DONE
+
+    @property
+    def reason(self) -> str:
+        """Why the run has not ended; empty if it has.
+
+        >>> ask = OpenCalls(status=RunStatus.APPROVAL, queue="shop.review.ask", count=2, call="a")
+        >>> RunState(id="run", waits=(ask,), compositions=1).reason
+        '2 calls waiting for a decision at review.ask'
+        """
+        parts = [self._describe(status) for status in _REASONS if self.count(status)]
+        if self.compositions and not parts:
+            parts.append(NEXT_STEP)
+        if self.awaited:
+            parts.append(f"a gather or join waits for call {self.awaited[0]}")
+        return ", ".join(parts)
+
+    def count(self, status: RunStatus) -> int:
+        """Return the number of open calls with a status."""
+        return sum(calls.count for calls in self.waits if calls.status is status)
+
+    def queues(self, status: RunStatus) -> list[QueueName]:
+        """Return the places of the open calls with a status."""
+        return sorted({calls.queue for calls in self.waits if calls.status is status})
+
+    def _describe(self, status: RunStatus) -> str:
+        text = f"{plural(self.count(status), 'call')} {_REASONS[status]}"
+        if status in _AT_REST:
+            text += f" at {first_of([socket_of(queue) for queue in self.queues(status)])}"
+        return text
+
+
+def first_status(statuses: Iterable[RunStatus]) -> RunStatus:
+    """Return the status of a run that is in several places."""
+    return min(statuses, key=[*RunStatus].index)

@@ -1,0 +1,90 @@
+"""Writes the rows from which `runs.py` reads the state of a run, in the present transaction.
+
+A row of `queued_call` is a call that was sent, and has no record yet. It is *opened* in the
+transaction that causes the message, and *closed* in the one that ends the call or stores its value
+in a join. Opening and closing may be repeated. A row whose call has a record counts for nothing,
+and is deleted with that record at the latest. The message with which a client starts a run has no
+row, so a run of one call pays for neither table.
+
+`finished_count` counts the finished records of a run, except the one with the ID of the run. Each
+process has a separate row, so that workers do not wait for each other.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable, Mapping, Sequence
+from zlib import crc32
+
+from flowctl.model.calls.calls import Call
+from flowctl.model.calls.messages import Message, Outgoing
+from flowctl.model.ids import RunId
+from flowctl.model.states import CallStatus
+from flowctl.state.db.bulk_sql import delete_keys, delete_rows, insert_new, insert_rows, look_up
+from flowctl.state.db.database import Database
+from flowctl.state.db.traffic_tables import ADD_FINISHED
+
+CallInRun = tuple[str, str]
+"""The IDs of a run and of one of its calls."""
+
+_KEY = ("run_id", "call_id")
+_QUEUED = (*_KEY, "queue", "parent")
+_COUNTED = ("run_id", "writer", "calls")
+_LOSES_ALL_CALLS = """SELECT {0} AS run_id
+WHERE EXISTS (SELECT 1 FROM finished_count WHERE run_id = {0})
+AND (SELECT COUNT(*) FROM (SELECT 1 FROM call WHERE run_id = {0} LIMIT {1} + 1) AS kept) <= {1}"""
+
+
+def may_have_row(message: Message) -> bool:
+    """Return whether the end of a message's call closes a row; no other message may get one."""
+    return message.scheduled or str(message.id) != message.run_id
+
+
+def open_calls(database: Database, messages: Iterable[Outgoing]) -> None:
+    """Note that these messages are on their way."""
+    rows = {
+        (sent.message.run_id, sent.message.id, sent.queue, sent.message.parent)
+        for sent in messages
+        if may_have_row(sent.message)
+    }
+    # A sender may be upgraded before the database.
+    if rows and not database.is_older:
+        # Sorted, so that transactions lock the rows in the same order.
+        insert_new(database, "queued_call", _QUEUED, sorted(rows))
+
+
+def close_calls(database: Database, calls: Iterable[CallInRun]) -> None:
+    """Note that these calls have a record, or have ended without one."""
+    if (keys := sorted(calls)) and not database.is_older:
+        delete_rows(database, "queued_call", _KEY, keys)
+
+
+def close_recorded(database: Database, calls: Iterable[Call]) -> None:
+    """Close the rows of calls that get a record, and perhaps never an outcome from a worker."""
+    close_calls(database, [(call.run_id, call.id) for call in calls if str(call.id) != call.run_id])
+
+
+def count_finished(database: Database, calls: Iterable[Call]) -> None:
+    """Count the finished ones among the records that this transaction has written."""
+    later = (call for call in calls if str(call.id) != call.run_id)
+    if runs := [call.run_id for call in later if call.status is CallStatus.FINISHED]:
+        add_finished(database, Counter(runs))
+
+
+def add_finished(database: Database, counts: Mapping[RunId, int]) -> None:
+    """Add to the numbers of finished calls of runs; do so at most once in one statement."""
+    if counts and not database.is_older:
+        writer = crc32(database.publisher.encode())
+        rows = [(run_id, writer, count) for run_id, count in sorted(counts.items())]
+        insert_rows(database, "finished_count", _COUNTED, rows, ADD_FINISHED)
+
+
+def forget_calls(database: Database, calls: Sequence[CallInRun]) -> None:
+    """Delete the rows of calls, and the counts of the runs that have no other records.
+
+    Do this before the records are deleted: a limited account sees a count only by a call.
+    """
+    close_calls(database, calls)
+    deleted = Counter(run_id for run_id, _ in calls)
+    emptied = look_up(database, _LOSES_ALL_CALLS, sorted(deleted.items()))
+    delete_keys(database, "finished_count", "run_id", [run_id for (run_id,) in emptied])

@@ -1,0 +1,309 @@
+"""Reads the state of runs, at a cost that grows only with their open, failed and cancelled calls.
+
+`run_rows.py` explains the tables beside `call`. Conditions such as `status <> 'finished'` repeat
+those of partial indexes. No query names a table twice: a store that is limited to networks would
+then read all of it (`db/network_scope.py`).
+"""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Collection, Iterable, Sequence
+from datetime import datetime
+from typing import NamedTuple
+
+from msgspec import structs
+
+from flowctl.errors import StateDenied
+from flowctl.model.addresses import NO_QUEUE, QueueName, has_socket, network_of, queue_of
+from flowctl.model.calls.call_events import AS_NEW_CALL, AWAITED
+from flowctl.model.calls.held_calls import HoldReason
+from flowctl.model.calls.messages import OMITTED, Outgoing
+from flowctl.model.calls.plug_messages import SKIPPED
+from flowctl.model.calls.runs import OpenCalls, RunState, RunStatus
+from flowctl.model.ids import CallId, RunId, in_network
+from flowctl.model.states import TERMINAL, CallStatus
+from flowctl.state.calls import run_rows
+from flowctl.state.db.bulk_sql import Row, delete_keys, look_up
+from flowctl.state.db.database import Database, Repository, idempotent_writing, reading, snapshot
+from flowctl.state.db.rows import select
+from flowctl.state.db.traffic_tables import IS_OPEN_CALL, IS_UNFINISHED, STEP_MARK, DroppedRow
+
+_Looks = Sequence[tuple[str]]
+
+_FIRST_CALL = "SELECT id, status FROM call WHERE id = {0} AND run_id = id"
+# With MIN, Postgres uses the index although all calls may belong to one run.
+_ANY_CALL = "SELECT MIN(run_id) FROM call WHERE run_id >= {0} AND run_id <= {0}"
+_FINISHED = "SELECT run_id, calls FROM finished_count WHERE run_id = {0}"
+
+
+def _place_of(call_id: str) -> str:
+    """Return the columns that tell whether the message of a call is held or delayed."""
+    # The sum keeps the planner from using the index of all timers outside of the trash.
+    return f"""
+        (SELECT reason FROM held_call WHERE call_id = {call_id} AND reason <> 'ended' LIMIT 1),
+        EXISTS (SELECT 1 FROM timer WHERE message_id = {call_id} AND in_trash + 0 = 0)"""
+
+
+_RECORDED = f"""SELECT COUNT(*), MIN(id), run_id, network, socket, status,
+    status = 'waiting' AND started_at IS NOT NULL,
+    status = 'waiting' AND EXISTS (SELECT 1 FROM decision WHERE call_id = call.id),
+    parent <> '' AND plug = '' AND received_at IS NULL, {_place_of("call.id")}
+FROM call WHERE run_id = {{0}} AND {IS_OPEN_CALL} GROUP BY 3, 4, 5, 6, 7, 8, 9, 10, 11"""
+_HAS_NO_RECORD = "NOT EXISTS (SELECT 1 FROM call WHERE id = queued_call.call_id)"
+_UNRECORDED = f"""SELECT COUNT(*), MIN(call_id), run_id, queue, {_place_of("queued_call.call_id")}
+FROM queued_call WHERE run_id = {{0}} AND {_HAS_NO_RECORD} GROUP BY 3, 4, 5, 6"""
+_SENDERS = f"""SELECT parent, COUNT(*) FROM queued_call WHERE run_id = {{0}} AND {_HAS_NO_RECORD}
+GROUP BY parent"""
+_LOST = f"""SELECT run_id, id, network, socket, status, substr(error, 1, 20), finished_at FROM call
+WHERE run_id = {{0}} AND {IS_UNFINISHED} AND status IN ('failed', 'cancelled')
+AND substr(error, 1, {len(SKIPPED.type) + 1}) <> '{SKIPPED.type}:'"""
+_RETRIES = "SELECT replays, run_id FROM call WHERE replays = {0} AND replays <> ''"
+_EVENTS = f"""SELECT object, action, at FROM event WHERE object = {{0}} AND (action = '{AWAITED}'
+OR action = 'sent again' AND substr(note, 1, {len(AS_NEW_CALL)}) = '{AS_NEW_CALL}')"""
+_DROPPED = "SELECT id FROM dropped WHERE id = {0}"
+_VISIBLE = """SELECT run_id, id, network, socket, status, outputs, parent <> '' AND replays = ''
+FROM call WHERE run_id = {0}"""
+# With EXISTS, Postgres may read the open calls of all runs.
+_OPEN_FIRES = f"""SELECT call_id FROM (
+    SELECT call_id FROM fire WHERE socket = {{0}} AND call_id <> '' ORDER BY due_at DESC LIMIT {{1}}
+) AS fired
+WHERE (SELECT 1 FROM queued_call WHERE run_id = fired.call_id LIMIT 1) IS NOT NULL
+OR (SELECT 1 FROM call WHERE run_id = fired.call_id AND {IS_OPEN_CALL} LIMIT 1) IS NOT NULL"""
+_ALL = 2**62
+
+_OF_RECORD = {
+    CallStatus.RECEIVED: RunStatus.RUNNING,
+    CallStatus.RUNNING: RunStatus.RUNNING,
+    CallStatus.RETRYING: RunStatus.RETRYING,
+    CallStatus.WAITING: RunStatus.JOIN,
+    CallStatus.QUEUED: RunStatus.QUEUED,
+}
+_OF_HELD: dict[str, RunStatus] = {
+    HoldReason.APPROVAL: RunStatus.APPROVAL,
+    HoldReason.RETRY: RunStatus.RETRYING,
+    "running": RunStatus.RUNNING,
+}
+
+
+class _Lost(NamedTuple):
+    """A call that has failed or was cancelled."""
+
+    run_id: RunId
+    id: CallId
+    network: str
+    socket: str
+    status: str
+    error: str
+    """Only its beginning."""
+    finished_at: int | None
+
+
+class Runs(Repository):
+    """The open work of runs, and the numbers of their calls."""
+
+    def state(self, run_id: str) -> RunState | None:
+        """Return the state of one run, as `states` does."""
+        return self.states([run_id]).get(RunId(run_id))
+
+    def states(self, run_ids: Iterable[str]) -> dict[RunId, RunState]:
+        """Return the states of those runs that have a record or an open call, at one moment.
+
+        So a run that a client has sent has none until a worker has received its first call.
+        """
+        looks = [(run_id,) for run_id in sorted(set(run_ids))]
+        if not looks:
+            return {}
+        try:
+            return self._read(looks)
+        except StateDenied:  # an account that may only call
+            return self._read_visible(looks)
+
+    @snapshot
+    def _read(self, looks: _Looks) -> dict[RunId, RunState]:
+        found = _FoundRuns(self.database)
+        found.add_recorded(looks)
+        found.add_unrecorded(looks)
+        found.add_lost(looks)
+        found.add_finished(looks)
+        return {run_id: found.state_of(run_id) for run_id in found.numbers}
+
+    @reading
+    def _read_visible(self, looks: _Looks) -> dict[RunId, RunState]:
+        by_run = defaultdict[RunId, list[Row]](list)
+        for run_id, *record in look_up(self.database, _VISIBLE, looks):
+            by_run[run_id].append(tuple(record))
+        return {run_id: _visible_state(run_id, records) for run_id, records in by_run.items()}
+
+    @reading
+    def unrecorded_outputs(self, run_id: str) -> dict[str, int]:
+        """Return how many outputs of each call of a run are open, and have no record."""
+        return dict(look_up(self.database, _SENDERS, [(run_id,)]))
+
+    @snapshot
+    def open_scheduled(self, socket: QueueName, newest: int = 0) -> list[RunId]:
+        """Return the runs of a schedule that may have open calls: of its `newest`, or of all."""
+        rows = look_up(self.database, _OPEN_FIRES, [(socket, newest or _ALL)])
+        return [run_id for (run_id,) in rows]
+
+    def expect(self, messages: Iterable[Outgoing]) -> None:
+        """Count messages in their runs before they are published without the outbox."""
+        if chosen := [sent for sent in messages if run_rows.may_have_row(sent.message)]:
+            self._open(chosen)
+
+    @idempotent_writing
+    def _open(self, messages: Sequence[Outgoing]) -> None:
+        run_rows.open_calls(self.database, messages)
+
+    @idempotent_writing
+    def withdraw(self, messages: Sequence[Outgoing]) -> None:
+        """Undo `expect` for messages that could not be published."""
+        calls = [(sent.message.run_id, sent.message.id) for sent in messages]
+        run_rows.close_calls(self.database, calls)
+
+    @idempotent_writing
+    def forget_cancelled(self, before: datetime) -> None:
+        """Close the rows of the runs that were cancelled earlier, before that is forgotten."""
+        keys = select(self.database, [DroppedRow.id], DroppedRow.at < before)
+        run_ids = sorted({key.rpartition(":")[2] for (key,) in keys})
+        delete_keys(self.database, "queued_call", "run_id", run_ids)
+
+
+class _FoundRuns:
+    """Collects the states of some runs from one snapshot."""
+
+    def __init__(self, database: Database) -> None:
+        self._database = database
+        self.numbers = defaultdict[RunId, Counter[str]](Counter)
+        """For each run that was found, the numbers of its `RunState` by their names."""
+        self._waits = defaultdict[RunId, list[OpenCalls]](list)
+        self._awaited = defaultdict[RunId, list[CallId]](list)
+        self._failed_with_step: set[RunId] = set()
+
+    def add_finished(self, looks: _Looks) -> None:
+        """Count the finished calls; last, as it searches the runs that have no others."""
+        for run_id, status in look_up(self._database, _FIRST_CALL, looks):
+            self.numbers[run_id]["finished"] += status == CallStatus.FINISHED
+        others = [look for look in looks if look[0] not in self.numbers]
+        for (run_id,) in look_up(self._database, _ANY_CALL, others):
+            if run_id:
+                self.numbers[run_id] = Counter()
+        found = [(run_id,) for run_id in self.numbers]
+        for run_id, calls in look_up(self._database, _FINISHED, found):
+            self.numbers[run_id]["finished"] += calls
+
+    def add_recorded(self, looks: _Looks) -> None:
+        for row in look_up(self._database, _RECORDED, looks):
+            count, call_id, run_id, network, socket, recorded, *marks = row
+            is_composition, is_decided, is_sent_by_task, held_for, has_timer = marks
+            numbers = self.numbers[run_id]
+            if is_composition:
+                numbers["compositions"] += count
+                continue
+            status = RunStatus.QUEUED if is_decided else _OF_RECORD[CallStatus(recorded)]
+            status = _refine(status, held_for, has_timer=has_timer)
+            is_delayed_send = status is RunStatus.DELAYED and bool(is_sent_by_task)
+            calls = OpenCalls(
+                status=status,
+                queue=queue_of(network, socket),
+                count=count,
+                call=call_id,
+                is_exempt=is_delayed_send or status is RunStatus.JOIN,
+            )
+            self._waits[run_id].append(calls)
+
+    def add_unrecorded(self, looks: _Looks) -> None:
+        rows = look_up(self._database, _UNRECORDED, looks)
+        cancelled = self._find_cancelled({(row[2], network_of(row[3])) for row in rows})
+        for count, call_id, run_id, queue, held_for, has_timer in rows:
+            numbers = self.numbers[run_id]
+            if (run_id, network_of(queue)) in cancelled:  # whoever receives them drops them
+                numbers["cancelled"] += count
+                continue
+            status = _refine(RunStatus.QUEUED, held_for, has_timer=has_timer)
+            self._waits[run_id].append(
+                OpenCalls(status=status, queue=queue, count=count, call=call_id, is_recorded=False)
+            )
+
+    def add_lost(self, looks: _Looks) -> None:
+        lost = [_Lost(*row) for row in look_up(self._database, _LOST, looks)]
+        ids = [(call.id,) for call in lost]
+        retries = set(look_up(self._database, _RETRIES, ids))
+        events = look_up(self._database, _EVENTS, ids)
+        # A retry that is queued, untracked or deleted has no record, but the failure has an event.
+        sent_again = {call_id for call_id, action, _ in events if action != AWAITED}
+        # The event has the time at which its call ended, so that of an earlier failure is ignored.
+        awaited_ends = {(call_id, at) for call_id, action, at in events if action == AWAITED}
+        awaited = [call for call in lost if (call.id, call.finished_at) in awaited_ends]
+        cancelled = self._find_cancelled({(call.run_id, call.network) for call in awaited})
+        for call in awaited:
+            if (call.run_id, call.network) not in cancelled:
+                self._awaited[call.run_id].append(call.id)
+        for call in lost:
+            if call.id not in sent_again and (call.id, call.run_id) not in retries:
+                self._count_lost(call)
+
+    def _count_lost(self, call: _Lost) -> None:
+        numbers = self.numbers[call.run_id]
+        if call.error.startswith(STEP_MARK):
+            self._failed_with_step.add(call.run_id)
+        elif call.status == CallStatus.FAILED:
+            numbers["failed"] += 1
+        elif call.error.startswith(f"{OMITTED}:"):
+            numbers["omitted"] += 1
+        elif call.error or has_socket(call.socket):  # else it is a pattern around such a call
+            numbers["cancelled"] += 1
+
+    def _find_cancelled(self, places: Collection[tuple[str, str]]) -> set[tuple[str, str]]:
+        """Return those pairs of a run and a network in which the run was cancelled."""
+        keys = {place: {place[0], in_network(place[1], place[0])} for place in places}
+        looks = [(key,) for key in sorted(set[str]().union(*keys.values()))]
+        dropped = {key for (key,) in look_up(self._database, _DROPPED, looks)}
+        return {place for place in places if keys[place] & dropped}
+
+    def state_of(self, run_id: RunId) -> RunState:
+        numbers = self.numbers[run_id]
+        state = RunState(
+            id=run_id,
+            finished=numbers["finished"],
+            failed=numbers["failed"],
+            cancelled=numbers["cancelled"],
+            omitted=numbers["omitted"],
+            waits=tuple(sorted(self._waits[run_id], key=lambda calls: (calls.queue, calls.call))),
+            compositions=numbers["compositions"],
+            awaited=tuple(sorted(self._awaited[run_id])),
+        )
+        if run_id in self._failed_with_step and state.status is RunStatus.DONE:
+            return structs.replace(state, failed=1)  # the record of that step was deleted
+        return state
+
+
+def _refine(status: RunStatus, held_for: str | None, *, has_timer: bool) -> RunStatus:
+    """Return the status of open calls whose messages may be held or delayed."""
+    if held_for and status is not RunStatus.RUNNING:
+        return _OF_HELD.get(held_for, RunStatus.HELD)
+    return RunStatus.DELAYED if has_timer and status is RunStatus.QUEUED else status
+
+
+def _visible_state(run_id: RunId, records: Sequence[Row]) -> RunState:
+    """Return a run as a caller sees it; what its calls have sent to other sockets stays open."""
+    statuses = Counter[CallStatus]()
+    waits = []
+    hidden = 0
+    for call_id, network, socket, recorded, outputs, is_output in records:
+        status = CallStatus(recorded)
+        statuses[status] += 1
+        hidden += outputs - bool(is_output)
+        queue = queue_of(network, socket)
+        if status not in TERMINAL:
+            waits.append(OpenCalls(status=_OF_RECORD[status], queue=queue, count=1, call=call_id))
+    if hidden > 0:
+        unseen = OpenCalls(status=RunStatus.UNKNOWN, queue=NO_QUEUE, count=hidden, call=CallId(""))
+        waits.append(unseen)
+    return RunState(
+        id=run_id,
+        finished=statuses[CallStatus.FINISHED],
+        failed=statuses[CallStatus.FAILED],
+        cancelled=statuses[CallStatus.CANCELLED],
+        waits=tuple(waits),
+    )
