@@ -31,6 +31,7 @@ POINTS = (
     "scheduler.alerted",  # a channel has accepted a message, its position is not stored
     "scheduler.expired",  # values have left their join, their failures are in the outbox
     "approval.released",  # a decided call is in the outbox, not published
+    "timer.diverted",  # steps for a full queue are timers, their senders are not acknowledged
     "timer.fired",  # a due message is in the outbox, not published
     "timer.published",  # it is published and confirmed, the outbox is not cleared
     "plug.renamed",  # it has its new name, the messages of its old queue have not moved

@@ -522,7 +522,9 @@ class Worker:
 
     def _tick(self) -> None:
         now = self._clock.monotonic()
-        self._next_tick = now + (idle_tick(self._setup) if self._stable.pool.is_idle else TICK)
+        # Waits for full queues are reported soon, because they may be cyclic.
+        is_idle = self._stable.pool.is_idle and not self._triage.stopped_queues()
+        self._next_tick = now + (idle_tick(self._setup) if is_idle else TICK)
         self._timeout_at = inf
         if now < self._triage.lanes_due:
             self._next_tick = min(self._next_tick, self._triage.lanes_due)
@@ -637,7 +639,9 @@ class Worker:
         is_draining = self.shutdown.has_begun
         canaries = self._sides.canary_pools
         view = snapshot(pool, self._assignment, now, is_draining=is_draining, canaries=canaries)
-        self._reporter.write(replace(view, queue_waits=self._long_waits()), self._sides.report)
+        waits = self._long_waits()
+        self._committer.check_waits(waits)
+        self._reporter.write(replace(view, queue_waits=waits), self._sides.report)
 
     def _long_waits(self) -> tuple[QueueWait, ...]:
         before = self._clock.now() - timedelta(seconds=LONG_CALL)

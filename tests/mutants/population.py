@@ -34,6 +34,7 @@ SUBJECTS = {
     ),
     "commit": (
         "agentd/worker/commit/committer.py",
+        "agentd/worker/commit/cyclic_waits.py",
         "agentd/worker/commit/duplicates.py",
         "agentd/worker/commit/outputs.py",
         "agentd/worker/commit/recording.py",

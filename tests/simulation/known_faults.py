@@ -158,14 +158,6 @@ FAULTS: tuple[KnownFault, ...] = (
         358,
     ),
     KnownFault(
-        "task that calls itself waits for its own queue",
-        "A call stays unacknowledged while its steps wait for room. If they go to the full queue of its own task, such calls "
-        "fill the prefetch, and nobody empties that queue. `plan` accepts the limit.",
-        causes.is_cycle_of_full_queues,
-        "workers",
-        30,
-    ),
-    KnownFault(
         "two copies of a message run",
         "After a crash between publishing and acknowledging, the outputs are published again as repeats. The original is "
         "neither looked up nor leased, so two workers can each run one copy, although neither has crashed.",

@@ -56,6 +56,7 @@ TESTED = (
         _operations_took_place,
     ),
     # These once broke a law.
+    Seeds("cyclic-steps", SERIES["workers"], (30,)),
     Seeds("rare-flows", draw_plugs, (8471, 10092, 12909, 17709, 19319)),
     Seeds("rare-histories", _rare_history, (480, 577, 646, 1470, 1718, 2604, 2991)),
     Seeds("rare-workers", SERIES["workers"], (), (37, 196)),

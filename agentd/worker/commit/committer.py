@@ -25,13 +25,16 @@ from functools import partial
 from math import inf
 from typing import TypeVar
 
+from msgspec import structs
+
 from agentd.worker.call.active_call import ActiveCall
 from agentd.worker.call.joins import complete
 from agentd.worker.commit.approvals import store_approvals
 from agentd.worker.commit.batches import Commit, CommitterCallbacks, unrun_commits
+from agentd.worker.commit.cyclic_waits import CHECK_INTERVAL, find_cyclic
 from agentd.worker.commit.duplicates import Duplicates
 from agentd.worker.commit.held_calls import HeldCallFeed
-from agentd.worker.commit.outputs import OutputBatch, Outputs
+from agentd.worker.commit.outputs import Output, OutputBatch, Outputs
 from agentd.worker.commit.recording import record, record_keyed_tags, record_tags
 from agentd.worker.commit.repeated_keys import (
     check_held_keys,
@@ -63,6 +66,7 @@ from flowctl.model.ids import CallId
 from flowctl.services.calls import replies
 from flowctl.services.control import Control
 from flowctl.services.priority_broker import physical
+from flowctl.services.queues.backlog import FULL_PAUSE
 from flowctl.system.backoff import Backoff
 from flowctl.system.polling import poll
 
@@ -87,7 +91,10 @@ class Committer:
         self._consumer = consumer
         self._callbacks = callbacks
         self._duplicates = Duplicates(control, worker)
-        self._outputs = Outputs(control, self._acknowledge, callbacks.on_error, callbacks.full)
+        self._outputs = Outputs(
+            control, self._acknowledge, callbacks.on_error, callbacks.full, self._on_diverted
+        )
+        self._cycles_due = 0.0
         self._timers = TimerThread(control, consumer.queues)
         self._held = HeldCallFeed(
             control, worker, callbacks.run_taken, callbacks.set_intake, self._count_unread
@@ -112,6 +119,8 @@ class Committer:
             self._report_reused_keys,
             self._report_cancelled_keys,
             self._end_late,
+            self._divert_cyclic,
+            self._store_diverted,
         )
         self._queue = WorkQueue(control.clock, handlers)
         self.tags: list[TagRow] = []
@@ -151,6 +160,13 @@ class Committer:
     def full_queues(self) -> list[QueueWait]:
         """Return the full queues that outputs wait for."""
         return self._outputs.waits()
+
+    def check_waits(self, waits: Sequence[QueueWait]) -> None:
+        """Free the senders of steps from those of these long waits that would never end."""
+        now = self._control.clock.monotonic()
+        if waits and now >= self._cycles_due:
+            self._cycles_due = now + CHECK_INTERVAL
+            self._queue.add(self._divert_cyclic, waits)
 
     def demand(self, demand: Demand) -> None:
         """Store and take the calls of sockets with partitions as far as the worker accepts them."""
@@ -285,6 +301,22 @@ class Committer:
             return
         for batch in late:
             batch.is_leased = True
+
+    def _divert_cyclic(self, waits: list[QueueWait]) -> None:
+        network = self._callbacks.assignment().processor.network
+        self._outputs.divert(find_cyclic(self._control.store, network, waits))
+
+    def _on_diverted(self, outputs: list[Output]) -> None:
+        self._queue.add(self._store_diverted, outputs)
+
+    def _store_diverted(self, outputs: list[Output]) -> None:
+        """Move steps from the outbox to the timers, which fire until their queue has room."""
+        # As repeats: the scheduler, or a redelivery of the sender, may have published them.
+        steps = [structs.replace(step.as_repeat(), delay=FULL_PAUSE) for _, step in outputs]
+        self._control.store.timers.adopt(steps)
+        reach("timer.diverted")
+        self._timers.expect([FULL_PAUSE])
+        self._outputs.confirm_diverted(outputs)
 
     def _commit(self, commits: list[Commit], sent: list[Outgoing]) -> None:
         reach("worker.executed")

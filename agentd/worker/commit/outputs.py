@@ -2,7 +2,8 @@
 
 A full queue is retried after a few hundredths of a second, so that its consumers do not run out of
 work. A call stays unacknowledged while its own outputs wait, so its socket receives no others:
-back-pressure.
+back-pressure. That would never end if the queue depends on the sender (`cyclic_waits.py`), so the
+steps of such a sender are *diverted*: they wait as timers, and their calls are acknowledged.
 
 The *outbox* is the table in which committed messages stay until the broker has confirmed them. The
 scheduler publishes old ones again, unless their call has a lease; so the committer leases the calls
@@ -22,6 +23,7 @@ from functools import partial
 from msgspec import Struct
 
 from agentd.worker.call.active_call import ActiveCall
+from agentd.worker.commit.cyclic_waits import SenderWait
 from flowctl.errors import PublishFailed
 from flowctl.model.addresses import QueueName
 from flowctl.model.calls.messages import Outgoing, rank_of
@@ -67,7 +69,8 @@ class OutputBatch(Struct, eq=False):
         return sender.route.socket.name if sender else ""
 
 
-_Waiting = tuple[OutputBatch, Outgoing]
+Output = tuple[OutputBatch, Outgoing]
+"""A message with its batch."""
 _Part = tuple[QueueName, int]
 """A queue and the rank of a priority: `max_length` applies to each separately."""
 
@@ -79,7 +82,7 @@ class _QueueBacklog:
     part: _Part
     moved_at: datetime
     """When it began, or the queue last accepted a message."""
-    waiting: deque[_Waiting] = field(default_factory=deque)
+    waiting: deque[Output] = field(default_factory=deque)
     sockets: Counter[str] = field(default_factory=Counter)
     """The number of unconfirmed messages of each sender."""
     is_full: bool = False
@@ -90,6 +93,8 @@ class _QueueBacklog:
     """Number of consecutive attempts at which the queue accepted nothing."""
     missing: int = 0
     """Number of consecutive attempts at which the queue did not exist."""
+    has_new_cycle: bool = False
+    """Whether some of its messages may have to be diverted."""
 
     @property
     def pause(self) -> float:
@@ -106,13 +111,20 @@ class Outputs:
         done: Callable[[list[OutputBatch]], None],
         on_error: Callable[[str], None],
         on_waits: Callable[[list[QueueWait]], None],
+        on_diverted: Callable[[list[Output]], None],
     ) -> None:
-        """`on_waits` gets `waits` when their queues or sockets change; it must not block."""
+        """`on_waits` gets `waits` when their queues or sockets change.
+
+        `on_diverted` gets the steps to store as timers; call `confirm_diverted` afterwards. Neither
+        may block.
+        """
         self._broker = control.broker
         self._clock = control.clock
         self._done = done
         self._on_error = on_error
         self._on_waits = on_waits
+        self._on_diverted = on_diverted
+        self._cyclic: set[SenderWait] = set()
         self._lock = threading.Lock()
         self._open: set[OutputBatch] = set()
         self._open_streams: set[OutputBatch] = set()
@@ -160,6 +172,19 @@ class Outputs:
                     earlier.followers.append(batch)
                     batch.left += 1
 
+    def divert(self, cyclic: set[SenderWait]) -> None:
+        """Divert the steps of these senders that these queues refuse, from now on."""
+        with self._lock:
+            queues = {queue for _, queue in cyclic - self._cyclic}
+            self._cyclic |= cyclic
+            for (queue, _), backlog in self._lines.items():
+                backlog.has_new_cycle |= queue in queues
+
+    def confirm_diverted(self, outputs: Sequence[Output]) -> None:
+        """Stop waiting for messages that are timers now."""
+        _disown(outputs)
+        self._confirm([batch for batch, _ in outputs])
+
     def late(self) -> list[OutputBatch]:
         """Return the unleased batches whose outputs have been waiting for a while."""
         before = self._clock.monotonic() - LATE
@@ -199,7 +224,7 @@ class Outputs:
             self._on_waits(waits)
 
     def _on_first_attempt(
-        self, batches: list[OutputBatch], outputs: list[_Waiting], future: Future[None]
+        self, batches: list[OutputBatch], outputs: list[Output], future: Future[None]
     ) -> None:
         error = future.exception()
         if error is None:
@@ -212,14 +237,27 @@ class Outputs:
         with self._lock:
             self._has_error |= is_outage
             self._wait(result.back)
-            for part in set(map(_part, result.back)):
+            for part in set(map(_part, result.back)) & self._lines.keys():
                 self._lines[part].is_full = result.is_full
             self._report_waits()
         self._confirm(batches + _ended_batches(result))
 
-    def _wait(self, outputs: Iterable[_Waiting]) -> None:
+    def _without_diverted(self, outputs: Iterable[Output]) -> list[Output]:
+        """Divert the steps that must not wait here, and return the other messages."""
+        kept = []
+        diverted = []
+        for output in outputs:
+            if _is_cyclic_step(output, self._cyclic):
+                diverted.append(output)
+            else:
+                kept.append(output)
+        if diverted:
+            self._on_diverted(diverted)
+        return kept
+
+    def _wait(self, outputs: Iterable[Output]) -> None:
         """Append messages to the backlogs of their queues; call it under the lock."""
-        for batch, message in outputs:
+        for batch, message in self._without_diverted(outputs):
             # Without a call whose lease protects it, the scheduler may publish it as well.
             output = batch, message if batch.socket else message.as_repeat()
             part = _part(output)
@@ -240,7 +278,7 @@ class Outputs:
         future.add_done_callback(partial(self._on_published, backlog, outputs))
 
     def _on_published(
-        self, backlog: _QueueBacklog, outputs: list[_Waiting], future: Future[None]
+        self, backlog: _QueueBacklog, outputs: list[Output], future: Future[None]
     ) -> None:
         result = _PublishResult(outputs, future.exception())
         with self._lock:
@@ -267,6 +305,10 @@ class Outputs:
             result.lost += backlog.waiting
             backlog.waiting.clear()
         backlog.sockets.subtract(batch.socket for batch, _ in (*result.taken, *result.lost))
+        if backlog.has_new_cycle:  # only now, because no attempt is under way
+            backlog.has_new_cycle = False
+            backlog.waiting = deque(self._without_diverted(backlog.waiting))
+            backlog.sockets = Counter(batch.socket for batch, _ in backlog.waiting)
         backlog.refusals = 0 if result.taken else backlog.refusals + 1
         if result.taken:
             backlog.moved_at = self._clock.now()
@@ -293,27 +335,43 @@ class Outputs:
             self._done(done)
 
 
-def _part(output: _Waiting) -> _Part:
+def _part(output: Output) -> _Part:
     outgoing = output[1]
     return outgoing.queue, rank_of(outgoing.message.priority)
 
 
+def _is_cyclic_step(output: Output, cyclic: set[SenderWait]) -> bool:
+    """Return whether a message is a step or comes from one, and its queue depends on its sender."""
+    batch, outgoing = output
+    if not batch.items:
+        return False
+    sender = batch.items[0]
+    if not (outgoing.message.canvas or sender.message.canvas):
+        return False
+    return outgoing.queue == sender.route.socket.queue or (batch.socket, outgoing.queue) in cyclic
+
+
+def _disown(outputs: Sequence[Output]) -> None:
+    """Keep the batches of these messages from deleting them in the outbox."""
+    ids = {outgoing.message.id for _, outgoing in outputs}
+    for batch in {batch for batch, _ in outputs}:
+        batch.outgoing = [sent for sent in batch.outgoing if sent.message.id not in ids]
+
+
 def _ended_batches(result: _PublishResult) -> list[OutputBatch]:
     """Leave lost messages in the outbox; return the batch of each message that no longer waits."""
-    lost = {output.message.id for _, output in result.lost}
-    for batch in {batch for batch, _ in result.lost}:
-        batch.outgoing = [sent for sent in batch.outgoing if sent.message.id not in lost]
+    _disown(result.lost)
     return [batch for batch, _ in (*result.taken, *result.lost)]
 
 
 class _PublishResult:
     """The result of publishing some messages."""
 
-    def __init__(self, some: Sequence[_Waiting], error: BaseException | None) -> None:
-        self.taken: list[_Waiting] = []
-        self.back: list[_Waiting] = []
+    def __init__(self, some: Sequence[Output], error: BaseException | None) -> None:
+        self.taken: list[Output] = []
+        self.back: list[Output] = []
         """To be retried; flagged as repeats if the broker did not answer."""
-        self.lost: list[_Waiting] = []
+        self.lost: list[Output] = []
         """Larger than the broker allows; these stay in the outbox."""
         reasons = error.reasons if isinstance(error, PublishFailed) else {}
         self.is_missing = "unroutable" in reasons.values()

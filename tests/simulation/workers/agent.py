@@ -9,9 +9,11 @@ from functools import partial
 from itertools import count
 from math import inf
 
+from msgspec import structs
+
 from agentd.execution.identity import Identity
 from agentd.local.shared_process import SharedPython
-from flowctl.model.cluster.fleet import Resources
+from flowctl.model.cluster.fleet import CallReport, Resources
 from flowctl.model.cluster.placement import Create
 from flowctl.model.cluster.reports import AgentBeat, WorkerBeat
 from flowctl.model.networks.flow import Processor
@@ -113,6 +115,10 @@ class Agent:
 
     def connect(self, worker: Process) -> Control:
         return connect(self._control, self._shared, worker)
+
+    def record_report(self, own: WorkerProcess, report: CallReport) -> None:
+        beat = structs.replace(_worker_beat(own.identity, own.pid), call_report=report)
+        self._control.store.fleet.beat_worker(beat)
 
     def replace_worker(self, dead: WorkerProcess) -> None:
         del self.workers[dead.identity.worker]

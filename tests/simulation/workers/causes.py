@@ -42,12 +42,6 @@ def _meets_full_queue(violation: Violation, flow: Flow) -> bool:
     )
 
 
-def is_cycle_of_full_queues(violation: Violation, flow: Flow) -> bool:
-    """Return whether work has stopped at a task with a limited queue that calls itself."""
-    return any(
-        any(step is node for step in due_work.steps_of(flow, node))
-        for node in _full(violation, flow)
-    )
 
 
 def depends_on_hidden_deliveries(violation: Violation, flow: Flow) -> bool:

@@ -9,7 +9,7 @@ import selectors
 from collections import deque
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager
-from functools import partial
+from functools import partial, partialmethod
 from math import inf
 from types import SimpleNamespace
 from typing import Any, Protocol
@@ -17,6 +17,7 @@ from unittest.mock import patch
 
 from agentd.execution.identity import Identity
 from agentd.local.shared_process import SharedPython
+from agentd.machine.inputs import WorkerReport
 from agentd.worker import agent_signs, assignment_watcher, status_report, value_transfers, worker
 from agentd.worker.call.active_call import ActiveCall
 from agentd.worker.commit import batches, committer, held_calls, outputs
@@ -27,6 +28,7 @@ from agentd.worker.executors import executor_manager, executor_setup
 from agentd.worker.intake.triage import Key
 from flowctl.model.addresses import QueueName
 from flowctl.model.calls.held_calls import HeldCall
+from flowctl.model.cluster.fleet import CallReport, QueueWait
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.cluster.reports import process_name
 from flowctl.services.control import Control
@@ -49,6 +51,8 @@ class Supervisor(Protocol):
 
     def replace_worker(self, dead: WorkerProcess) -> None: ...
 
+    def record_report(self, own: WorkerProcess, report: CallReport) -> None: ...
+
 
 @contextmanager
 def without_system(threads: Threads) -> Iterator[None]:
@@ -62,7 +66,7 @@ def without_system(threads: Threads) -> Iterator[None]:
         (value_transfers, "ThreadPoolExecutor", lambda _count: threads.process.transfers),
         (outputs, "_later", threads.later),
         (agent_signs.AgentSigns, "_age", lambda _signs, _file: 0.0),
-        (status_report.StatusReporter, "_write_report", lambda _reporter, _status: None),
+        (status_report.StatusReporter, "_write_report", partialmethod(_report, threads)),
         (assignment_watcher, "os", own_pid),
         (committer, "os", own_pid),
         (assignment_watcher, "random", threads.random),
@@ -73,6 +77,10 @@ def without_system(threads: Threads) -> Iterator[None]:
         for owner, name, replacement in replacements:
             stack.enter_context(patch.object(owner, name, replacement))
         yield
+
+
+def _report(_reporter: object, threads: Threads, status: WorkerReport) -> None:
+    threads.process.report(status.call_report or CallReport())
 
 
 class WorkerProcess(Process):
@@ -86,6 +94,7 @@ class WorkerProcess(Process):
         self._host = Host(agent.threads, agent.durations, self._note_start)
         self._control = agent.connect(self)
         self._worker: worker.Worker | None = None
+        self._reported_waits: tuple[QueueWait, ...] = ()
         self.transfers = _Transfers(self._threads, self)
         self._main = self._threads.start(self, self._run_main)
 
@@ -119,6 +128,12 @@ class WorkerProcess(Process):
         """Do what the agent does when the assignment may have changed."""
         if self._worker:
             self._worker._inbox.post(self._worker._on_agent_change)
+
+    def report(self, report: CallReport) -> None:
+        """Replace the status file; other workers read only its waits for queues."""
+        if report.queue_waits != self._reported_waits:
+            self._reported_waits = report.queue_waits
+            self._agent.record_report(self, report)
 
     def renew_leases(self) -> None:
         """Make up for the ticks in a time that was skipped."""

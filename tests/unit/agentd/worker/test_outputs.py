@@ -77,14 +77,16 @@ def done() -> SimpleQueue[OutputBatch]:
     return SimpleQueue()
 
 
-def outputs(broker: Broker, done: SimpleQueue[OutputBatch]) -> Outputs:
+def outputs(
+    broker: Broker, done: SimpleQueue[OutputBatch], on_diverted: Any = pytest.fail
+) -> Outputs:
     control: Any = SimpleNamespace(broker=broker, clock=SystemClock())
 
     def put(batches: list[OutputBatch]) -> None:
         for own in batches:
             done.put(own)
 
-    return Outputs(control, done=put, on_error=lambda _: None, on_waits=lambda _: None)
+    return Outputs(control, put, lambda _: None, lambda _: None, on_diverted)
 
 
 def batch(*ids: str, queue: str = "q", body: bytes = b"1") -> OutputBatch:
@@ -151,7 +153,45 @@ def test_long_blocked_output_is_reported_until_leased(done: SimpleQueue[OutputBa
 
 
 def call_of(socket: str) -> Any:
-    return SimpleNamespace(route=SimpleNamespace(socket=SimpleNamespace(name=socket)), stream=None)
+    own = SimpleNamespace(name=socket, queue=f"shop.{socket}")
+    return SimpleNamespace(route=SimpleNamespace(socket=own), message=message(), stream=None)
+
+
+def steps_of(socket: str, *ids: str, queue: str) -> OutputBatch:
+    steps = [Outgoing(queue=queue, message=message(id_, canvas="k:0")) for id_ in ids]
+    return OutputBatch([call_of(socket)], steps)
+
+
+def test_steps_for_the_full_queue_of_their_sender_are_diverted(
+    done: SimpleQueue[OutputBatch],
+) -> None:
+    diverted: list[Any] = []
+    sender = outputs(Broker(**{"shop.tasks.walk": 1}), done, diverted.extend)
+    sender.publish([made := steps_of("tasks.walk", "a", "b", "c", queue="shop.tasks.walk")])
+    assert [step.message.id for _, step in diverted] == ["b", "c"]
+    assert (done.empty(), sender.waits()) == (True, [])
+    sender.confirm_diverted(diverted)
+    assert done.get(timeout=TIMEOUT) is made
+    assert [step.message.id for step in made.outgoing] == ["a"], "timers reuse the outbox rows"
+
+
+def test_only_the_steps_of_a_cyclic_wait_are_diverted(done: SimpleQueue[OutputBatch]) -> None:
+    broker = Broker(q=0)
+    diverted: SimpleQueue[list[Any]] = SimpleQueue()
+    sender = outputs(broker, done, diverted.put)
+    sound, plain = steps_of("tasks.receive", "a", queue="q"), batch("b")
+    plain.items = [call_of("tasks.ping")]
+    sender.publish([steps_of("tasks.ping", "c", queue="q"), sound, plain])
+    broker.try_again()
+    assert diverted.empty()
+    sender.divert({("tasks.ping", "q")})
+    assert [step.message.id for _, step in diverted.get(timeout=TIMEOUT)] == ["c"]
+    sender.publish([steps_of("tasks.ping", "d", queue="q")])
+    assert [step.message.id for _, step in diverted.get(timeout=TIMEOUT)] == ["d"]
+    assert done.empty()
+    broker.make_room("q", 9)
+    assert broker.next(2) == ["a", "b"]
+    assert [done.get(timeout=TIMEOUT) for _ in range(2)] == [sound, plain]
 
 
 @pytest.mark.quick
