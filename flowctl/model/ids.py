@@ -5,8 +5,8 @@ are written together are therefore close to each other in the indexes of the dat
 digits each call would change a separate page of each index, and a large database would write six
 times as much.
 
-`alone`, `spared`, `not_spared` and `in_network` make the keys under which `state/calls/cancels.py`
-records cancellations. The key of a cancelled run is its ID.
+`alone`, `steps_of`, `spared`, `not_spared` and `in_network` make the keys under which
+`state/calls/cancels.py` records cancellations. The key of a cancelled run is its ID.
 """
 
 from __future__ import annotations
@@ -52,6 +52,11 @@ def alone(call_id: str) -> str:
     'call/a1'
     """
     return f"call/{call_id}"
+
+
+def steps_of(canvas: str) -> str:
+    """Return a key for the steps of a canvas, whose ID may also be that of a run."""
+    return f"steps/{canvas}"
 
 
 def spared(call_id: str) -> str:

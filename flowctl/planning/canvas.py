@@ -85,7 +85,7 @@ class End(Move):
 
 @dataclass(frozen=True, slots=True)
 class Break(Move):
-    """The position has failed, and with it the canvas."""
+    """The position has failed. Its part fails when no other step is left to run in it."""
 
     failure: Failure
 
@@ -105,8 +105,8 @@ def complete_child(program: Node, path: Path, value: Value) -> Iterator[Move]:
 
 
 def fail_child(program: Node, path: Path, failure: Failure) -> Iterator[Move]:
-    """Yield the moves that follow when a position has failed finally."""
-    return _follow(program, (path, failure, True))
+    """Yield what a failure becomes once its part has ended: a value of a list, or a `Break`."""
+    yield _failure_move(program, path, failure)
 
 
 def complete_list(program: Node, path: Path, bodies: Sequence[bytes]) -> Iterator[Move]:
@@ -124,7 +124,7 @@ def _follow(program: Node, first: _Task) -> Iterator[Move]:
     while tasks:
         path, given, out = tasks.pop()
         if isinstance(given, Failure):
-            yield _failure_move(program, path, given)
+            yield Break(path, given)
         elif out:
             yield from _up(program, path, given, tasks)
         else:
@@ -238,6 +238,29 @@ def tolerant_pattern(program: Node, path: Path) -> Path | None:
             innermost = path[:depth]
         node = _child(node, index)
     return innermost
+
+
+def part_of(program: Node, path: Path) -> Path:
+    """Return the branch around a position whose failure is kept as a value, or else `()`."""
+    tolerant = tolerant_pattern(program, path)
+    return () if tolerant is None else path[: len(tolerant) + 1]
+
+
+def parts_around(program: Node, path: Path) -> Iterator[Path]:
+    """Yield all parts around a position, from the innermost to `()`."""
+    while part := part_of(program, path):
+        yield part
+        path = part[:-1]
+    yield ()
+
+
+def is_last_step(program: Node, path: Path) -> bool:
+    """Return whether the result of a position is that of the canvas, with nothing beside it."""
+    for index in path:
+        if not (isinstance(program, Pipeline) and index == len(program.steps) - 1):
+            return False
+        program = program.steps[index]
+    return True
 
 
 def at(program: Node, path: Path) -> Node:

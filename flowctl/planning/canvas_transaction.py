@@ -1,4 +1,8 @@
-"""Collects the moves of canvases in one transaction, as messages and records. Pure."""
+"""Collects the moves of canvases in one pass of a commit, as messages and records. Pure.
+
+The *cause* of a move is the call whose outcome it follows from. Its *owner* is the call of the
+commit that sends its messages. They differ when the end of a canvas completes a step of another.
+"""
 
 from __future__ import annotations
 
@@ -16,7 +20,6 @@ from flowctl.model.calls.canvas import (
     Canvas,
     Path,
     Pointer,
-    around,
     path_text,
     place_id,
     result_id,
@@ -35,6 +38,7 @@ from flowctl.planning.canvas import (
     Send,
     describe_path,
     fail_child,
+    is_last_step,
 )
 
 Place = tuple[CallId, Path]
@@ -42,76 +46,92 @@ Place = tuple[CallId, Path]
 
 @dataclass(frozen=True, slots=True)
 class Arrival:
-    """A value of a list, and the call whose outcome it is."""
+    """A value of a list."""
 
     index: int
     body: bytes
     cause: CallId
+    owner: CallId
+
+
+@dataclass(frozen=True, slots=True)
+class StepEnd:
+    """The result or failure of the call that is a step."""
+
+    pointer: Pointer
+    call: CallId
+    owner: CallId
+    outcome: Value | Failure
 
 
 @dataclass(slots=True)
 class CanvasChanges:
-    """Collects changes; each message belongs to the call that caused it."""
+    """Collects changes."""
 
     now: datetime
+    steps: list[StepEnd] = field(default_factory=list)
+    """The steps whose moves have yet to be followed."""
     outgoing: list[tuple[CallId, Outgoing]] = field(default_factory=list)
+    """Messages with their owners."""
     opened: dict[CallId, Call] = field(default_factory=dict)
     """Started patterns, except roots, which are recorded already."""
     roots: dict[CallId, int] = field(default_factory=dict)
     """Started roots, with the number of calls that they start."""
     nodes: list[tuple[CallId, str, int]] = field(default_factory=list)
-    closed: dict[CallStatus, list[CallId]] = field(default_factory=lambda: defaultdict(list))
-    """Ended patterns with their status."""
+    finished: list[CallId] = field(default_factory=list)
+    """Patterns that have their results."""
     arrivals: dict[Place, list[Arrival]] = field(default_factory=lambda: defaultdict(list))
-    ended: list[tuple[Canvas, Value]] = field(default_factory=list)
-    broken: list[tuple[Canvas, Path, CallId, Failure]] = field(default_factory=list)
+    ended: list[tuple[Canvas, Value, CallId]] = field(default_factory=list)
+    """Canvases with their results, and the owners of these."""
+    broken: list[tuple[CallId, Path, CallId, Failure]] = field(default_factory=list)
+    """Failed positions, each with its canvas and cause."""
+    touched: dict[CallId, dict[Path, CallId]] = field(default_factory=dict)
+    """The positions at which a step has ended, with the owner, by their canvas."""
     answers: list[tuple[Message, Answer]] = field(default_factory=list)
     """Replies to send after the commit to senders that wait for a canvas."""
     _moments: int = 0
 
-    def follow(self, canvas: Canvas, moves: Iterable[Move], cause: CallId) -> None:
+    @property
+    def has_work(self) -> bool:
+        """Whether anything was collected."""
+        return bool(self.steps or self.roots or self.touched or self.outgoing or self.answers)
+
+    def touch(self, canvas: Canvas, path: Path, owner: CallId) -> None:
+        """Note that the parts around a position may have no step left to run."""
+        self.touched.setdefault(canvas.id, {})[path] = owner
+
+    def follow(self, canvas: Canvas, moves: Iterable[Move], cause: CallId, owner: CallId) -> None:
         """Collect the moves that follow from the outcome of `cause`."""
         for move in moves:
-            self._collect(canvas, move, cause)
+            if isinstance(move, Send):
+                self._send(canvas, move, cause, owner)
+            elif isinstance(move, Open):
+                self._open(canvas, move)
+            elif isinstance(move, Close):
+                self._close(place_id(canvas.id, move.path))
+            elif isinstance(move, Arrive):
+                arrival = Arrival(move.index, move.value.body, cause, owner)
+                self.arrivals[canvas.id, move.path].append(arrival)
+            elif isinstance(move, End):
+                self._end(canvas, move.value, cause, owner)
+            elif isinstance(move, Break):
+                self._break(canvas, move, cause, owner)
 
-    def _collect(self, canvas: Canvas, move: Move, cause: CallId) -> None:
-        if isinstance(move, Send):
-            self._send(canvas, move, cause)
-        elif isinstance(move, Open):
-            self._open(canvas, move)
-        elif isinstance(move, Close):
-            self._close(place_id(canvas.id, move.path), CallStatus.FINISHED)
-        elif isinstance(move, Arrive):
-            arrival = Arrival(move.index, move.value.body, cause)
-            self.arrivals[canvas.id, move.path].append(arrival)
-        elif isinstance(move, End):
-            self._end(canvas, move.value, cause)
-        elif isinstance(move, Break):
-            self._break(canvas, move, cause)
-
-    def _send(self, canvas: Canvas, move: Send, cause: CallId) -> None:
+    def _send(self, canvas: Canvas, move: Send, cause: CallId, owner: CallId) -> None:
         if len(move.value.body) > MAX_SENT:
-            failure = _too_large("input", move.value)
-            self.follow(canvas, fail_child(canvas.program, move.path, failure), cause)
+            self._break(canvas, Break(move.path, _too_large("input", move.value)), cause, owner)
         else:
-            self.outgoing.append((cause, _step_message(canvas, move, self._moment())))
+            self.outgoing.append((owner, _step_message(canvas, move, self._moment())))
 
-    def _end(self, canvas: Canvas, value: Value, cause: CallId) -> None:
+    def _end(self, canvas: Canvas, value: Value, cause: CallId, owner: CallId) -> None:
         if canvas.exit and len(value.body) > MAX_SENT:
-            self._break(canvas, Break((), _too_large("result", value)), cause)
+            self._break(canvas, Break((), _too_large("result", value)), cause, owner)
         else:
-            self.ended.append((canvas, value))
-            self._exit(canvas, cause, value, result_id(canvas.id))
+            self.ended.append((canvas, value, owner))
 
-    def _break(self, canvas: Canvas, move: Break, cause: CallId) -> None:
-        failure = move.failure
-        if move.path:  # else it is the canvas itself, which is named already
-            message = f"{describe_path(canvas.program, move.path)}: {failure.message}"
-            failure = structs.replace(failure, message=message)
-        self.broken.append((canvas, move.path, cause, failure))
-        status = CallStatus.FAILED if failure.is_of_step else CallStatus.CANCELLED
-        for path in around(move.path):
-            self._close(place_id(canvas.id, path), status)
+    def _break(self, canvas: Canvas, move: Break, cause: CallId, owner: CallId) -> None:
+        self.broken.append((canvas.id, move.path, cause, _with_position(canvas, move, cause)))
+        self.touch(canvas, move.path, owner)
 
     def _moment(self) -> datetime:
         """Return the present time, each time slightly later, which keeps the order of branches."""
@@ -126,30 +146,43 @@ class CanvasChanges:
         call = _pattern(canvas, move, self._moment())
         self.opened[call.id] = call
 
-    def _close(self, call_id: CallId, status: CallStatus) -> None:
+    def _close(self, call_id: CallId) -> None:
         if (call := self.opened.get(call_id)) is None:
-            self.closed[status].append(call_id)
+            self.finished.append(call_id)
         else:
             self.opened[call_id] = structs.replace(
-                call, status=status, finished_at=self.now, duration=0.0
+                call, status=CallStatus.FINISHED, finished_at=self.now, duration=0.0
             )
 
-    def exit_broken(
-        self, canvas: Canvas, cause: CallId, failure: Failure, earlier: int = 0
-    ) -> None:
-        """Send the failure of a canvas over the plugs of its processor.
+    def report_result(self, canvas: Canvas, result: Value, owner: CallId) -> None:
+        """Send the result of a canvas to its `exit`."""
+        self._report(canvas, result, result_id(canvas.id), owner)
 
-        `earlier` is the number of its failures that were retried.
-        """
+    def report_failure(
+        self, canvas: Canvas, failure: Failure, cause: CallId, earlier: int, owner: CallId
+    ) -> None:
+        """Send the failure of a canvas to its `exit`, after so many `earlier` ones."""
         number = f"{failure.attempt}.{earlier}" if earlier else str(failure.attempt)
         call_id = CallId(derived_id("broken", canvas.id, cause, number))
-        self._exit(canvas, cause, Value(json.encode(failure), FAILURE), call_id)
+        self._report(canvas, Value(json.encode(failure), FAILURE), call_id, owner)
 
-    def _exit(self, canvas: Canvas, cause: CallId, value: Value, call_id: CallId) -> None:
-        """Send the result of a canvas over the plugs of its processor."""
-        if canvas.exit:
-            message = canvas.report(call_id, value, self.now)
-            self.outgoing.append((cause, Outgoing(queue=canvas.exit, message=message)))
+    def _report(self, canvas: Canvas, value: Value, call_id: CallId, owner: CallId) -> None:
+        message = canvas.report(call_id, value, self.now)
+        self.outgoing.append((owner, Outgoing(queue=canvas.exit, message=message)))
+
+
+def _with_position(canvas: Canvas, move: Break, cause: CallId) -> Failure:
+    """Return a failure whose message names the step, unless it becomes a value.
+
+    The canvas itself is named already, and so is a step of an inner composition.
+    """
+    failure = move.failure
+    is_of_inner = failure.step and failure.step != cause
+    [outcome] = fail_child(canvas.program, move.path, failure)
+    if not move.path or is_of_inner or isinstance(outcome, Arrive):
+        return failure
+    message = f"{describe_path(canvas.program, move.path)}: {failure.message}"
+    return structs.replace(failure, message=message)
 
 
 def _too_large(what: str, value: Value) -> Failure:
@@ -159,14 +192,19 @@ def _too_large(what: str, value: Value) -> Failure:
 
 
 def _step_message(canvas: Canvas, move: Send, now: datetime) -> Outgoing:
+    queue = canvas.queue_of(move.step)
+    keep = move.keep or canvas.is_tolerated
     message = canvas.message(move.path[:-1]).child(
         place_id(canvas.id, move.path),
         move.value,
         hops=canvas.hops,
-        canvas=Pointer(canvas.id, move.path, move.keep, canvas.is_composition).text(),
+        canvas=Pointer(canvas.id, move.path, keep, canvas.is_composition).text(),
         sent_at=now,
     )
-    return Outgoing(queue=canvas.queue_of(move.step), message=message)
+    if canvas.is_returned and queue == canvas.exit and is_last_step(canvas.program, move.path):
+        first_round = canvas.first_round or canvas.id
+        message = structs.replace(message, round=canvas.round + 1, parent=first_round)
+    return Outgoing(queue=queue, message=message)
 
 
 def _pattern(canvas: Canvas, move: Open, now: datetime) -> Call:

@@ -1,7 +1,6 @@
 """Starts the composition that a function has returned, as a canvas. Pure.
 
-The call then waits, and ends with the canvas. A message with `RESULT_PLUG` brings the outcome back
-to its socket, where it follows the plugs of that time without running the function.
+The call then waits, and ends with the canvas (`flowctl/state/calls/canvas_ends.py`).
 """
 
 from __future__ import annotations
@@ -56,7 +55,9 @@ def launch_composition(
         outer=message.canvas,
         reply_to=message.reply_to,
         gathers=message.gathers if outcome.gathers is None else outcome.gathers,
-        hops=message.hops + 1,
+        hops=message.hops if message.round else message.hops + 1,
+        round=message.round,
+        first_round=message.parent if message.round else "",
         is_returned=True,
         is_composition=True,
         values=composed.values,

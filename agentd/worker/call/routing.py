@@ -47,6 +47,8 @@ from flowctl.model.calls.messages import DIVERGED, OMITTED, Failure, Gather, Mes
 from flowctl.model.calls.plug_messages import (
     SKIPPED,
     child_message,
+    delayed_calls,
+    delayed_targets,
     failure_document,
     over_plug,
     with_whole_input,
@@ -57,7 +59,7 @@ from flowctl.model.calls.values import NULL, Value, check_size
 from flowctl.model.networks.collectors import NO_COLLECTORS, Collectors
 from flowctl.model.networks.flow import Plug, PlugKind, Processor, Socket
 from flowctl.model.networks.name_history import NO_NAMES, SocketNames
-from flowctl.model.networks.naming import named_target, target_place
+from flowctl.model.networks.naming import named_target
 from flowctl.model.networks.nodes import SOURCELESS, UNMATCHED, ProcessorType
 from flowctl.model.states import CallStatus
 from flowctl.portable.celery.entries import Entry
@@ -160,13 +162,8 @@ class CallRoute:
 
     @cached_property
     def delayed_targets(self) -> dict[str, str]:
-        """The sockets of this network that plugs with a delay lead to, by queue.
-
-        There are none unless calls are recorded.
-        """
-        plugs = self.outbound if self.processor.spec.track == "all" else ()
-        ends = {p.queue: target_place(p.network, p.spec) for p in plugs if p.spec.delay}
-        return {queue: name for queue, (network, name) in ends.items() if network == self.network}
+        """See `plug_messages.delayed_targets`."""
+        return delayed_targets(self.network, self.outbound, self.processor.spec.track)
 
     def tickets(self, message: Message, joined: tuple[Gather, ...] | None = None) -> Tickets:
         """Return the tickets of a call.
@@ -333,23 +330,7 @@ def _route_success(
 
 
 def _delayed_calls(route: CallRoute, sent: Sequence[Outgoing]) -> tuple[Call, ...]:
-    """Return records for the messages that plugs delay.
-
-    With them, their run shows them and lasts until they end.
-    """
-    return tuple(
-        call_of(
-            outgoing.message,
-            network=route.network,
-            socket=socket,
-            status=CallStatus.QUEUED,
-            worker="",
-            agent="",
-            outputs=0,
-        )
-        for outgoing in sent
-        if outgoing.delay and (socket := route.delayed_targets.get(outgoing.queue))
-    )
+    return tuple(delayed_calls(route.network, route.delayed_targets, sent))
 
 
 def _outputs(route: CallRoute, message: Message, outcome: CallEnd) -> list[Outgoing]:

@@ -369,9 +369,9 @@ class Committer:
                 silent.items.append(call)
                 continue
             outgoing = self._without_timers(finished.outgoing)
-            is_single = len(won) == len(steps) == 1 and not outgoing
+            is_single = len(won) == len(steps) == 1 and not outgoing and steps[0].message.canvas
             if not (is_single and self._callbacks.run_step(call, steps[0])):
-                outgoing += steps
+                outgoing += self._without_timers(steps)
             batches.append(OutputBatch([call], outgoing, acks_later))
         return batches if silent.items else batches[1:]
 

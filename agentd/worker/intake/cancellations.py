@@ -1,8 +1,8 @@
 """Calls, runs and canvases that were cancelled; their deliveries are dropped.
 
-`ids` has the IDs of runs and canvases, and `alone(ID)` for single calls. With `spared(ID)`, as
-after Celery's `revoke`, an attempt that has started may finish, unless `not_spared(ID)` overrules
-that.
+`ids` has the IDs of runs, `steps_of(ID)` for canvases, and `alone(ID)` for single calls. With
+`spared(ID)`, as after Celery's `revoke`, an attempt that has started may finish, unless
+`not_spared(ID)` overrules that.
 
 Cancellations are numbered. The worker *confirms* a *position* when it has released all calls that
 were cancelled up to it; `flowctl cancel` waits for that.
@@ -13,9 +13,9 @@ from __future__ import annotations
 from collections.abc import Container, Iterable, Mapping
 
 from agentd.worker.call.active_call import ActiveCall
-from flowctl.model.calls.canvas import read_pointer
+from flowctl.model.calls.canvas import FAILURE, read_pointer
 from flowctl.model.calls.messages import Failure, Message
-from flowctl.model.ids import CallId, alone, not_spared, spared
+from flowctl.model.ids import CallId, alone, not_spared, spared, steps_of
 
 CANCELLED = Failure(type="cancelled", message="cancelled by a user")
 Held = Mapping[tuple[CallId, int], ActiveCall]
@@ -44,7 +44,10 @@ class Cancellations:
         if alone(message.id) in self.ids and not self._may_finish(message):
             return True
         pointer = read_pointer(message.canvas) if message.canvas else None
-        return pointer is not None and pointer.canvas in self.ids
+        if pointer is None or message.content_type == FAILURE:  # that of an inner canvas
+            return False
+        # Commands of 0.6.0 cancel a canvas by its plain ID.
+        return steps_of(pointer.canvas) in self.ids or pointer.canvas in self.ids
 
     def _may_finish(self, message: Message) -> bool:
         call = self._held.get((message.id, message.attempt))

@@ -65,6 +65,8 @@ class Call(Struct, frozen=True):
     """The `network_version` of the processor that ran its last attempt; 0 if none did, or it is
     unknown.
     """
+    canvas: Annotated[str, Trait.FROM_MESSAGE] = ""
+    """For a step: its position, in the format of `Pointer.text`."""
 
     @property
     def is_unrun(self) -> bool:

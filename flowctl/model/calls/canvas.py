@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from datetime import datetime
 from typing import Annotated, Union
 
-from msgspec import Struct
+from msgspec import Struct, structs
 
 from flowctl.model.addresses import (
     NO_QUEUE,
@@ -228,7 +228,7 @@ class Canvas(RunAttributes, frozen=True, kw_only=True):
     name: str = ""
     """The socket of the call that represents the canvas."""
     exit: QueueName = NO_QUEUE
-    """The queue that receives the result, if the canvas is part of a recipe."""
+    """The queue of the socket over whose plugs the outcome leaves; none if a program sent it."""
     outer: str = ""
     """The pointer of the outer canvas, if this one is a step of it."""
     reply_to: str = ""
@@ -243,6 +243,22 @@ class Canvas(RunAttributes, frozen=True, kw_only=True):
     """
     values: tuple[dict[str, str], ...] = ()
     """See `Composed.values`."""
+    nest: str = ""
+    """The outermost canvas around it; empty if there is none."""
+    round: int = 0
+    """The `round` of the call that has returned it, if that is a later round of a loop."""
+    first_round: str = ""
+    """With `round`: the call with which the loop began."""
+
+    @property
+    def is_tolerated(self) -> bool:
+        """Whether an outer canvas omits or keeps its failure."""
+        pointer = read_pointer(self.outer) if self.outer else None
+        return pointer is not None and pointer.keep
+
+    def task_message(self) -> Message:
+        """Return a message for the call that waits for the canvas, with its tickets."""
+        return structs.replace(self.message(), gathers=self.gathers, hops=self.hops)
 
     def message(self, path: Path = ()) -> Message:
         """Return a message for the call that represents the canvas, or a pattern in it.

@@ -78,6 +78,8 @@ class Failure(Struct, frozen=True, kw_only=True):
     """
     input: object = None
     """The input of the function; a record or a reply omits one above 64 KiB."""
+    task_input: object = UNSET
+    """Only for the error plugs of a task whose composition has failed: the input of that task."""
     details: object = None
     """Details as JSON; for `schema`, the violations with their paths."""
 

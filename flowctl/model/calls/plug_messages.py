@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from datetime import datetime
 
@@ -9,14 +10,17 @@ import msgspec
 
 from flowctl import decoding
 from flowctl.errors import Malformed
+from flowctl.model.calls.call_columns import call_of
+from flowctl.model.calls.calls import Call
 from flowctl.model.calls.due_times import seconds_left
 from flowctl.model.calls.inputs import as_json
 from flowctl.model.calls.messages import Failure, Gather, Message, Outgoing
 from flowctl.model.calls.tickets import ABSENT
 from flowctl.model.calls.values import MAX_LISTED_INPUT, MAX_SENT, Value
 from flowctl.model.ids import child_call_id
-from flowctl.model.networks.flow import Plug
-from flowctl.model.networks.naming import leaves_network
+from flowctl.model.networks.flow import Plug, Track
+from flowctl.model.networks.naming import leaves_network, target_place
+from flowctl.model.states import CallStatus
 
 SKIPPED = Failure(
     type="skipped", message="no value for this position; the gather completes without it"
@@ -55,6 +59,34 @@ def over_plug(plug: Plug, message: Message, now: datetime) -> Outgoing:
     return Outgoing(queue=plug.queue, message=message)
 
 
+def delayed_targets(network: str, plugs: Iterable[Plug], track: Track) -> dict[str, str]:
+    """Return the sockets of a network that plugs with a delay lead to, by queue.
+
+    There are none unless the `track` of their source records all calls.
+    """
+    if track != Track.ALL:
+        return {}
+    ends = {plug.queue: target_place(plug.network, plug.spec) for plug in plugs if plug.spec.delay}
+    return {queue: name for queue, (own, name) in ends.items() if own == network}
+
+
+def delayed_calls(network: str, targets: Mapping[str, str], sent: Iterable[Outgoing]) -> list[Call]:
+    """Return records for the messages to `delayed_targets`, so that their run shows them."""
+    return [
+        call_of(
+            outgoing.message,
+            network=network,
+            socket=socket,
+            status=CallStatus.QUEUED,
+            worker="",
+            agent="",
+            outputs=0,
+        )
+        for outgoing in sent
+        if outgoing.delay and (socket := targets.get(outgoing.queue))
+    ]
+
+
 def failure_document(
     failure: Failure, message: Message, socket: str, worker: str, given: Value | None = None
 ) -> Failure:
@@ -84,6 +116,14 @@ def with_whole_input(document: Failure, given: Value) -> Failure | None:
         return None
     whole = msgspec.structs.replace(document, input=_decoded(given))
     return whole if len(msgspec.json.encode(whole)) <= MAX_SENT else None
+
+
+def with_task_input(document: Failure, given: Value | None) -> Failure:
+    """Return a failure with its `task_input`, which is null if it is unknown or too large."""
+    whole = msgspec.structs.replace(document, task_input=_decoded(given) if given else None)
+    if len(msgspec.json.encode(whole)) <= MAX_SENT:
+        return whole
+    return msgspec.structs.replace(document, task_input=None)
 
 
 def without_large_input(failure: Failure) -> Failure:

@@ -47,7 +47,8 @@ def own_failures(calls: Sequence[Call]) -> list[Call]:
 def steps_in(calls: Sequence[Call]) -> set[str]:
     """Return the IDs of the steps of the ended compositions that tasks of a run have returned."""
     tasks = {call.parent for call in calls if call.is_relay}
-    steps: set[str] = {
+    steps: set[str] = {call.id for call in calls if call.canvas}
+    steps |= {
         place_id(call.id, (index,))
         for call in calls
         if call.id in tasks

@@ -49,7 +49,7 @@ from flowctl.model.calls.replay_plans import repeat_id, retry_id
 from flowctl.model.calls.tickets import late_ticket
 from flowctl.model.calls.values import Value
 from flowctl.model.cluster.access import Right
-from flowctl.model.ids import CallId, RunId, alone, new_id
+from flowctl.model.ids import CallId, RunId, new_id
 from flowctl.model.networks.collectors import Collector
 from flowctl.model.networks.flow import Socket
 from flowctl.model.states import TERMINAL, CallStatus
@@ -59,6 +59,7 @@ from flowctl.services.control import Control
 from flowctl.services.networks import renamed_queues
 from flowctl.services.object_names import scope
 from flowctl.services.queues import backlog, queues, stored_calls
+from flowctl.services.queues.cancelled_runs import keys_of
 from flowctl.services.queues.letter_origins import origin_finder
 from flowctl.services.records import call_changes, call_descent, call_pages, tags
 from flowctl.text.approval_links import has_hidden_link
@@ -347,10 +348,19 @@ def _retry(
     grouped = by_socket(control, calls).items()
     # All sockets are looked up first, so that nothing is retried if one was removed.
     groups = [(flows.socket(name, network), group) for (network, name), group in grouped]
+    letters_by_queue = {
+        socket.queue: dead_letters(control, dead_queue(socket.queue), {call.id for call in group})
+        for socket, group in groups
+    }
+    if len(groups) > 1:
+        # Otherwise a canvas could fail again with the steps of one socket before they are sent.
+        sendable = {id_ for letters in letters_by_queue.values() for id_ in letters}
+        steps = [call.id for call in calls if call.canvas and call.id in sendable]
+        control.store.traffic.retries.reopen(steps)
     for socket, group in groups:
         dead = dead_queue(socket.queue)
         chosen = {call.id: call for call in group}
-        letters = dead_letters(control, dead, set(chosen))
+        letters = letters_by_queue[socket.queue]
         held = [chosen[CallId(name)] for name in letters if name in chosen]
         if edited is None:
             queues.return_letters(control, dead, [letters[call.id] for call in held])
@@ -407,7 +417,8 @@ def _in_canvas(control: Control, call: Call, message: Message, pointer: Pointer)
     retries = control.store.traffic.retries
     if pointer.canvas == call.id:  # the canvas could not use its input, and starts again
         return structs.replace(message, canvas=retries.abandon_canvas(call.id))
-    return structs.replace(_as_same_call(control, call, message), canvas=pointer.text())
+    position = call.canvas or pointer.text()
+    return structs.replace(_as_same_call(control, call, message), canvas=position)
 
 
 def _as_same_call(control: Control, call: Call, message: Message) -> Message:
@@ -448,15 +459,13 @@ def by_cancelled_run(control: Control, calls: Sequence[Call]) -> tuple[list[Call
     keys = defaultdict[str, set[str]](set)
     for call in calls:
         # A call may fail just before its worker learns that it was cancelled.
-        keys[places[call.id][0]] |= {call.run_id, alone(call.id)}
+        keys[places[call.id][0]] |= keys_of(call)
     # An account that is limited to networks cancels a run only there.
     ended = {
         network: control.store.traffic.cancels.are_dropped(sorted(ids), network=network)
         for network, ids in keys.items()
     }
-    return _split(
-        calls, lambda call: not ended[places[call.id][0]].isdisjoint({call.run_id, alone(call.id)})
-    )
+    return _split(calls, lambda call: not ended[places[call.id][0]].isdisjoint(keys_of(call)))
 
 
 def _split(

@@ -11,7 +11,7 @@ that caused it (`model/calls/canvas.py`).
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 
 from flowctl.errors import Refused
 from flowctl.model.addresses import (
@@ -27,6 +27,7 @@ from flowctl.model.calls.canvas import (
     COMPLETE,
     START,
     Breakage,
+    Canvas,
     Pointer,
     place_id,
     read_pointer,
@@ -175,6 +176,31 @@ def failed_steps(control: Control, calls: Sequence[Call]) -> dict[CallId, list[C
 
     The steps of inner canvases are included.
     """
+    causes: dict[CallId, list[Call]] = {}
+    level = calls
+    while level:  # not recursive: tasks can return each other 1,000 times
+        direct = _direct_causes(control, level)
+        causes |= direct
+        level = list({call.id: call for group in direct.values() for call in group}.values())
+        level = [call for call in level if call.id not in causes]
+    return {call.id: _innermost(call, causes) for call in calls if call.id in causes}
+
+
+def _innermost(report: Call, causes: Mapping[CallId, list[Call]]) -> list[Call]:
+    """Return the causes of a report that are no reports themselves."""
+    steps = []
+    unread = [report]
+    while unread:
+        call = unread.pop()
+        if call.id in causes:
+            unread += reversed(causes[call.id])
+        else:
+            steps.append(call)
+    return steps
+
+
+def _direct_causes(control: Control, calls: Sequence[Call]) -> dict[CallId, list[Call]]:
+    """Return the failed calls in the canvas of each of these calls that is a report."""
     steps_by_report: dict[CallId, list[Call]] = {
         call.id: [] for call in calls if _is_incomplete(call) or _is_decided(call)
     }
@@ -214,15 +240,21 @@ def _retriable_steps(control: Control, calls: Sequence[Call]) -> dict[CallId, li
 
 def steps_among(control: Control, calls: Sequence[Call]) -> list[CallId]:
     """Return those of these calls that are steps of a composition or canvas."""
-    started = [call for call in calls if call.parent and not call.plug and has_socket(call.socket)]
+    steps = [call.id for call in calls if call.canvas and call.parent and not call.plug]
+    # Records of 0.6.0 lack the position.
+    started = [
+        call
+        for call in calls
+        if call.parent and not (call.plug or call.canvas) and has_socket(call.socket)
+    ]
     if not started:
-        return []
+        return steps
     parents = control.store.traffic.calls.find(sorted({call.parent for call in started}))
     patterns = {parent.id for parent in parents if not has_socket(parent.socket)}
     branches = {
         place_id(parent.id, (index,)) for parent in parents for index in range(parent.outputs)
     }
-    return [call.id for call in started if call.parent in patterns or call.id in branches]
+    return steps + [call.id for call in started if call.parent in patterns or call.id in branches]
 
 
 def _detached_steps(control: Control, calls: Sequence[Call]) -> list[CallId]:
@@ -235,6 +267,8 @@ def _detached_steps(control: Control, calls: Sequence[Call]) -> list[CallId]:
     breakages = control.store.traffic.retries.breakages(causes=steps)
     awaited = {breakage.cause for breakage in breakages}
     omitted = _in_omitted_parts(control, [step for step in steps if step in awaited])
+    pointers = {call.id: read_pointer(call.canvas) for call in calls}
+    omitted |= {id_ for id_, pointer in pointers.items() if pointer and pointer.keep}
     return [step for step in steps if step not in awaited or step in omitted]
 
 
@@ -270,7 +304,11 @@ def awaited_reports(control: Control, calls: Sequence[Call]) -> list[tuple[Call,
     canvases = sorted({*_canvases(control, calls).values()})
     by_report = traffic.retries.find_reports(canvases, [call.id for call in calls])
     reports = traffic.retries.find_awaited(traffic.calls.ended_calls(sorted(by_report)))
-    return [(report, by_report[report.id].report(report.id, NULL)) for report in reports]
+    return [(report, _message_of(report, by_report[report.id])) for report in reports]
+
+
+def _message_of(report: Call, canvas: Canvas) -> Message:
+    return canvas.task_message() if report.id == canvas.id else canvas.report(report.id, NULL)
 
 
 def _causes(control: Control, breakages: Sequence[Breakage]) -> dict[CallId, list[Call]]:
@@ -285,8 +323,7 @@ def _causes(control: Control, breakages: Sequence[Breakage]) -> dict[CallId, lis
         breakage.cause for breakage in breakages if breakage.cause == breakage.pointer.canvas
     }
     steps = [call for call in failed if call.id not in self_caused]
-    inner = failed_steps(control, steps)
-    by_cause = {call.id: inner.get(call.id, [call]) for call in steps}
+    by_cause = {call.id: [call] for call in steps}
     # A canvas of a recipe that could not use its input has started no step, so it may start again.
     roots = [call for call in failed if call.id in canvases and has_socket(call.socket)]
     unstarted = [call for call in roots if Breakage(Pointer(call.id, ()), call.id) in breakages]

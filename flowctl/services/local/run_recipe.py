@@ -360,7 +360,7 @@ def read_results(
     """Return the recorded results of a run that has ended."""
     ends = sinks(spec, given)
     results: dict[str, list[Result]] = {name: [] for name in ends}
-    recorded = control.store.traffic.calls.run(run_id) if count.omitted or count.relays else []
+    recorded = control.store.traffic.calls.run(run_id)
     steps = steps_in(recorded)  # their results go to their compositions
     for call, result in control.store.traffic.calls.results_of(run_id, ends):
         if call.id not in steps:

@@ -33,7 +33,7 @@ from flowctl.state.calls.call_conditions import (
     conditions_of,
 )
 from flowctl.state.calls.cancels import forget_cancelled
-from flowctl.state.calls.canvas import patterns_of
+from flowctl.state.calls.canvas_rows import patterns_of
 from flowctl.state.calls.left_values import delete_values
 from flowctl.state.calls.reused_keys import forget_inputs
 from flowctl.state.calls.run_rows import forget_calls

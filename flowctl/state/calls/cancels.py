@@ -5,7 +5,8 @@ and drop matching deliveries. They confirm that in `fleet/worker_reports.py`.
 
 A cancellation is a *key* in the table `dropped`, and its *position* is the number of that row:
 
-- `ID` cancels a run or a canvas. A run has the ID of its first call.
+- `ID` cancels a run, which has the ID of its first call.
+- `steps/ID` (`steps_of`) cancels the steps of a canvas (`canvas_closing.py`).
 - `call/ID` (`alone`) cancels one call.
 - `spared/ID` lets its running attempt finish, unless `not-spared/ID` exists too.
 - With a prefix such as `shop:` (`in_network`), a key applies only to that network.
@@ -33,17 +34,18 @@ from flowctl.model.calls.failed_tickets import Aftermath, after_cancellation
 from flowctl.model.calls.joining import FIELD_KEY
 from flowctl.model.calls.messages import Message
 from flowctl.model.calls.tickets import Tickets
-from flowctl.model.ids import CallId, RunId, alone, in_network, not_spared, spared
+from flowctl.model.ids import CallId, RunId, alone, in_network, not_spared, spared, steps_of
 from flowctl.model.networks.collectors import Collectors
 from flowctl.model.states import ACTIVE, TERMINAL, CallStatus
-from flowctl.planning.canvas_transaction import CanvasChanges
 from flowctl.state.calls.call_rows import write_omissions
-from flowctl.state.calls.canvas import close_patterns, patterns_of
+from flowctl.state.calls.canvas_closing import Closing
+from flowctl.state.calls.canvas_rows import CanvasRows
+from flowctl.state.calls.dropped import drop
 from flowctl.state.calls.gathers import forget_progress
 from flowctl.state.calls.join_values import load_values, take
 from flowctl.state.calls.outbox import put
 from flowctl.state.calls.waits import Waits
-from flowctl.state.db.bulk_sql import chunks, insert_new, look_up
+from flowctl.state.db.bulk_sql import delete_keys, look_up
 from flowctl.state.db.canvas_tables import CanvasRow
 from flowctl.state.db.database import Database, Repository, reading, writing
 from flowctl.state.db.fields import micros
@@ -93,7 +95,7 @@ class Cancels(Repository):
                 remedy=f"use `flowctl cancel --run {call_id}` to cancel its whole run with all "
                 "queued calls",
             )
-        self._drop(self._keys(call_id, interrupts), now)
+        drop(self.database, self._keys(call_id, interrupts))
 
     @writing
     def revoke(self, call_id: CallId, interrupts: bool, network: str) -> None:
@@ -102,7 +104,7 @@ class Cancels(Repository):
         has_ended = CallRow.id == call_id, CallRow.status.in_(sorted(TERMINAL))
         if not select(self.database, [CallRow.id], *has_ended):
             keys = [in_network(network, key) for key in self._keys(call_id, interrupts)]
-            self._drop(keys, self.database.clock.now())
+            drop(self.database, keys)
 
     def _keys(self, call_id: CallId, interrupts: bool) -> list[str]:
         """Return the keys that cancel a call; one that interrupts it prevails."""
@@ -159,42 +161,14 @@ class Cancels(Repository):
 
     @writing
     def cancel_canvas(self, canvas_id: CallId) -> bool:
-        """Cancel a canvas and those nested in it; return whether it was running."""
+        """Close a canvas and those nested in it; return whether it exists."""
         bump_revision(self.database)
-        ids = self._within(canvas_id)
-        if not self._lock_canvases(CanvasRow.id.in_(ids)):
+        rows = CanvasRows(self.database)
+        canvas = rows.lock([canvas_id]).get(canvas_id)
+        if canvas is None:
             return False
-        now = self.database.clock.now()
-        self._notify_awaiting(canvas_id, now)
-        self._drop(ids, now)
-        close_patterns(self.database, patterns_of(self.database, ids), CallStatus.CANCELLED, now)
-        self._close([CallRow.id.in_(ids)])
-        canvas_deletion.forget_canvases(self.database, ids)
+        Closing(rows, BY_USER).cancel(canvas)
         return True
-
-    def _notify_awaiting(self, canvas_id: CallId, now: datetime) -> None:
-        """Notify the canvas, gathers and joins that await this canvas that no result will come."""
-        for (canvas,) in select(self.database, [CanvasRow.canvas], CanvasRow.id == canvas_id):
-            if canvas.outer:
-                turn = CanvasChanges(now)
-                turn.exit_broken(canvas, canvas.id, BY_USER)
-                put(self.database, turn.outgoing)
-            elif canvas.exit:
-                message = replace(canvas.message(), gathers=canvas.gathers, hops=canvas.hops)
-                collectors = read_collectors(self.database, network_of(canvas.exit))
-                self._write_aftermath(canvas_id, _aftermath(collectors, canvas.exit, message, now))
-
-    def _within(self, canvas_id: CallId) -> list[CallId]:
-        """Return a canvas and all canvases nested in it."""
-        canvases = [canvas_id]
-        for call_id in canvases:  # it grows during the iteration
-            for parents in chunks([call_id, *patterns_of(self.database, [call_id])]):
-                query = CanvasRow.select(CanvasRow.id)
-                query = query.join(CallRow, on=(CallRow.id == CanvasRow.id))
-                below = [SQL("parent <> ''"), CallRow.parent.in_(parents)]
-                rows = self.database.rows(query.where(*below))
-                canvases += [CallId(id_) for (id_,) in rows]
-        return canvases
 
     @writing
     def cancel_run(self, run_id: RunId) -> Cancelled:
@@ -206,7 +180,7 @@ class Cancels(Repository):
         canvases = self._lock_canvases(CanvasRow.id.in_(ids))
         reopen_left_values(self.database, ids)
         values = self._let_go(ids)
-        self._drop([run_id], now)
+        drop(self.database, [run_id])
         self._close([in_run])
         canvas_deletion.forget_canvases(self.database, canvases)
         query = CallRow.select(CallRow.id).where(in_run, CallRow.status.in_(list(ACTIVE)))
@@ -240,21 +214,10 @@ class Cancels(Repository):
         return len(held)
 
     def _lock_canvases(self, where: Any) -> list[CallId]:
-        fields = order = (CanvasRow.id,)
-        rows = select(self.database, fields, where, order=order, locked=True)
+        # The outermost ones first, as in a commit.
+        order = (CanvasRow.outer_step != "", CanvasRow.id)
+        rows = select(self.database, [CanvasRow.id], where, order=order, locked=True)
         return [CallId(id_) for (id_,) in rows]
-
-    def _drop(self, ids: Sequence[str], now: datetime) -> None:
-        """Let workers drop the messages of these calls, canvases and runs.
-
-        Nothing may be on record that assigns them to a network. So an account that is limited to
-        networks writes a key for each of these, which applies to no other.
-        """
-        from flowctl.state.accounts.accounts import Accounts  # only now: workers do not need them
-
-        networks = Accounts(self.database).limits()
-        keys = [in_network(network, id_) for id_ in ids for network in networks] or ids
-        insert_new(self.database, "dropped", ("id", "at"), [(key, micros(now)) for key in keys])
 
     def _networks(self) -> list[str]:
         """Return all networks that the present user may read."""
@@ -303,14 +266,16 @@ class Cancels(Repository):
 
 
 def forget_cancelled(database: Database, calls: Iterable[tuple[str, str, str]]) -> None:
-    """Delete the cancellations of single calls (ID, network, status), but not of their runs.
+    """Delete the cancellations of calls (ID, network, status) and their steps, but not of runs.
 
     A key that is sent again makes the same ID. Those of failed calls remain, too: their dead
     letters must not run.
     """
-    ended = [(id_, network) for id_, network, status in calls if status != CallStatus.FAILED]
-    keys = [key for id_, network in ended for key in (alone(id_), in_network(network, alone(id_)))]
-    delete(database, DroppedRow, DroppedRow.id.in_(keys))
+    keys = []
+    for id_, network, status in calls:
+        own = [steps_of(id_)] if status == CallStatus.FAILED else [steps_of(id_), alone(id_)]
+        keys += [*own, *(in_network(network, key) for key in own)]
+    delete_keys(database, "dropped", "id", keys)
 
 
 def _aftermath(

@@ -1,64 +1,65 @@
 """Progress of canvases, computed in the transaction that records the outcomes of their steps.
 
 The canvas is locked meanwhile, so of two workers that finish the last two branches one sees that
-the canvas is complete. Each message belongs to the call that caused it, so a redelivery of that
-call sends it again.
+the canvas is complete. Each message belongs to a call of the commit, its *owner*, so a redelivery
+of that call sends it again.
+
+A failed step does not end its part at once: the part fails when all its strands have
+(`canvas_rows.py` defines both). The end of a canvas may be the outcome of a step in another one, so
+a commit goes on in *passes* until nothing follows.
+
+A task that returns a call of itself as its last step is a *loop*. The canvas of each round replaces
+that of the round before, as a step of the first one.
 """
 
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Collection, Iterable, Sequence
-from datetime import datetime
+from collections.abc import Sequence
 
 from msgspec import UNSET, structs
-from peewee import SQL, fn
 
-from flowctl.model.addresses import has_short_name
-from flowctl.model.calls.calls import Call, Event
-from flowctl.model.calls.canvas import (
-    COMPLETE,
-    STEP_FAILED,
-    Breakage,
-    Canvas,
-    Funnel,
-    Node,
-    Path,
-    Pipeline,
-    Pointer,
-    answer_of,
-    around,
-    children,
-    complaint_of,
-    nodes,
-    path_text,
-    place_id,
-    read_path,
-    read_pointer,
-)
+from flowctl.model.calls.call_events import BY_USER
+from flowctl.model.calls.calls import Answer
+from flowctl.model.calls.canvas import Canvas, Path, path_text, read_pointer
 from flowctl.model.calls.commits import Committed, Finished
-from flowctl.model.calls.messages import RESULT_PLUG, Failure, Outgoing
-from flowctl.model.calls.plug_messages import without_large_input
-from flowctl.model.calls.values import NULL, Value
+from flowctl.model.calls.messages import REJECTED, Failure, Message, Outgoing
+from flowctl.model.calls.values import NULL
 from flowctl.model.ids import CallId
 from flowctl.model.states import CallStatus
-from flowctl.planning.canvas import at, complete_child, complete_list, enter, fail_child
-from flowctl.planning.canvas_transaction import Arrival, CanvasChanges, Place
+from flowctl.planning.canvas import (
+    Break,
+    complete_child,
+    complete_list,
+    enter,
+    fail_child,
+    parts_around,
+)
+from flowctl.planning.canvas_transaction import Arrival, CanvasChanges, Place, StepEnd
 from flowctl.state.calls.call_rows import PROGRESS, error_of, write_calls
+from flowctl.state.calls.canvas_closing import ENDED_BY_BRANCH, Closing
+from flowctl.state.calls.canvas_ends import CanvasEnds
+from flowctl.state.calls.canvas_failures import CanvasFailures
+from flowctl.state.calls.canvas_rows import (
+    CANCELLED,
+    WITH_OUTER,
+    CanvasCache,
+    CanvasRows,
+    LockedCanvas,
+    close_patterns,
+    inside,
+)
 from flowctl.state.calls.outbox import load_unsent, put
 from flowctl.state.db.bulk_sql import chunks, insert_new, upsert
-from flowctl.state.db.canvas_tables import CanvasFailureRow, CanvasNodeRow, CanvasRow, CanvasSlotRow
+from flowctl.state.db.canvas_tables import CanvasFailureRow, CanvasNodeRow, CanvasSlotRow
 from flowctl.state.db.database import Database
-from flowctl.state.db.deferred_writes import DeferredWrites
-from flowctl.state.db.fields import encode, micros
-from flowctl.state.db.rows import delete, select, update, write_events
+from flowctl.state.db.fields import encode
+from flowctl.state.db.rows import delete, select, update
 from flowctl.state.db.traffic_tables import CallRow
-from flowctl.state.networks import canvas_deletion
-from flowctl.text.approval_links import hide_links, hide_links_in_body
 
 KEEP_ROW = "ON CONFLICT (id) DO NOTHING"
-_CACHED = 64
-"""Canvas trees cached per process: they never change, and parsing one for each call is slow."""
+_FINAL = (REJECTED, BY_USER.type)
+"""The types of the failures that no retry can repair."""
 
 
 def are_sent_canvases(batch: Sequence[Finished]) -> bool:
@@ -71,72 +72,19 @@ def are_sent_canvases(batch: Sequence[Finished]) -> bool:
 
 
 class Canvases:
-    """Changes canvases within one transaction."""
+    """Starts and advances canvases within one transaction."""
 
-    def __init__(self, database: Database, cache: dict[CallId, Canvas] | None = None) -> None:
+    def __init__(self, database: Database, cache: CanvasCache | None = None) -> None:
         self._database = database
-        self._cache = {} if cache is None else cache
-        self._created: set[CallId] = set()
-
-    def create(self, batch: Sequence[Finished]) -> tuple[list[Finished], set[CallId]]:
-        """Store the canvases that start with a batch; return the batch without those that exist.
-
-        The set contains those of them that this very batch has started, if its answer was lost.
-        Another send with the same key has started the others.
-        """
-        trees = {item.launch.canvas.id: item.launch.canvas for item in batch if item.launch}
-        rows = [(id_, False, encode(trees[id_])) for id_ in sorted(trees)]
-        written = upsert(self._database, "canvas", ("id", "failed", "canvas"), rows, KEEP_ROW)
-        self._created = set(map(CallId, written))
-        accepted = []
-        sent_at = {}
-        for outcome in batch:
-            if outcome.launch is None or outcome.launch.canvas.id in written:
-                accepted.append(outcome)
-            else:
-                sent_at[outcome.call.id] = outcome.call.sent_at
-        if not sent_at:
-            return accepted, set()
-        is_waiting = [CallRow.id.in_(sorted(sent_at)), CallRow.status == CallStatus.WAITING]
-        roots = select(self._database, [CallRow.id, CallRow.sent_at], *is_waiting)
-        return accepted, {id_ for id_, time in roots if time == sent_at[id_]}
-
-    def advance(
-        self, batch: Sequence[Finished], new: Sequence[Finished], won: set[CallId]
-    ) -> Committed:
-        """Apply the outcomes that are `new` on record; return what the calls that `won` send."""
-        changes = CanvasChanges(self._database.clock.now())
-        launches = [outcome.launch for outcome in new if outcome.launch]
-        for launch in launches:
-            moves = enter(launch.canvas.program, (), launch.input)
-            changes.follow(launch.canvas, moves, launch.canvas.id)
-        started = {launch.canvas.id: launch.canvas for launch in launches}
-        if ended := self._created - started.keys():
-            canvas_deletion.forget_canvases(self._database, sorted(ended))
-        self._apply_steps(changes, new)
-        self._complete_lists(changes, started)
-        self._write(changes, KEEP_ROW if are_sent_canvases(batch) else PROGRESS)
-        steps: dict[CallId, list[Outgoing]] = defaultdict(list)
-        for cause, outgoing in changes.outgoing:
-            steps[cause].append(outgoing)
-        unsent = self._unsent_messages(batch, {outcome.call.id for outcome in new})
-        next_steps = {id_: tuple(steps.get(id_, unsent.get(id_, ()))) for id_ in won}
-        return Committed(won, next_steps, changes.answers)
-
-    def reopen(self, steps: Sequence[str]) -> None:
-        """Continue canvases whose failed steps are retried."""
-        fields = (CanvasFailureRow.canvas, CanvasFailureRow.path)
-        rows = select(self._database, fields, CanvasFailureRow.call_id.in_(list(steps)))
-        paths: dict[CallId, list[Path]] = defaultdict(list)
-        for canvas, path in rows:
-            paths[CallId(canvas)].append(read_path(path) or ())
-        for id_, (canvas, _) in self._lock(paths).items():
-            self._clear_failures(canvas, paths[id_])
+        self._rows = CanvasRows(database, cache)
+        self._created: dict[CallId, Canvas] = {}
+        self._former_rounds: dict[CallId, Canvas] = {}
+        """The rounds of loops that new canvases replace, by the IDs of these."""
 
     def supersede_outdated(self, reports: Sequence[Finished]) -> None:
         """Let failure reports send nothing if their canvases continued while they were queued."""
         ids = sorted({report.failed_canvas for report in reports if report.failed_canvas})
-        self._lock(ids)
+        self._rows.lock(ids)
         goes_on = CallRow.status.in_([CallStatus.WAITING, CallStatus.FINISHED])
         rows = select(self._database, [CallRow.id], CallRow.id.in_(ids), goes_on)
         continued = {id_ for (id_,) in rows}
@@ -148,89 +96,106 @@ class Canvases:
             report.events = ()
             report.pointer = ""
 
-    def breakages(self, canvases: Sequence[str], causes: Sequence[str]) -> list[Breakage]:
-        """Return where these canvases have failed, and where these calls have failed a canvas."""
-        fields = (CanvasFailureRow.canvas, CanvasFailureRow.path, CanvasFailureRow.call_id)
-        conditions = [CanvasFailureRow.canvas.in_(some) for some in chunks(canvases)]
-        conditions += [CanvasFailureRow.call_id.in_(some) for some in chunks(causes)]
-        return [
-            Breakage(Pointer(canvas, read_path(path) or ()), cause)
-            for condition in conditions
-            for canvas, path, cause in select(self._database, fields, condition, order=fields[:2])
-        ]
+    # The start of canvases
 
-    def failure_reports(self, ids: Sequence[CallId], causes: Sequence[str]) -> dict[CallId, Canvas]:
-        """Return the canvas of each call that reports the failure of these canvases or steps.
+    def create(self, batch: Sequence[Finished]) -> tuple[list[Finished], set[CallId]]:
+        """Store the canvases that start with a batch; return the batch without those that exist.
 
-        That includes the reports in outer canvases.
+        The set contains those of them that this very batch has started, if its answer was lost.
+        Another send with the same key has started the others.
         """
-        by_report: dict[CallId, Canvas] = {}
-        while ids or causes:
-            broken = [breakage.pointer.canvas for breakage in self.breakages((), causes)]
-            reports = {
-                report: canvas
-                for canvas in self._trees([*ids, *broken]).values()
-                for report in self._reports(canvas, CallStatus.FAILED)
-            }
-            ids = ()
-            causes = sorted(reports.keys() - by_report.keys())
-            by_report |= reports
-        return by_report
+        launched = [outcome.launch.canvas for outcome in batch if outcome.launch]
+        outer = self._lock_outer(batch, launched)
+        trees = {canvas.id: self._in_nest(canvas, outer) for canvas in launched}
+        rows = [(id_, False, encode(tree), tree.outer) for id_, tree in sorted(trees.items())]
+        columns = ("id", "failed", "canvas", "outer_step")
+        written = upsert(self._database, "canvas", columns, rows, KEEP_ROW)
+        self._created = {id_: tree for id_, tree in trees.items() if id_ in written}
+        accepted = []
+        sent_at = {}
+        for outcome in batch:
+            if outcome.launch and outcome.launch.canvas.id not in written:
+                sent_at[outcome.call.id] = outcome.call.sent_at
+                continue
+            if outcome.launch and _starts_in_closed_part(outcome.launch.canvas, outer):
+                self._cancel_launch(outcome, outcome.launch.canvas)
+            accepted.append(outcome)
+        if not sent_at:
+            return accepted, set()
+        is_waiting = [CallRow.id.in_(sorted(sent_at)), CallRow.status == CallStatus.WAITING]
+        roots = select(self._database, [CallRow.id, CallRow.sent_at], *is_waiting)
+        return accepted, {id_ for id_, time in roots if time == sent_at[id_]}
 
-    def abandon(self, id_: CallId) -> str:
-        """Close the reports of a canvas that starts again as another call.
+    def _lock_outer(
+        self, batch: Sequence[Finished], launched: Sequence[Canvas]
+    ) -> dict[CallId, LockedCanvas]:
+        """Lock the canvases in which others start, so that none of them is closed meanwhile."""
+        texts = [canvas.outer for canvas in launched if canvas.outer]
+        if not texts:
+            return {}
+        texts += [outcome.pointer for outcome in batch]  # all at once, in the order of their locks
+        return self._rows.lock({pointer.canvas for pointer in map(read_pointer, texts) if pointer})
 
-        Return its pointer in an outer canvas.
-        """
-        canvas = self._trees([id_]).get(id_)
-        if canvas is None:
-            return ""
-        self._close_reports(canvas)
-        return canvas.outer
+    def _in_nest(self, canvas: Canvas, outer: dict[CallId, LockedCanvas]) -> Canvas:
+        """Return a new canvas with its nest, and in the place of the round that it replaces."""
+        pointer = read_pointer(canvas.outer)
+        if pointer is None or pointer.canvas not in outer:
+            return canvas
+        around = outer[pointer.canvas].tree
+        canvas = structs.replace(canvas, nest=around.nest or around.id)
+        if not (canvas.round and around.round) or outer[pointer.canvas].has_failures:
+            return canvas
+        self._former_rounds[canvas.id] = around
+        return structs.replace(canvas, outer=around.outer)
 
-    def _reports(self, canvas: Canvas, status: CallStatus) -> list[CallId]:
-        """Return the calls of `complete` with a status, while the canvas has no result."""
-        if not canvas.exit:
-            return []
-        where = [SQL("parent <> ''"), CallRow.parent == canvas.id, CallRow.status == status]
-        if canvas.is_returned:
-            reports = select(self._database, [CallRow.id], *where, CallRow.plug == RESULT_PLUG)
-            return [id_ for (id_,) in reports]
-        rows = select(self._database, [CallRow.id, CallRow.socket], *where)
-        named = [id_ for id_, socket in rows if has_short_name(socket, COMPLETE)]
-        if not named:
-            return []
-        # A step may be a socket of the same name.
-        is_root = [CanvasNodeRow.canvas == canvas.id, CanvasNodeRow.path == ""]
-        totals = select(self._database, [CanvasNodeRow.total], *is_root)
-        count = max([len(children(canvas.program)), *(total for (total,) in totals)])
-        steps = {place_id(canvas.id, (index,)) for index in range(count)}
-        return [id_ for id_ in named if id_ not in steps]
+    def _cancel_launch(self, outcome: Finished, canvas: Canvas) -> None:
+        """Let a step end as cancelled, instead of starting the canvas that it has returned."""
+        now = self._database.clock.now()
+        outcome.call = structs.replace(
+            outcome.call, status=CallStatus.CANCELLED, failure=BY_USER, finished_at=now
+        )
+        outcome.pointer = canvas.outer
+        outcome.launch = None
 
-    def _close_reports(self, canvas: Canvas) -> None:
-        """Supersede the calls that reported a canvas's failure, and continue the outer canvas."""
-        if reports := self._reports(canvas, CallStatus.FAILED):
-            update(
-                self._database,
-                CallRow,
-                [CallRow.id.in_(reports)],
-                status=CallStatus.SUPERSEDED,
-                failure=None,
-                error="",
-            )
-            self.reopen(reports)
+    def _launch(self, changes: CanvasChanges, outcomes: Sequence[Finished]) -> None:
+        """Enter the canvases of these outcomes, and delete those whose calls had ended before."""
+        unused = dict(self._created)
+        for launch in (outcome.launch for outcome in outcomes if outcome.launch):
+            canvas = self._rows.add(unused.pop(launch.canvas.id)).tree
+            changes.follow(canvas, enter(canvas.program, (), launch.input), canvas.id, canvas.id)
+            if former := self._former_rounds.get(canvas.id):
+                CanvasEnds(self._rows, changes).end_round(former)
+        if unused:
+            self._rows.forget(sorted(unused))
 
-    def _trees(self, ids: Iterable[CallId]) -> dict[CallId, Canvas]:
-        """Return canvases by id, from the cache if possible."""
-        selected = set(ids)
-        trees = {id_: canvas for id_ in selected if (canvas := self._cache.get(id_))}
-        for some in chunks(sorted(selected - trees.keys())):
-            rows = select(self._database, [CanvasRow.id, CanvasRow.canvas], CanvasRow.id.in_(some))
-            trees |= {CallId(id_): canvas for id_, canvas in rows}
-        self._cache.update(trees)
-        for old in list(self._cache)[: max(0, len(self._cache) - _CACHED)]:
-            self._cache.pop(old, None)
-        return trees
+    # Their progress
+
+    def advance(
+        self, batch: Sequence[Finished], new: Sequence[Finished], won: set[CallId]
+    ) -> Committed:
+        """Apply the outcomes that are `new` on record; return what the calls that `won` send."""
+        rule = KEEP_ROW if are_sent_canvases(batch) else PROGRESS
+        changes = CanvasChanges(self._database.clock.now())
+        self._launch(changes, new)
+        changes.steps += filter(None, map(_step_end, new))
+        outgoing: list[tuple[CallId, Outgoing]] = []
+        answers: list[tuple[Message, Answer]] = []
+        while changes.has_work:
+            self._apply_steps(changes)
+            self._complete_lists(changes)
+            self._write(changes, rule)
+            following = CanvasChanges(changes.now)
+            self._end(changes, following)
+            outgoing += changes.outgoing
+            answers += changes.answers
+            changes = following
+        put(self._database, outgoing)
+        sent: dict[CallId, list[Outgoing]] = defaultdict(list)
+        for owner, message in outgoing:
+            sent[owner].append(message)
+        unsent = self._unsent_messages(batch, {outcome.call.id for outcome in new})
+        next_steps = {id_: tuple(sent.get(id_, unsent.get(id_, ()))) for id_ in won}
+        return Committed(won, next_steps, answers)
 
     def _unsent_messages(
         self, batch: Sequence[Finished], new: set[CallId]
@@ -242,58 +207,56 @@ class Canvases:
             for id_, unsent in load_unsent(self._database, sorted(repeated)).items()
         }
 
-    def _apply_steps(self, changes: CanvasChanges, outcomes: Sequence[Finished]) -> None:
-        steps = [
-            (pointer, outcome)
-            for outcome in outcomes
-            if outcome.pointer and (pointer := read_pointer(outcome.pointer)) is not None
-        ]
-        running = self._lock({pointer.canvas for pointer, _ in steps})
-        for pointer, step in steps:
-            if pointer.canvas not in running:
-                continue
-            (canvas, has_failed), call = running[pointer.canvas], step.call
-            if has_failed:  # this outcome replaces an earlier one of the step
-                self._clear_failures(canvas, [pointer.path])
-                self._show_remaining_failure(canvas)
-            if call.status is CallStatus.FINISHED:
-                moves = complete_child(canvas.program, pointer.path, step.result or NULL)
-                changes.follow(canvas, moves, call.id)
-            elif call.status in (CallStatus.FAILED, CallStatus.CANCELLED) and call.failure:
-                # A cancelled step fails its canvas; a canvas that was cancelled as a whole is
-                # already deleted.
-                failure = _as_failure_of(canvas, call, step.canvas_failure or call.failure)
-                moves = fail_child(canvas.program, pointer.path, failure)
-                changes.follow(canvas, moves, call.id)
+    def _apply_steps(self, changes: CanvasChanges) -> None:
+        locked = self._rows.lock({step.pointer.canvas for step in changes.steps})
+        steps = [step for step in changes.steps if step.pointer.canvas in locked]
+        # First, so that the other steps of this commit start nothing in the closed parts.
+        for step in filter(_is_final, steps):
+            closing = Closing(self._rows, ENDED_BY_BRANCH)
+            closing.after_final_failure(locked[step.pointer.canvas], step.pointer.path)
+        dropped = []
+        for step in steps:
+            canvas = locked[step.pointer.canvas]
+            if canvas.has_failures:
+                CanvasFailures(self._rows).replace(canvas, step.pointer.path)
+            if _is_ended_by_branch(canvas, step):
+                dropped.append(step.call)
+            self._apply_step(changes, canvas, step)
+        self._explain_dropped(dropped)
 
-    def _lock(self, ids: Collection[CallId]) -> dict[CallId, tuple[Canvas, bool]]:
-        """Lock and return running canvases, each with whether a branch has failed."""
-        if not ids:
-            return {}
-        if isinstance(self._database, DeferredWrites):
-            self._database.assume_running(ids)
-            failed = dict.fromkeys(ids, False)
+    def _apply_step(self, changes: CanvasChanges, canvas: LockedCanvas, step: StepEnd) -> None:
+        tree = canvas.tree
+        path = step.pointer.path
+        changes.touch(tree, path, step.owner)
+        if isinstance(step.outcome, Failure):
+            failure = step.outcome
+            if not tree.is_composition:
+                failure = structs.replace(failure, step=UNSET)
+            changes.follow(tree, [Break(path, failure)], step.call, step.owner)
+        elif canvas.is_closed_at(path):
+            changes.follow(tree, [Break(path, ENDED_BY_BRANCH)], step.call, step.owner)
         else:
-            fields = (CanvasRow.id, CanvasRow.failed)
-            order = (CanvasRow.id,)
-            chosen = CanvasRow.id.in_(sorted(ids))
-            failed = dict(select(self._database, fields, chosen, order=order, locked=True))
-        trees = self._trees(failed)
-        return {id_: (trees[id_], has_failed) for id_, has_failed in failed.items()}
+            moves = complete_child(tree.program, path, step.outcome)
+            changes.follow(tree, moves, step.call, step.owner)
 
-    def _complete_lists(self, changes: CanvasChanges, started: dict[CallId, Canvas]) -> None:
+    def _explain_dropped(self, ids: Sequence[CallId]) -> None:
+        """Correct the records of dropped steps: a worker does not know why it drops one."""
+        failure = ENDED_BY_BRANCH
+        for some in chunks(ids):
+            where = [CallRow.id.in_(some), CallRow.status == CallStatus.CANCELLED]
+            update(self._database, CallRow, where, failure=failure, error=error_of(failure))
+
+    def _complete_lists(self, changes: CanvasChanges) -> None:
         """Complete full lists until none leads to another."""
         self._write_nodes(changes)
         while changes.arrivals:
             arrivals = changes.arrivals
             changes.arrivals = defaultdict(list)
-            # A sender whose payloads are hidden would read its canvas without the arguments.
-            trees = started | self._trees({canvas for canvas, _ in arrivals} - started.keys())
-            for (canvas, path), cause in self._fill(arrivals):
-                bodies = self._drain(canvas, path)
-                changes.follow(
-                    trees[canvas], complete_list(trees[canvas].program, path, bodies), cause
-                )
+            locked = self._rows.lock({canvas for canvas, _ in arrivals})
+            for (canvas, path), last in self._fill(arrivals):
+                tree = locked[canvas].tree
+                moves = complete_list(tree.program, path, self._drain(canvas, path))
+                changes.follow(tree, moves, last.cause, last.owner)
             self._write_nodes(changes)
 
     def _write_nodes(self, changes: CanvasChanges) -> None:
@@ -301,23 +264,23 @@ class Canvases:
         changes.nodes = []
         insert_new(self._database, "canvas_node", ("canvas", "path", "total", "arrived"), rows)
 
-    def _fill(self, arrivals: dict[Place, list[Arrival]]) -> list[tuple[Place, CallId]]:
-        """Store values; return the lists that are full now, with the call that completed each."""
+    def _fill(self, arrivals: dict[Place, list[Arrival]]) -> list[tuple[Place, Arrival]]:
+        """Store values; return the lists that are full now, with the value that completed each."""
         rows = []
-        owners = {}
+        places = {}
         for place, values in arrivals.items():
             canvas = place[0]
             path = path_text(place[1])
             for value in values:
                 id_ = f"{canvas}:{path}:{value.index}"
-                owners[id_] = place
+                places[id_] = place
                 rows.append((id_, canvas, path, value.index, value.body))
         names = ("id", "canvas", "path", "position", "body")
         new = Counter(
-            owners[id_] for id_ in upsert(self._database, "canvas_slot", names, rows, KEEP_ROW)
+            places[id_] for id_ in upsert(self._database, "canvas_slot", names, rows, KEEP_ROW)
         )
         return [
-            (place, arrivals[place][-1].cause)
+            (place, arrivals[place][-1])
             for place, count in sorted(new.items())
             if self._count(place, count)
         ]
@@ -336,185 +299,113 @@ class Canvases:
         delete(self._database, CanvasSlotRow, *where)
         return [body for (body,) in rows]
 
-    def _write(self, changes: CanvasChanges, rule: str = PROGRESS) -> None:
-        for canvas, path, cause, failure in changes.broken:
-            recorded = without_large_input(failure)
-            if self._break(canvas, path, cause, recorded, changes.now):
-                earlier = self._reports(canvas, CallStatus.SUPERSEDED)
-                changes.exit_broken(canvas, cause, failure, len(earlier))
-                changes.answers.append(complaint_of(canvas, recorded))
-        put(self._database, changes.outgoing)
+    def _write(self, changes: CanvasChanges, rule: str) -> None:
+        rows = [
+            (canvas, path_text(path), cause, encode(failure))
+            for canvas, path, cause, failure in changes.broken
+        ]
+        insert_new(self._database, "canvas_failure", ("canvas", "path", "call_id", "failure"), rows)
+        for canvas in self._rows.lock({broken[0] for broken in changes.broken}).values():
+            if not canvas.has_failures:
+                canvas.has_failures = True
+                self._rows.save(canvas)
         write_calls(self._database, changes.opened.values(), rule)
         for id_, starts in changes.roots.items():
             update(self._database, CallRow, [CallRow.id == id_], outputs=CallRow.outputs + starts)
-        for status, ids in changes.closed.items():
-            close_patterns(self._database, ids, status, changes.now)
-        for canvas, value in changes.ended:
-            self._end(changes, canvas, value)
+        close_patterns(self._database, changes.finished, CallStatus.FINISHED, changes.now)
 
-    def _end(self, changes: CanvasChanges, canvas: Canvas, value: Value) -> None:
-        now = changes.now
-        row = (canvas.id, value.content_type, hide_links_in_body(value.body))
-        insert_new(self._database, "result", ("call_id", "content_type", "body"), [row])
-        if any(getattr(node, "keep", False) for _, node in nodes(canvas.program)):
-            status = CallStatus.FAILED if canvas.is_composition else CallStatus.CANCELLED
-            close_patterns(self._database, patterns_of(self._database, [canvas.id]), status, now)
-        close_patterns(self._database, [canvas.id], CallStatus.FINISHED, now)
-        changes.answers.append(answer_of(canvas, value))
-        sent = CallRow.outputs + bool(canvas.exit)
-        update(
-            self._database, CallRow, [CallRow.id == canvas.id], size=len(value.body), outputs=sent
-        )
-        canvas_deletion.forget_canvases(self._database, [canvas.id])
+    # Their ends
 
-    def _break(
-        self, canvas: Canvas, path: Path, cause: CallId, failure: Failure, now: datetime
-    ) -> bool:
-        """Mark a canvas as failed, and return whether it had not failed before.
+    def _end(self, changes: CanvasChanges, following: CanvasChanges) -> None:
+        """End the canvases that have a result, and the parts in which no step is left to run."""
+        ends = CanvasEnds(self._rows, following)
+        for tree, result, owner in changes.ended:
+            ends.finish(tree, result, owner)
+        ended = {tree.id for tree, _, _ in changes.ended}
+        for id_, canvas in self._rows.lock(changes.touched.keys() - ended).items():
+            if not canvas.has_failures:
+                continue
+            owners = {
+                part: owner
+                for path, owner in changes.touched[id_].items()
+                for part in parts_around(canvas.tree.program, path)
+            }
+            for part in sorted(owners, key=len, reverse=True):
+                failed = self._rows.failed_strands(id_, part)
+                if not failed or failed < self._rows.strands(id_, part):
+                    continue
+                if part:
+                    self._tolerate(following, canvas, part, owners[part])
+                elif canvas.closed.get("") in (CANCELLED, WITH_OUTER):
+                    ends.end_cancelled(canvas.tree, owners[part])
+                else:
+                    cause, failure = self._failure_of(canvas, part)
+                    ends.fail(canvas.tree, failure, cause, owners[part])
 
-        Its running branches continue, in case the failed branch is retried.
-        """
-        row = (canvas.id, path_text(path), cause, encode(failure))
-        insert_new(
-            self._database, "canvas_failure", ("canvas", "path", "call_id", "failure"), [row]
-        )
-        update(self._database, CanvasRow, [CanvasRow.id == canvas.id], failed=True)
-        shown = _failure_columns(failure)
-        is_open = [CallRow.id == canvas.id, CallRow.status == CallStatus.WAITING]
-        if not update(
-            self._database,
-            CallRow,
-            is_open,
-            status=CallStatus.FAILED,
-            finished_at=now,
-            outputs=CallRow.outputs + bool(canvas.exit),
-            **shown,
-        ):
-            return False
-        event = Event(
-            id=0,
-            at=now,
-            kind="call",
-            object=canvas.id,
-            action="failed",
-            note=shown["error"],
-            network=canvas.network,
-            run_id=canvas.run_id,
-        )
-        if not failure.is_of_step:
-            write_events(self._database, [event])
-        self._expect_no_more(canvas, path)
-        return True
-
-    def _expect_no_more(self, canvas: Canvas, path: Path) -> None:
-        """Record that the steps after a failed one will not start: runs await only started ones."""
-        for depth, index in enumerate(path):
-            if unstarted := _steps_after(at(canvas.program, path[:depth]), index):
-                pattern = CallRow.id == place_id(canvas.id, path[:depth])
-                update(self._database, CallRow, [pattern], outputs=CallRow.outputs - unstarted)
-
-    def _expect_all(self, canvas: Canvas, paths: Collection[Path]) -> None:
-        """Undo `_expect_no_more` for the patterns at these paths.
-
-        The root also counts sends and reports.
-        """
-        for path in paths:
-            if path and isinstance(node := at(canvas.program, path), Pipeline | Funnel):
-                pattern = CallRow.id == place_id(canvas.id, path)
-                update(self._database, CallRow, [pattern], outputs=len(children(node)))
-
-    def _clear_failures(self, canvas: Canvas, paths: Sequence[Path]) -> None:
-        """Remove the failures of branches; a pattern without failures is running again."""
-        mine = CanvasFailureRow.canvas == canvas.id
-        texts = [path_text(path) for path in paths]
-        if not delete(self._database, CanvasFailureRow, mine, CanvasFailureRow.path.in_(texts)):
-            return
-        rows = select(self._database, [CanvasFailureRow.path], mine)
-        left = [read_path(text) or () for (text,) in rows]
-        whole = {near for path in paths for near in around(path)}
-        whole.difference_update(near for path in left for near in around(path))
-        ids = [place_id(canvas.id, path) for path in sorted(whole)]
-        is_closed = [
-            CallRow.id.in_(ids),
-            CallRow.status.in_([CallStatus.CANCELLED, CallStatus.FAILED]),
-        ]
-        update(
-            self._database,
-            CallRow,
-            is_closed,
-            status=CallStatus.WAITING,
-            finished_at=None,
-            duration=None,
-            failure=None,
-            error="",
-        )
-        self._expect_all(canvas, whole)
-        if left:
-            return
-        update(self._database, CanvasRow, [CanvasRow.id == canvas.id], failed=False)
-        is_failed = [CallRow.id == canvas.id, CallRow.status == CallStatus.FAILED]
-        unstarted = _steps_after(canvas.program, paths[0][0]) if paths[0] else 0
-        update(
-            self._database,
-            CallRow,
-            is_failed,
-            outputs=CallRow.outputs + unstarted,
-            status=CallStatus.WAITING,
-            finished_at=None,
-            failure=None,
-            error="",
-        )
-        self._close_reports(canvas)
-
-    def _show_remaining_failure(self, canvas: Canvas) -> None:
-        """Give a failed canvas a failure that it still has; the first may have been repaired."""
+    def _failure_of(self, canvas: LockedCanvas, part: Path) -> tuple[CallId, Failure]:
+        """Return the failure that has closed a part, or else its first, with its cause."""
         row = CanvasFailureRow
-        rows = select(
-            self._database, [row.failure], row.canvas == canvas.id, order=[row.path], limit=1
-        )
-        is_failed = [CallRow.id == canvas.id, CallRow.status == CallStatus.FAILED]
-        for (failure,) in rows:
-            update(self._database, CallRow, is_failed, **_failure_columns(failure))
+        where = inside(row, canvas.tree.id, part)
+        if (closing := canvas.closed.get(path_text(part))) is not None:
+            where.append(row.path == closing)
+        fields = (row.call_id, row.failure)
+        [(cause, failure)] = select(self._database, fields, *where, order=[row.path], limit=1)
+        return cause, failure
+
+    def _tolerate(
+        self, following: CanvasChanges, canvas: LockedCanvas, part: Path, owner: CallId
+    ) -> None:
+        """Omit or keep the failure of a part, unless its step may still be given to a task."""
+        tree = canvas.tree
+        cause, failure = self._failure_of(canvas, part)
+        [move] = fail_child(tree.program, part, failure)
+        if isinstance(move, Break):
+            return
+        status = CallStatus.FAILED if tree.is_composition else CallStatus.CANCELLED
+        self._rows.end_patterns(tree.id, part, status, following.now)
+        for table in (CanvasFailureRow, CanvasNodeRow, CanvasSlotRow):
+            delete(self._database, table, *inside(table, tree.id, part))
+        canvas.closed = {text: at for text, at in canvas.closed.items() if text != path_text(part)}
+        canvas.has_failures = bool(canvas.closed or self._rows.failed_strands(tree.id, ()))
+        self._rows.save(canvas)
+        following.touch(tree, part, owner)
+        if canvas.is_closed_at(part):
+            following.follow(tree, [Break(part, ENDED_BY_BRANCH)], cause, owner)
+        else:
+            following.follow(tree, [move], cause, owner)
 
 
-def _failure_columns(failure: Failure) -> dict[str, str]:
-    return {"failure": hide_links(encode(failure)), "error": hide_links(error_of(failure))[:500]}
+def _starts_in_closed_part(canvas: Canvas, outer: dict[CallId, LockedCanvas]) -> bool:
+    """Return whether a new canvas is a step of a closed part, or of a canvas that is gone."""
+    if (pointer := read_pointer(canvas.outer)) is None:
+        return False
+    return pointer.canvas not in outer or outer[pointer.canvas].is_closed_at(pointer.path)
 
 
-def _as_failure_of(canvas: Canvas, step: Call, failure: Failure) -> Failure:
-    """Return the failure of a step for its canvas; a composition's names the step that began it."""
-    if canvas.is_composition and step.status is CallStatus.FAILED:
-        return structs.replace(failure, step=step.failed_step or step.id)
-    return structs.replace(failure, step=UNSET)
+def _step_end(outcome: Finished) -> StepEnd | None:
+    """Return the end of the step that an outcome is, if it is one."""
+    pointer = read_pointer(outcome.pointer) if outcome.pointer else None
+    if pointer is None:
+        return None
+    call = outcome.call
+    if call.status is CallStatus.FINISHED:
+        return StepEnd(pointer, call.id, call.id, outcome.result or NULL)
+    if call.status not in (CallStatus.FAILED, CallStatus.CANCELLED) or call.failure is None:
+        return None
+    # A canvas fails with a failed step; without a result of a cancelled one, it fails itself.
+    step = (call.failed_step or call.id) if call.status is CallStatus.FAILED else UNSET
+    failure = structs.replace(outcome.canvas_failure or call.failure, step=step)
+    return StepEnd(pointer, call.id, call.id, failure)
 
 
-def _steps_after(node: Node, index: int) -> int:
-    """Return how many steps of a pattern do not start if one of them fails."""
-    if isinstance(node, Pipeline):
-        return len(node.steps) - index - 1
-    return int(isinstance(node, Funnel) and index < len(node.branches))
+def _is_final(step: StepEnd) -> bool:
+    return isinstance(step.outcome, Failure) and step.outcome.type in _FINAL
 
 
-def patterns_of(database: Database, canvases: Sequence[str]) -> list[CallId]:
-    """Return the ids of the started patterns of these canvases, except their roots."""
-    fields = (CanvasNodeRow.canvas, CanvasNodeRow.path)
-    rows = select(database, fields, CanvasNodeRow.canvas.in_(list(canvases)))
-    return [place_id(CallId(id_), path) for id_, text in rows if (path := read_path(text))]
-
-
-def close_patterns(
-    database: Database, ids: Sequence[CallId], status: CallStatus, now: datetime
-) -> None:
-    """Close waiting patterns; their duration is measured from their start.
-
-    A task that returned a composition keeps the duration of its function, which is what occupied an
-    executor.
-    """
-    outcome: dict[str, object] = {"status": status, "finished_at": now}
-    if status is CallStatus.FAILED:
-        outcome |= {"failure": STEP_FAILED, "error": error_of(STEP_FAILED)}
-    for some in chunks(ids):
-        where = [CallRow.id.in_(some), CallRow.status == CallStatus.WAITING]
-        took = (micros(now) - fn.COALESCE(CallRow.started_at, micros(now))) / 1e6
-        duration = fn.COALESCE(CallRow.duration, took)
-        update(database, CallRow, where, duration=duration, **outcome)
+def _is_ended_by_branch(canvas: LockedCanvas, step: StepEnd) -> bool:
+    """Return whether a step was dropped because of the final failure of another one."""
+    path = step.pointer.path
+    if not (canvas.closed and _is_final(step)):
+        return False
+    causes = (canvas.closed.get(path_text(path[:depth])) for depth in range(len(path) + 1))
+    return any(cause not in (None, CANCELLED, path_text(path)) for cause in causes)

@@ -23,7 +23,6 @@ from peewee import SQL
 
 from flowctl.model.calls.call_events import BATCH, Attempt, pack
 from flowctl.model.calls.calls import Call, Event
-from flowctl.model.calls.canvas import Canvas
 from flowctl.model.calls.commits import Committed, Finished, Known
 from flowctl.model.calls.inputs import StoredInput
 from flowctl.model.calls.messages import Outgoing
@@ -41,6 +40,7 @@ from flowctl.state.calls.call_rows import (
     write_calls,
 )
 from flowctl.state.calls.canvas import KEEP_ROW, Canvases, are_sent_canvases
+from flowctl.state.calls.canvas_rows import CanvasCache
 from flowctl.state.calls.outbox import forget, load_unsent, put
 from flowctl.state.calls.places import commit_places
 from flowctl.state.calls.run_rows import close_calls, count_finished
@@ -76,7 +76,7 @@ class Recorder(Repository):
 
     def __init__(self, database: Database) -> None:
         super().__init__(database)
-        self._canvas_cache: dict[CallId, Canvas] = {}
+        self._canvas_cache = CanvasCache()
         self._single_statement = None
         if database.driver.has_procedures:
             from flowctl.state.db.postgres_commit import SingleStatement
@@ -161,7 +161,7 @@ def write_commit(
     database: Database,
     batch: Sequence[Finished],
     sent: Sequence[Outgoing] = (),
-    cache: dict[CallId, Canvas] | None = None,
+    cache: CanvasCache | None = None,
 ) -> Committed:
     """Write a commit in the present transaction; see `Recorder.commit`."""
     if sent:

@@ -8,8 +8,9 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Set
 from dataclasses import dataclass
 
-from flowctl.model.addresses import QueueName
+from flowctl.model.addresses import QueueName, SocketName, has_short_name
 from flowctl.model.calls.canvas import (
+    START,
     Canvas,
     Funnel,
     Node,
@@ -55,7 +56,7 @@ class Progress:
                 continue
             for index in range(len(node.steps)):
                 step = place_id(self.canvas.id, (*path, index))
-                yield from (step, place_id(step, (0,)), result_id(step))
+                yield from (step, result_id(step))
 
 
 def open_steps(progress: Progress, statuses: Mapping[CallId, CallStatus]) -> Iterator[OpenStep]:
@@ -97,7 +98,10 @@ def _position(
     for index in reversed(range(len(node.steps))):
         step = place_id(progress.canvas.id, (*path, index))
         if step in statuses:
-            has_canvas = isinstance(node.steps[index], Step) and place_id(step, (0,)) in statuses
-            outcome = statuses.get(result_id(step) if has_canvas else step)
+            # The canvas of a recipe has its result before its socket `complete` passes it on.
+            is_start = isinstance(inner := node.steps[index], Step) and has_short_name(
+                SocketName(inner.socket), START
+            )
+            outcome = statuses.get(result_id(step) if is_start else step)
             return index + 1 if outcome is CallStatus.FINISHED else index
     return 0

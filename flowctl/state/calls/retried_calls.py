@@ -21,7 +21,8 @@ from flowctl.model.calls.canvas import Breakage, Canvas
 from flowctl.model.ids import CallId
 from flowctl.model.states import CallStatus
 from flowctl.state.calls.cancels import Cancels
-from flowctl.state.calls.canvas import Canvases
+from flowctl.state.calls.canvas_failures import CanvasFailures
+from flowctl.state.calls.canvas_rows import CanvasRows
 from flowctl.state.db.bulk_sql import chunks, look_up
 from flowctl.state.db.database import Repository, reading, writing
 from flowctl.state.db.fields import micros
@@ -113,7 +114,8 @@ class RetriedCalls(Repository):
 
     @writing
     def give_up(self, ids: Sequence[str]) -> None:
-        """Record these failed calls as cancelled."""
+        """Record these failed calls as cancelled. For a running canvas, that is final."""
+        self._canvas_failures().give_up(ids)
         for chunk in chunks(ids):
             failed = [CallRow.id.in_(chunk), CallRow.status == CallStatus.FAILED]
             record_cancelled(self.database, failed, BY_USER)
@@ -143,14 +145,14 @@ class RetriedCalls(Repository):
         self, *, canvases: Sequence[str] = (), causes: Sequence[str] = ()
     ) -> list[Breakage]:
         """Return where these canvases have failed, and where these calls have failed a canvas."""
-        return Canvases(self.database).breakages(canvases, causes)
+        return self._canvas_failures().breakages(canvases, causes)
 
     @reading
     def find_reports(
         self, canvases: Sequence[CallId], steps: Sequence[str]
     ) -> dict[CallId, Canvas]:
-        """Return the canvas of each call that reports the failure of these canvases or steps."""
-        return Canvases(self.database).failure_reports(canvases, steps)
+        """Return the canvas of each call that carries the failure of these canvases or steps."""
+        return self._canvas_failures().carriers(canvases, steps)
 
     @writing
     def abandon_canvas(self, id_: CallId) -> str:
@@ -158,7 +160,10 @@ class RetriedCalls(Repository):
 
         Return its pointer in an outer canvas.
         """
-        return Canvases(self.database).abandon(id_)
+        return self._canvas_failures().abandon(id_)
+
+    def _canvas_failures(self) -> CanvasFailures:
+        return CanvasFailures(CanvasRows(self.database))
 
     @writing
     def _reopen(self, /, ids: Sequence[str], condition: Any, **values: Any) -> int:
@@ -186,5 +191,5 @@ class RetriedCalls(Repository):
         has_ended = CallRow.status.in_([CallStatus.FAILED, CallStatus.CANCELLED])
         rows = select(self.database, [CallRow.id], CallRow.id.in_(list(ids)), has_ended)
         ended = {id_ for (id_,) in rows}
-        Canvases(self.database).reopen([id_ for id_ in ids if id_ not in ended])
+        self._canvas_failures().reopen([id_ for id_ in ids if id_ not in ended])
         return count

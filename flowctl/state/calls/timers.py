@@ -18,7 +18,7 @@ from peewee import SQL, Tuple, fn
 from flowctl.model.addresses import QueueName, is_trash, prefix_end, queue_prefix
 from flowctl.model.calls.messages import Message, Outgoing, SendOptions, Timer
 from flowctl.model.calls.values import Value
-from flowctl.model.ids import CallId, alone
+from flowctl.model.ids import CallId, alone, steps_of
 from flowctl.state.calls.outbox import KEY, forget, keys, put, put_timers
 from flowctl.state.db.bulk_sql import chunks, delete_rows, look_up
 from flowctl.state.db.database import Repository, reading, writing
@@ -94,13 +94,13 @@ class Timers(Repository):
         """
         now = server_time(self.database)
         count = 0
-        for network, calls, groups in cancelled_names(cancelled):
+        for network, calls, runs, canvases in cancelled_names(cancelled):
             prefix = queue_prefix(network)
             inside = [TimerRow.queue > prefix, TimerRow.queue < prefix_end(prefix)]
             for column, values in (
                 (TimerRow.message_id, calls),
-                (TimerRow.run_id, groups),
-                (TimerRow.canvas, groups),
+                (TimerRow.run_id, runs),
+                (TimerRow.canvas, canvases),
             ):
                 for chunk in chunks(values):
                     where = [column.in_(chunk), TimerRow.due_at > now]
@@ -232,10 +232,10 @@ class Timers(Repository):
         return len(rows)
 
 
-def cancelled_names(keys: Iterable[str]) -> Iterator[tuple[str, list[str], list[str]]]:
+def cancelled_names(keys: Iterable[str]) -> Iterator[tuple[str, list[str], list[str], list[str]]]:
     """Group the keys of the table `dropped`, whose forms `cancels.py` lists.
 
-    Yield each network (empty for all), its calls, and its runs and canvases.
+    Yield each network (empty for all), its calls, its runs and its canvases.
     """
     by_network: defaultdict[str, list[str]] = defaultdict(list)
     for key in keys:
@@ -243,7 +243,9 @@ def cancelled_names(keys: Iterable[str]) -> Iterator[tuple[str, list[str], list[
         by_network[network].append(name)
     for network, names in by_network.items():
         calls = [name.removeprefix(alone("")) for name in names if name.startswith(alone(""))]
-        yield network, calls, [name for name in names if name and not name.startswith(alone(""))]
+        groups = [name for name in names if name and not name.startswith(alone(""))]
+        runs = [name for name in groups if not name.startswith(steps_of(""))]
+        yield network, calls, runs, [name.removeprefix(steps_of("")) for name in groups]
 
 
 def _selection(queues: Collection[QueueName] | None, without: Collection[QueueName]) -> list[Any]:

@@ -168,8 +168,8 @@ class Waits(Repository):
     def cancelled(self, keys: Iterable[str]) -> list[str]:
         """Return the held calls of cancelled calls, runs and canvases (see `Timers.expedite`)."""
         held: dict[str, None] = {}
-        for network, calls, groups in cancelled_names(keys):
-            for query, names in zip(_CANCELLED, (calls + groups, groups, groups), strict=True):
+        for network, calls, runs, canvases in cancelled_names(keys):
+            for query, names in zip(_CANCELLED, (calls + runs, runs, canvases), strict=True):
                 rows = look_up(self.database, query, [(name,) for name in names])
                 held |= {id_: None for id_, socket in rows if network in ("", network_of(socket))}
         return list(held)

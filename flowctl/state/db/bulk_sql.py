@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any, TypeVar, cast
 
-from flowctl.state.db.database import Database, representable
+from flowctl.state.db.database import OLDEST_SCHEMA, Database, representable
 
 if TYPE_CHECKING:
     from flowctl.state.db.network_scope import ScopedDatabase
@@ -31,6 +31,7 @@ def insert_rows(
     database: Database, table: str, columns: Sequence[str], rows: Sequence[Row], rule: str = ""
 ) -> None:
     """Insert rows under a conflict rule; without one, an existing key is an error."""
+    columns, rows = _for_schema(database, table, columns, rows)
     for chunk in chunks(rows, _ROWS):
         with representable():
             database.driver.insert(database.cursor(), table, columns, chunk, rule)
@@ -40,11 +41,22 @@ def upsert(
     database: Database, table: str, columns: Sequence[str], rows: Sequence[Row], rule: str
 ) -> set[str]:
     """Insert rows of different ids under a conflict rule and return the ids that were written."""
+    columns, rows = _for_schema(database, table, columns, rows)
     written: set[str] = set()
     for chunk in chunks(rows, _ROWS):
         with representable():
             written.update(database.driver.upsert(database.cursor(), table, columns, chunk, rule))
     return written
+
+
+def _for_schema(
+    database: Database, table: str, columns: Sequence[str], rows: Sequence[Row]
+) -> tuple[Sequence[str], Sequence[Row]]:
+    if not database.is_older:
+        return columns, rows
+    from flowctl.state.db.older_schema import without_new_columns
+
+    return without_new_columns(table, columns, rows, OLDEST_SCHEMA)
 
 
 def delete_keys(database: Database, table: str, column: str, keys: Sequence[str]) -> None:

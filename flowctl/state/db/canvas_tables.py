@@ -11,11 +11,13 @@ from flowctl.state.db.tables import Table
 
 
 class CanvasRow(Table):
-    """Canvases: the tree, and whether a branch has failed finally."""
+    """Canvases: the tree, its `outer`, and the other fields of `LockedCanvas`."""
 
     id = TextField(primary_key=True)
     failed = BooleanField()
     canvas = JsonColumn(Canvas)
+    outer_step = TextField()
+    closed = JsonColumn(dict[str, str])
 
 
 class CanvasNodeRow(Table):
@@ -41,7 +43,7 @@ class CanvasSlotRow(Table):
 
 
 class CanvasFailureRow(Table):
-    """Branches that failed finally."""
+    """Positions whose steps have failed, or were dropped."""
 
     canvas = TextField()
     path = TextField()

@@ -885,7 +885,13 @@ DROPPED = Declaration(
     network=Indirect("An ID may begin with a network and a colon; others apply to all networks."),
     rights=Rights(
         rows=if_limited(f"position(':' IN id) = 0 OR {_HAS_OWN_PREFIX}"),
-        writes={"send": "INSERT", "administer": "DELETE", "scheduler": "DELETE"},
+        writes={
+            "send": "INSERT",
+            "administer": "DELETE",
+            # The commit of a rejection drops the other branches.
+            "agent": "INSERT",
+            "scheduler": "INSERT, DELETE",
+        },
         limits={"INSERT": if_limited(_HAS_OWN_PREFIX)},
         callers=Callers(),
     ),

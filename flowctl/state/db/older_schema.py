@@ -8,8 +8,10 @@ raises `SchemaMismatch`.
 from __future__ import annotations
 
 import re
+from collections.abc import Sequence
 from functools import cache, lru_cache
 from pathlib import Path
+from typing import Any
 
 from flowctl.state.db import catalogue
 
@@ -40,6 +42,23 @@ def for_older_schema(sql: str, version: int) -> str:
         sql = sql.replace(f'"{table}" AS "', f'{empty} AS "')
         sql = sql.replace(f"FROM {table} ", f"FROM {empty} AS {table} ")
     return sql
+
+
+def without_new_columns(
+    table: str, columns: Sequence[str], rows: Sequence[tuple[Any, ...]], version: int
+) -> tuple[list[str], list[tuple[Any, ...]]]:
+    """Return new rows without the columns that a schema version lacks, if these are empty.
+
+    >>> without_new_columns("call", ("id", "canvas"), [("a", "")], 43)
+    (['id'], [('a',)])
+    """
+    new = {column for own, column, _ in _new_columns(version) if own == table}
+    kept = [
+        index
+        for index, column in enumerate(columns)
+        if column not in new or any(row[index] for row in rows)
+    ]
+    return [columns[index] for index in kept], [tuple(row[index] for index in kept) for row in rows]
 
 
 @cache

@@ -1,0 +1,170 @@
+"""The stored failures of canvases: where they are, and their removal when a step is retried.
+
+A *breakage* is a position at which a canvas has failed, with the call that caused it. A *report* is
+a call that has received the failure of a canvas as a message, at its `exit`.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Sequence
+
+from peewee import SQL
+
+from flowctl.model.addresses import has_short_name
+from flowctl.model.calls.call_events import BY_USER
+from flowctl.model.calls.canvas import (
+    COMPLETE,
+    Breakage,
+    Canvas,
+    Path,
+    Pointer,
+    around,
+    children,
+    path_text,
+    place_id,
+    read_path,
+    read_pointer,
+)
+from flowctl.model.calls.messages import RESULT_PLUG
+from flowctl.model.ids import CallId
+from flowctl.model.states import CallStatus
+from flowctl.state.calls.canvas_closing import Closing, has_open_steps
+from flowctl.state.calls.canvas_rows import CanvasRows, LockedCanvas
+from flowctl.state.db.bulk_sql import chunks
+from flowctl.state.db.canvas_tables import CanvasFailureRow, CanvasNodeRow
+from flowctl.state.db.database import Database
+from flowctl.state.db.rows import delete, select, update
+from flowctl.state.db.traffic_tables import CallRow
+from flowctl.state.networks.call_ends import record_reopened
+
+
+class CanvasFailures:
+    """Reads and removes the failures of canvases within one transaction."""
+
+    def __init__(self, rows: CanvasRows) -> None:
+        self._rows = rows
+        self._database = rows.database
+
+    def breakages(self, canvases: Sequence[str], causes: Sequence[str]) -> list[Breakage]:
+        """Return where these canvases have failed, and where these calls have failed a canvas."""
+        fields = (CanvasFailureRow.canvas, CanvasFailureRow.path, CanvasFailureRow.call_id)
+        conditions = [CanvasFailureRow.canvas.in_(some) for some in chunks(canvases)]
+        conditions += [CanvasFailureRow.call_id.in_(some) for some in chunks(causes)]
+        return [
+            Breakage(Pointer(canvas, read_path(path) or ()), cause)
+            for condition in conditions
+            for canvas, path, cause in select(self._database, fields, condition, order=fields[:2])
+        ]
+
+    def carriers(self, ids: Sequence[CallId], causes: Sequence[str]) -> dict[CallId, Canvas]:
+        """Return the calls that carry the failure of these canvases or steps outwards.
+
+        These are the tasks that have returned the canvases, and the reports, at all levels. Each
+        has its canvas.
+        """
+        by_call: dict[CallId, Canvas] = {}
+        while ids or causes:
+            broken = [breakage.pointer.canvas for breakage in self.breakages((), causes)]
+            level: dict[CallId, Canvas] = {}
+            for canvas in self._rows.trees([*ids, *broken]).values():
+                level |= dict.fromkeys(
+                    reports_of(self._database, canvas, CallStatus.FAILED), canvas
+                )
+                if canvas.is_returned:
+                    level[canvas.id] = canvas
+            ids = ()
+            causes = sorted(level.keys() - by_call.keys())
+            by_call |= level
+        return by_call
+
+    def reopen(self, steps: Sequence[str]) -> None:
+        """Continue the canvases of failed steps that are retried, and all canvases around them."""
+        while steps:
+            paths: dict[CallId, list[Path]] = defaultdict(list)
+            for breakage in self.breakages((), steps):
+                paths[breakage.pointer.canvas].append(breakage.pointer.path)
+            locked = self._rows.lock(paths)
+            steps = [call for id_ in locked for call in self._clear(locked[id_], paths[id_])]
+
+    def replace(self, canvas: LockedCanvas, path: Path) -> None:
+        """Remove the failure of a step, if any, because the step has a new outcome."""
+        self.reopen(self._clear(canvas, [path]))
+
+    def abandon(self, id_: CallId) -> str:
+        """Close the reports of a canvas that starts again as another call.
+
+        Return its pointer in an outer canvas.
+        """
+        canvas = self._rows.trees([id_]).get(id_)
+        if canvas is None:
+            return ""
+        self.reopen(self._supersede_reports(canvas))
+        return canvas.outer
+
+    def give_up(self, steps: Sequence[str]) -> None:
+        """End the other branches of running canvases, since these failed steps get no retry."""
+        for breakage in self.breakages((), steps):
+            pointer: Pointer | None = breakage.pointer
+            while pointer and (canvas := self._rows.lock([pointer.canvas]).get(pointer.canvas)):
+                if has_open_steps(self._rows, canvas):
+                    position = _at_position(canvas.tree, [pointer.path])
+                    update(self._database, CanvasFailureRow, position, failure=BY_USER)
+                    Closing(self._rows, BY_USER).after_final_failure(canvas, pointer.path)
+                    break
+                pointer = read_pointer(canvas.tree.outer)
+
+    def _clear(self, canvas: LockedCanvas, paths: Sequence[Path]) -> list[CallId]:
+        """Remove failures; return the calls that no longer carry a failure outwards."""
+        tree = canvas.tree
+        deleted = sum(
+            delete(self._database, CanvasFailureRow, *_at_position(tree, some))
+            for some in chunks(paths)
+        )
+        if not deleted:
+            return []
+        if not (canvas.closed or self._rows.failed_strands(tree.id, ())):
+            canvas.has_failures = False
+            self._rows.save(canvas)
+        patterns = {place_id(tree.id, near) for path in paths for near in around(path)}
+        has_ended = CallRow.status.in_([CallStatus.CANCELLED, CallStatus.FAILED])
+        for some in chunks(sorted(patterns)):
+            where = [CallRow.id.in_(some), has_ended]
+            record_reopened(self._database, where, CallStatus.WAITING, duration=None)
+        has_failed = [CallRow.id == tree.id, CallRow.status == CallStatus.FAILED]
+        if not record_reopened(self._database, has_failed, CallStatus.WAITING):
+            return []
+        return [tree.id, *self._supersede_reports(tree)]
+
+    def _supersede_reports(self, canvas: Canvas) -> list[CallId]:
+        if reports := reports_of(self._database, canvas, CallStatus.FAILED):
+            where = [CallRow.id.in_(reports)]
+            update(
+                self._database, CallRow, where, status=CallStatus.SUPERSEDED, failure=None, error=""
+            )
+        return reports
+
+
+def _at_position(canvas: Canvas, paths: Sequence[Path]) -> list[object]:
+    texts = [path_text(path) for path in paths]
+    return [CanvasFailureRow.canvas == canvas.id, CanvasFailureRow.path.in_(texts)]
+
+
+def reports_of(database: Database, canvas: Canvas, status: CallStatus) -> list[CallId]:
+    """Return the reports with a status, while the canvas has no result."""
+    if not canvas.exit:
+        return []
+    where = [SQL("parent <> ''"), CallRow.parent == canvas.id, CallRow.status == status]
+    if canvas.is_returned:
+        reports = select(database, [CallRow.id], *where, CallRow.plug == RESULT_PLUG)
+        return [id_ for (id_,) in reports]
+    rows = select(database, [CallRow.id, CallRow.socket], *where)
+    named = [id_ for id_, socket in rows if has_short_name(socket, COMPLETE)]
+    if not named:
+        return []
+    # A step may be a socket of the same name.
+    is_root = [CanvasNodeRow.canvas == canvas.id, CanvasNodeRow.path == ""]
+    totals = select(database, [CanvasNodeRow.total], *is_root)
+    count = max([len(children(canvas.program)), *(total for (total,) in totals)])
+    steps = {place_id(canvas.id, (index,)) for index in range(count)}
+    return [id_ for id_ in named if id_ not in steps]

@@ -1,0 +1,199 @@
+"""Reads and locks the stored state of canvases, within one transaction.
+
+Canvases that are steps of each other form a *nest*. Its outermost canvas is locked first, so
+transactions can go up or down a nest without a deadlock.
+
+A *part* is a whole canvas, with the path `()`, or a branch whose failure is omitted or kept. Its
+*strands* are the positions in it that wait for a step: one at first, and one more for each further
+branch of a list that has started. A strand whose step has failed has a row in `canvas_failure`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Sequence
+from dataclasses import dataclass, field
+from datetime import datetime
+from typing import Any
+
+from peewee import fn
+
+from flowctl.model.addresses import QueueName
+from flowctl.model.calls.canvas import STEP_FAILED, Canvas, Path, path_text, place_id, read_path
+from flowctl.model.ids import CallId
+from flowctl.model.states import CallStatus
+from flowctl.planning.composition_ends import Exits
+from flowctl.state.calls.call_rows import error_of
+from flowctl.state.db.bulk_sql import chunks
+from flowctl.state.db.canvas_tables import CanvasFailureRow, CanvasNodeRow, CanvasRow
+from flowctl.state.db.database import Database
+from flowctl.state.db.deferred_writes import DeferredWrites
+from flowctl.state.db.fields import micros
+from flowctl.state.db.rows import count, select, update
+from flowctl.state.db.traffic_tables import CallRow
+from flowctl.state.networks import canvas_deletion
+
+CANCELLED = "cancelled"
+"""Why a canvas is closed: a user has cancelled it, or a step or canvas around it."""
+WITH_OUTER = "outer"
+"""Why a canvas is closed: another branch of an outer canvas has failed finally."""
+_CACHED = 64
+"""Canvas trees cached per process: they never change, and parsing one for each call is slow."""
+
+
+@dataclass(slots=True)
+class CanvasCache:
+    """What a process keeps between its commits."""
+
+    trees: dict[CallId, Canvas] = field(default_factory=dict)
+    exits: dict[QueueName, Exits | None] = field(default_factory=dict)
+    """The plugs of tasks, by the `exit` of their canvases; None for a removed task."""
+    revision: int = -1
+    """That of the desired state from which `exits` were read."""
+
+
+@dataclass(slots=True)
+class LockedCanvas:
+    """A canvas that this transaction has locked."""
+
+    tree: Canvas
+    has_failures: bool = False
+    """Whether a step has failed, or a part is closed."""
+    closed: dict[str, str] = field(default_factory=dict)
+    """The parts in which no further step starts (`canvas_closing.py`), by their `path_text`.
+
+    Each has the position of the failure that closed it, or `CANCELLED` or `WITH_OUTER`.
+    """
+
+    def is_closed_at(self, path: Path) -> bool:
+        """Return whether a position is inside a closed part."""
+        if not self.closed:
+            return False
+        return any(path_text(path[:depth]) in self.closed for depth in range(len(path) + 1))
+
+
+class CanvasRows:
+    """The canvases that one transaction uses."""
+
+    def __init__(self, database: Database, cache: CanvasCache | None = None) -> None:
+        self.database = database
+        self.cache = cache or CanvasCache()
+        self._locked: dict[CallId, LockedCanvas] = {}
+
+    def trees(self, ids: Iterable[CallId]) -> dict[CallId, Canvas]:
+        """Return canvases by their IDs. One from the cache may have ended."""
+        cached = self.cache.trees
+        selected = set(ids)
+        trees = {id_: canvas for id_ in selected if (canvas := cached.get(id_))}
+        for some in chunks(sorted(selected - trees.keys())):
+            rows = select(self.database, [CanvasRow.id, CanvasRow.canvas], CanvasRow.id.in_(some))
+            trees |= {CallId(id_): canvas for id_, canvas in rows}
+        cached.update(trees)
+        for old in list(cached)[: max(0, len(cached) - _CACHED)]:
+            cached.pop(old, None)
+        return trees
+
+    def lock(self, ids: Collection[CallId]) -> dict[CallId, LockedCanvas]:
+        """Lock these canvases and their nests; return those that exist."""
+        trees = self.trees(id_ for id_ in ids if id_ not in self._locked)
+        if trees and isinstance(self.database, DeferredWrites):
+            self.database.assume_running(trees)
+            self._locked |= {id_: LockedCanvas(tree) for id_, tree in trees.items()}
+        elif trees:
+            self._lock_nests(trees.values())
+            self._lock_rows(trees)
+        return {id_: self._locked[id_] for id_ in ids if id_ in self._locked}
+
+    def _lock_nests(self, trees: Collection[Canvas]) -> None:
+        if self.database.driver.lock and any(tree.nest for tree in trees):
+            nests = {tree.nest or tree.id for tree in trees} - self._locked.keys()
+            for some in chunks(sorted(nests)):
+                fields = [CanvasRow.id]
+                select(self.database, fields, CanvasRow.id.in_(some), order=fields, locked=True)
+
+    def _lock_rows(self, trees: dict[CallId, Canvas]) -> None:
+        fields = (CanvasRow.id, CanvasRow.failed, CanvasRow.closed)
+        for some in chunks(sorted(trees)):
+            chosen = CanvasRow.id.in_(some)
+            rows = select(self.database, fields, chosen, order=fields[:1], locked=True)
+            for id_, has_failures, closed in rows:
+                self._locked[id_] = LockedCanvas(trees[id_], has_failures, closed)
+
+    def add(self, tree: Canvas) -> LockedCanvas:
+        """Note a canvas that this transaction has stored.
+
+        It is not read again: a sender whose payloads are hidden would not get its arguments.
+        """
+        self._locked[tree.id] = LockedCanvas(tree)
+        return self._locked[tree.id]
+
+    def save(self, canvas: LockedCanvas) -> None:
+        """Write the changed state of a canvas."""
+        is_this = [CanvasRow.id == canvas.tree.id]
+        update(self.database, CanvasRow, is_this, failed=canvas.has_failures, closed=canvas.closed)
+
+    def forget(self, ids: Sequence[CallId]) -> None:
+        """Delete all data of canvases except their calls."""
+        canvas_deletion.forget_canvases(self.database, ids)
+        for id_ in ids:
+            self._locked.pop(id_, None)
+            self.cache.trees.pop(id_, None)
+
+    def strands(self, canvas: CallId, part: Path) -> int:
+        """Return the number of strands of a part that has started."""
+        further = fn.COALESCE(fn.SUM(CanvasNodeRow.total - CanvasNodeRow.arrived - 1), 0)
+        is_incomplete = CanvasNodeRow.arrived < CanvasNodeRow.total
+        query = CanvasNodeRow.select(further)
+        query = query.where(*inside(CanvasNodeRow, canvas, part), is_incomplete)
+        return 1 + int(self.database.rows(query)[0][0])
+
+    def failed_strands(self, canvas: CallId, part: Path) -> int:
+        """Return the number of strands of a part whose steps have failed or were dropped."""
+        return count(self.database, CanvasFailureRow, *inside(CanvasFailureRow, canvas, part))
+
+    def patterns(self, canvas: CallId, part: Path) -> dict[Path, int]:
+        """Return the started patterns of a part, each with the length of its list."""
+        fields = (CanvasNodeRow.path, CanvasNodeRow.total)
+        rows = select(self.database, fields, *inside(CanvasNodeRow, canvas, part))
+        return {read_path(text) or (): total for text, total in rows}
+
+    def end_patterns(self, canvas: CallId, part: Path, status: CallStatus, now: datetime) -> None:
+        """Close the records of the patterns of a part that are still waiting."""
+        ids = [place_id(canvas, path) for path in self.patterns(canvas, part) if path]
+        close_patterns(self.database, ids, status, now)
+
+
+def inside(table: Any, canvas: CallId, part: Path) -> list[Any]:
+    """Return the conditions for the rows of a table whose positions are in a part."""
+    if not part:
+        return [table.canvas == canvas]
+    # The slash follows the dot and precedes the digits.
+    return [
+        table.canvas == canvas,
+        table.path >= path_text(part),
+        table.path < f"{path_text(part)}/",
+    ]
+
+
+def patterns_of(database: Database, canvases: Sequence[str]) -> list[CallId]:
+    """Return the ids of the started patterns of these canvases, except their roots."""
+    fields = (CanvasNodeRow.canvas, CanvasNodeRow.path)
+    rows = select(database, fields, CanvasNodeRow.canvas.in_(list(canvases)))
+    return [place_id(CallId(id_), path) for id_, text in rows if (path := read_path(text))]
+
+
+def close_patterns(
+    database: Database, ids: Sequence[CallId], status: CallStatus, now: datetime
+) -> None:
+    """Close waiting patterns; their duration is measured from their start.
+
+    A task that returned a composition keeps the duration of its function, which is what occupied an
+    executor.
+    """
+    outcome: dict[str, object] = {"status": status, "finished_at": now}
+    if status is CallStatus.FAILED:
+        outcome |= {"failure": STEP_FAILED, "error": error_of(STEP_FAILED)}
+    for some in chunks(ids):
+        where = [CallRow.id.in_(some), CallRow.status == CallStatus.WAITING]
+        took = (micros(now) - fn.COALESCE(CallRow.started_at, micros(now))) / 1e6
+        duration = fn.COALESCE(CallRow.duration, took)
+        update(database, CallRow, where, duration=duration, **outcome)
