@@ -7,7 +7,7 @@ The only state stored elsewhere is how many values of a list have arrived.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence, Set
+from collections.abc import Iterable, Iterator, Set
 from dataclasses import dataclass
 from itertools import product
 
@@ -109,10 +109,9 @@ def fail_child(program: Node, path: Path, failure: Failure) -> Iterator[Move]:
     yield _failure_move(program, path, failure)
 
 
-def complete_list(program: Node, path: Path, bodies: Sequence[bytes]) -> Iterator[Move]:
-    """Yield the moves that follow when the list of a pattern is full."""
+def complete_list(program: Node, path: Path, value: Value) -> Iterator[Move]:
+    """Yield the moves that follow when `value`, the list of a pattern, is full."""
     node = at(program, path)
-    value = Value(_list(filter(None, bodies)))
     if isinstance(node, Funnel):
         return _follow(program, ((*path, len(node.branches)), value, False))
     return _follow(program, (path, value, True))

@@ -33,6 +33,7 @@ from flowctl.services.values import stores as value_stores
 from flowctl.state.store import Store
 from tests import stores
 from tests.accounts import Team
+from tests.canvases import funnel, launch_commit, step, success_commit
 from tests.flows import item, route
 from tests.inbox import until
 from tests.needs import need
@@ -323,7 +324,29 @@ def test_accounts_read_only_the_values_of_their_networks(
                 b"".join(transfers.chunks(ben, transfers.find(ben, *ids_in(value.body)))) == CONTENT
             )
         with session("planner", Role.SCHEDULER) as scheduler:
-            assert collection.collect_now(scheduler) == 2
+            scheduler.store.values.add("0" * 32, b"[]", "shop")  # as when it ends the last step
+            assert collection.collect_now(scheduler) == 3
         assert team.superuser("SELECT count(DISTINCT value_id) FROM value_chunk") == "1"
     finally:
         team.close()
+
+
+@pytest.mark.quick("sqlite")
+def test_a_large_list_of_results_is_stored_and_kept_while_it_is_needed(
+    control: Control, tmp_path: Path
+) -> None:
+    configuration.set_store(control, str(tmp_path / "other"))
+    pages = [f"{number}" * 900_000 for number in range(10)] * 2
+    program = funnel(*[step()] * len(pages), final=step("d.size"))
+    recorder = control.store.traffic.recorder
+    steps = recorder.commit([launch_commit(program, 0)]).next_steps["root"]
+    commits = [success_commit(sent) for sent in steps]
+    for commit, page in zip(commits, pages, strict=True):
+        commit.result = Value(f'"{page}"'.encode())
+    following = recorder.commit(commits).next_steps
+    (final,) = (sent for messages in following.values() for sent in messages)
+    assert len(final.message.body) < 200
+    assert collection.collect_now(control) == 0
+    assert read(control, final.message) == pages
+    control.store.traffic.outbox.mark_sent([final])
+    assert collection.collect_now(control) == 1

@@ -67,6 +67,7 @@ SUBJECTS = {
         "flowctl/planning/canvas_transaction.py",
         "flowctl/portable/tasks/steps.py",
         "flowctl/state/calls/canvas.py",
+        "flowctl/state/calls/canvas_lists.py",
         "flowctl/state/calls/open_canvases.py",
         "flowctl/state/calls/open_steps.py",
     ),

@@ -15,6 +15,8 @@ import os
 import re
 from typing import Any, Callable, Dict
 
+from flowctl.portable.formats.unset_marks import UNSET_MARK
+
 KEY = "$flowctl"
 MARK = b'"$flowctl"'
 """A body without these bytes contains no reference."""
@@ -22,6 +24,8 @@ SIGN = ord("$")
 """A byte of `MARK`. Code for each call looks for it first, which takes a tenth of the time."""
 LARGE = 1 << 20
 """Bytes of a value above which it is stored, and its message has only a reference."""
+HAS_MARKS = "has_marks"
+"""A key of the reference to stored JSON with marks of unset fields."""
 
 Reference = Dict[str, Any]
 _ID = r"[0-9a-f]{32}"
@@ -38,6 +42,20 @@ def id_prefix(owner: str) -> str:
     import hashlib  # takes time to load
 
     return hashlib.blake2b(owner.encode(errors="replace"), digest_size=5).hexdigest()
+
+
+def json_reference(value_id: str, body: bytes, length: int | None = None) -> Reference:
+    """Return the reference to stored JSON, which has so many items, members or characters."""
+    kind = {b"[": "list", b"{": "dict", b'"': "str"}.get(body[:1], "json")
+    reference: Reference = {KEY: value_id, "type": kind, "size": len(body)}
+    if length is not None:
+        reference["shape"] = [length]
+    if UNSET_MARK in body:
+        reference[HAS_MARKS] = True
+    # The message must also name the stored values that the JSON refers to, for `ids_in`.
+    if inside := [{KEY: other} for other in ids_in(body)]:
+        reference["inside"] = inside
+    return reference
 
 
 def ids_in(body: bytes) -> list[str]:

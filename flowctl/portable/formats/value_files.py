@@ -25,20 +25,18 @@ from flowctl.portable.formats.references import (
     LARGE,
     MARK,
     Reference,
-    ids_in,
+    json_reference,
     new_value_id,
     substitute,
 )
 from flowctl.portable.formats.snapshots import Snapshot
-from flowctl.portable.formats.unset_marks import UNSET_MARK, without_marks
+from flowctl.portable.formats.unset_marks import without_marks
 from flowctl.portable.formats.value_formats import FORMATS, Source, type_name
 
 WRITTEN, FETCHED = ".out", ".in"
 """The suffixes of files: a value that is to be stored, and one that was fetched for a call."""
 SMALL = 32 << 10
 """Bytes up to which a part of a value stays in its message."""
-HAS_MARKS = "has_marks"
-"""A key of the reference to stored JSON with marks of unset fields."""
 _MOST_MEMBERS, _MOST_STORED_MEMBERS = 1000, 64
 """Limits for a large object whose small members stay in its message."""
 _COMPACT: dict[str, Any] = {"allow_nan": False, "ensure_ascii": False, "separators": (",", ":")}
@@ -86,16 +84,10 @@ class ValueWriter:
             if 0 < len(large) <= _MOST_STORED_MEMBERS and rest <= LARGE // 4 >> 4 * depth:
                 stored = {key: self._shrink(value[key], large[key], depth + 1) for key in large}
                 return {**value, **stored}
-        kind = {b"[": "list", b"{": "dict", b'"': "str"}.get(body[:1], "json")
         value_id, file = self._create()
         with file:
             file.write(body)
-        reference = {KEY: value_id, "type": kind, "size": len(body), "shape": [len(value)]}
-        if UNSET_MARK in body:
-            reference[HAS_MARKS] = True
-        # The message must also name the stored values that the file refers to, for `ids_in`.
-        inside = [{KEY: other} for other in ids_in(body)]
-        return {**reference, "inside": inside} if inside else reference
+        return json_reference(value_id, body, len(value))
 
     def _members(self, value: dict[Any, Any]) -> dict[Any, bytes]:
         """Return the JSON of each member; none if one has NaN, as a result of Celery may."""

@@ -22,6 +22,7 @@ from flowctl.model.calls.messages import ObjectPayload, Payload
 from flowctl.model.calls.values import BYTES, JSON, MAX_RESULT, MAX_SENT, Value, unmarked_value
 from flowctl.model.cluster.stored_values import DATABASE
 from flowctl.portable.formats.references import (
+    HAS_MARKS,
     KEY,
     LARGE,
     MARK,
@@ -29,7 +30,7 @@ from flowctl.portable.formats.references import (
     references_in,
     whole_reference,
 )
-from flowctl.portable.formats.value_files import FETCHED, HAS_MARKS, ValueReader, ValueWriter
+from flowctl.portable.formats.value_files import FETCHED, ValueReader, ValueWriter
 from flowctl.portable.formats.value_formats import FORMATS
 from flowctl.services.control import Control
 from flowctl.services.outages import needing_database

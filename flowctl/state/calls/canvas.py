@@ -40,6 +40,7 @@ from flowctl.state.calls.call_rows import PROGRESS, error_of, write_calls
 from flowctl.state.calls.canvas_closing import ENDED_BY_BRANCH, Closing
 from flowctl.state.calls.canvas_ends import CanvasEnds
 from flowctl.state.calls.canvas_failures import CanvasFailures
+from flowctl.state.calls.canvas_lists import fit_results, list_value
 from flowctl.state.calls.canvas_rows import (
     CANCELLED,
     WITH_OUTER,
@@ -253,9 +254,10 @@ class Canvases:
             arrivals = changes.arrivals
             changes.arrivals = defaultdict(list)
             locked = self._rows.lock({canvas for canvas, _ in arrivals})
-            for (canvas, path), last in self._fill(arrivals):
+            for (canvas, path), last in self._fill(arrivals, locked):
                 tree = locked[canvas].tree
-                moves = complete_list(tree.program, path, self._drain(canvas, path))
+                value = list_value(self._database, tree, self._drain(canvas, path))
+                moves = complete_list(tree.program, path, value)
                 changes.follow(tree, moves, last.cause, last.owner)
             self._write_nodes(changes)
 
@@ -264,17 +266,21 @@ class Canvases:
         changes.nodes = []
         insert_new(self._database, "canvas_node", ("canvas", "path", "total", "arrived"), rows)
 
-    def _fill(self, arrivals: dict[Place, list[Arrival]]) -> list[tuple[Place, Arrival]]:
+    def _fill(
+        self, arrivals: dict[Place, list[Arrival]], locked: dict[CallId, LockedCanvas]
+    ) -> list[tuple[Place, Arrival]]:
         """Store values; return the lists that are full now, with the value that completed each."""
         rows = []
         places = {}
         for place, values in arrivals.items():
             canvas = place[0]
             path = path_text(place[1])
-            for value in values:
+            results = [value.body for value in values]
+            bodies = fit_results(self._database, locked[canvas].tree, place[1], results)
+            for value, body in zip(values, bodies, strict=True):
                 id_ = f"{canvas}:{path}:{value.index}"
                 places[id_] = place
-                rows.append((id_, canvas, path, value.index, value.body))
+                rows.append((id_, canvas, path, value.index, body))
         names = ("id", "canvas", "path", "position", "body")
         new = Counter(
             places[id_] for id_ in upsert(self._database, "canvas_slot", names, rows, KEEP_ROW)

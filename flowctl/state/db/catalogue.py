@@ -1309,7 +1309,7 @@ STORED_VALUE = Declaration(
         rows=if_limited(
             "EXISTS (SELECT 1 FROM network WHERE position(network.id IN networks) > 0)"
         ),
-        writes={"send": _ALL, "agent": _ALL, "scheduler": "UPDATE, DELETE"},
+        writes={"send": _ALL, "agent": _ALL, "scheduler": _ALL},
         limits={
             "UPDATE": f"NOT is_complete OR {NO_PERSON} OR flowctl_may('administer')",
             "DELETE": "NOT is_complete",
@@ -1334,7 +1334,7 @@ VALUE_CHUNK = Declaration(
     payloads=Payloads(("content",), future_input="content"),
     rights=Rights(
         rows=refers("value_id", "stored_value", "id"),
-        writes={"send": "INSERT, DELETE", "agent": "INSERT, DELETE", "scheduler": "DELETE"},
+        writes=dict.fromkeys(("send", "agent", "scheduler"), "INSERT, DELETE"),
         limits={"INSERT": _IS_INCOMPLETE, "DELETE": _IS_INCOMPLETE},
         callers=Callers(privileges="SELECT, INSERT, DELETE"),
     ),

@@ -106,6 +106,17 @@ class StoredValues(Repository):
         row = structs.asdict(value) | {"networks": self._network_id(network) + caller}
         insert(self.database, StoredValueRow, [row])
 
+    @writing
+    def add(self, value_id: str, content: bytes, network: str) -> None:
+        """Store a new value in the database, all in one transaction."""
+        value = StoredValue(id=value_id, store=DATABASE, size=len(content))
+        row = structs.asdict(value) | {"networks": self._network_id(network)}
+        insert(self.database, StoredValueRow, [row])
+        for position, start in enumerate(range(0, len(content), CHUNK)):
+            self._insert_chunk(value_id, position, content[start : start + CHUNK])
+        # Only now: accounts cannot add chunks to a complete value.
+        update(self.database, StoredValueRow, [StoredValueRow.id == value_id], is_complete=True)
+
     @idempotent_writing
     def complete(self, value: StoredValue) -> bool:
         """Record that a value's content is written; False if a collection or crash removed some."""
@@ -143,6 +154,9 @@ class StoredValues(Repository):
     @telemetry_writing
     def add_chunk(self, value_id: str, position: int, content: bytes) -> None:
         """Write a part of the content of a value; `complete` makes all parts durable at once."""
+        self._insert_chunk(value_id, position, content)
+
+    def _insert_chunk(self, value_id: str, position: int, content: bytes) -> None:
         marks = ", ".join([self.database.driver.parameter] * 3)
         sql = f"INSERT INTO value_chunk VALUES ({marks}) ON CONFLICT DO NOTHING"
         self.database.execute(sql, (value_id, position, content))

@@ -73,10 +73,10 @@ def test_a_thousand_empty_patterns_in_a_row_need_no_deep_stack() -> None:
 
 
 def test_complete_list_is_forwarded() -> None:
-    (final,) = complete_list(funnel(step(), step(), final=step("c.list")), (), [b"1", b'"x"'])
+    (final,) = complete_list(funnel(step(), step(), final=step("c.list")), (), Value(b'[1,"x"]'))
     assert isinstance(final, Send)
     assert (final.path, final.value.body) == ((2,), b'[1,"x"]')
-    assert summarize(complete_list(pipeline(parallel(step()), step()), (0,), [b"1"])) == [
+    assert summarize(complete_list(pipeline(parallel(step()), step()), (0,), Value(b"[1]"))) == [
         "close 0",
         "send 1",
     ]
