@@ -176,16 +176,17 @@ def _has_ended(control: Control, requested: CallId | Cancelled) -> bool:
     if isinstance(requested, Cancelled):
         return False  # other calls of the run may be queued
     with suppress(NotFound):
-        return _is_over(control.store.traffic.calls.get(requested))
+        return _is_over(control, control.store.traffic.calls.get(requested))
     return False
 
 
-def _is_over(call: Call) -> bool:
+def _is_over(control: Control, call: Call) -> bool:
     """Return whether a worker ended the call.
 
-    A canvas has no worker, and its steps may still be queued.
+    The record of a canvas is cancelled at once, while its steps may still be queued.
     """
-    return call.status in TERMINAL and bool(call.worker)
+    has_ended = call.status in TERMINAL and bool(call.worker)
+    return has_ended and not control.store.traffic.canvases.find([call.id])
 
 
 def run_outcome(gone: Cancelled, silent: tuple[str, ...]) -> Cancelled:
@@ -213,6 +214,6 @@ def outcome(control: Control, call_id: CallId, silent: tuple[str, ...] = ()) -> 
                 "with all queued calls"
             ),
         )
-    if call and _is_over(call):
+    if call and _is_over(control, call):
         silent = ()
     return CancelledCall(id=call_id, call=call, unconfirmed=silent)

@@ -12,7 +12,15 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from flowctl.model.calls.call_events import BY_USER
-from flowctl.model.calls.canvas import Path, Step, children, path_text, place_id, read_pointer
+from flowctl.model.calls.canvas import (
+    Path,
+    Pointer,
+    Step,
+    children,
+    path_text,
+    place_id,
+    read_pointer,
+)
 from flowctl.model.calls.messages import Failure
 from flowctl.model.ids import CallId, alone, steps_of
 from flowctl.model.states import CallStatus
@@ -77,11 +85,8 @@ class Closing:
             self._keys += [alone(place_id(id_, path)) for path in others]
         else:
             self._keys.append(steps_of(id_))
-        inner = [
-            inner_id
-            for inner_id, path in _inner_canvases(self._rows, id_).items()
-            if path[: len(part)] == part and path != cause
-        ]
+        positions = _inner_canvases(self._rows, id_, part)
+        inner = [inner_id for inner_id, path in positions.items() if path != cause]
         self._close_inner(list(self._rows.lock(inner).values()))
 
     def _close_inner(self, canvases: list[LockedCanvas]) -> None:
@@ -94,7 +99,7 @@ class Closing:
             self._keys.append(steps_of(id_))
             is_waiting = [CallRow.id == id_, CallRow.status == CallStatus.WAITING]
             record_cancelled(self._rows.database, is_waiting, self._reason)
-            canvases += self._rows.lock(_inner_canvases(self._rows, id_)).values()
+            canvases += self._rows.lock(_inner_canvases(self._rows, id_, ())).values()
 
     def _mark(self, canvas: LockedCanvas, part: Path, cause: str) -> None:
         canvas.closed = canvas.closed | {path_text(part): cause}
@@ -116,17 +121,17 @@ class Closing:
             drop(database, previous_release.with_former_keys(database, self._keys))
 
 
-def _inner_canvases(rows: CanvasRows, id_: CallId) -> dict[CallId, Path]:
-    """Return the canvases that are steps of one, with their positions in it."""
-    # A pointer begins with the ID and a colon, which the semicolon follows.
-    is_inner = CanvasRow.outer_step >= f"{id_}:", CanvasRow.outer_step < f"{id_};"
+def _inner_canvases(rows: CanvasRows, id_: CallId, part: Path) -> dict[CallId, Path]:
+    """Return the canvases that are steps in a part of one, with their positions in it."""
+    prefix = Pointer(id_, part).text()
+    is_inner = CanvasRow.outer_step >= prefix, CanvasRow.outer_step < f"{prefix}~"
     texts = dict(select(rows.database, [CanvasRow.id, CanvasRow.outer_step], *is_inner))
     texts |= previous_release.inner_canvases(rows, id_)
     pointers = {inner: read_pointer(text) for inner, text in texts.items()}
     return {
         inner: pointer.path
         for inner, pointer in pointers.items()
-        if pointer and pointer.canvas == id_
+        if pointer and pointer.canvas == id_ and pointer.path[: len(part)] == part
     }
 
 

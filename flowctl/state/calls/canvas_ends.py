@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from msgspec import structs
 
-from flowctl.model.addresses import QueueName, split_queue
+from flowctl.model.addresses import QueueName, processor_of, split_queue
 from flowctl.model.calls.call_events import BY_USER
 from flowctl.model.calls.calls import Event
 from flowctl.model.calls.canvas import Canvas, Pointer, answer_of, complaint_of, nodes, read_pointer
@@ -195,14 +195,14 @@ def _status_of_patterns(canvas: Canvas) -> CallStatus:
 def _read_exits(database: Database, former_queue: QueueName) -> Exits | None:
     queue = name_changes.history(database).present(former_queue)
     network, socket = split_queue(queue)
-    owners = select(database, [SocketRow.processor], SocketRow.queue == queue)
-    if not owners:
+    is_owner = ProcessorRow.network == network, ProcessorRow.name == processor_of(socket)
+    owners = select(database, [ProcessorRow.spec], *is_owner)
+    if not (owners and select(database, [SocketRow.name], SocketRow.queue == queue)):
         return None
     plugs = flow_queries.plugs(database, PlugRow.network == network, PlugRow.source == socket)
     links = network_links.from_network(database, network)
     plugs += [link for link in links if link.spec.source == socket]
-    is_owner = ProcessorRow.network == network, ProcessorRow.name == owners[0][0]
-    [(spec,)] = select(database, [ProcessorRow.spec], *is_owner)
+    [(spec,)] = owners
     return Exits(
         queue=queue,
         plugs=plugs,
