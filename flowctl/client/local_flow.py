@@ -260,7 +260,7 @@ class LocalFlow:
         finished = self._calls(CallStatus.FINISHED, socket.network, socket.name)
         ids = [call.id for call in finished]
         answers = outcomes.outcomes(self._control, ids)
-        results = [result for id_ in ids if (result := answers[id_].result)]
+        results = [result for id_ in ids if id_ in answers and (result := answers[id_].result)]
         keeps_marks = not isinstance(task, str)
         values = [value_of(result, self._control, keeps_marks=keeps_marks) for result in results]
         return values if isinstance(task, str) else list(map(task.signature.result.load, values))

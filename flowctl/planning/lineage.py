@@ -8,12 +8,11 @@ steps of its canvas that ended before it was sent.
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 
-from flowctl.model.addresses import address_of, has_short_name, has_socket
+from flowctl.model.addresses import has_short_name, has_socket
 from flowctl.model.calls.calls import Call
-from flowctl.model.calls.canvas import COMPLETE, place_id
-from flowctl.model.ids import CallId
+from flowctl.model.calls.canvas import COMPLETE, place_id, read_pointer
 from flowctl.model.states import CallStatus
 from flowctl.portable.tasks.derived_ids import is_keyed_id
 
@@ -25,21 +24,24 @@ class Lineage:
     """The connections between the recorded calls of whole runs.
 
     `links` lead from values of joins by a field to the calls of other runs that took them.
-    `canvases` are the sockets, as `network/processor.socket`, at which processors start a canvas.
     """
 
-    def __init__(
-        self, calls: Sequence[Call], links: Mapping[str, str], canvases: Container[str]
-    ) -> None:
+    def __init__(self, calls: Sequence[Call], links: Mapping[str, str]) -> None:
         self.calls: dict[str, Call] = {call.id: call for call in calls}
         self._links = links
-        self._canvases = canvases
+        self._parents = {call.id: self._parent_of(call) for call in calls}
         self._children: dict[str, list[Call]] = defaultdict(list)
         self._at_socket: dict[_Place, list[Call]] = defaultdict(list)
-        self._steps: dict[str, set[CallId]] = {}
         for call in self.calls.values():
-            self._children[call.parent].append(call)
+            self._children[self._parents[call.id]].append(call)
             self._at_socket[_place(call)].append(call)
+
+    def _parent_of(self, call: Call) -> str:
+        """Return the parent of a call; a round of a loop follows from the round before it."""
+        if _is_step(call) and (pointer := read_pointer(call.canvas)):
+            pattern = place_id(pointer.canvas, pointer.path[:-1])
+            return pattern if pattern in self.calls else call.parent
+        return call.parent
 
     def origins(self, sources: Iterable[Call]) -> dict[str, str]:
         """Return all calls that followed from these, each with its first source.
@@ -76,21 +78,10 @@ class Lineage:
 
     def pattern_of(self, call: Call) -> Call | None:
         """Return the canvas, or the part of one, that a call is a step of."""
-        parent = None if call.plug else self.calls.get(call.parent)
+        parent = None if call.plug else self.calls.get(self._parents[call.id])
         if parent is None or not has_socket(parent.socket):
             return parent
-        is_step = not has_short_name(call.socket, COMPLETE)
-        if is_step and _address(parent) in self._canvases:
-            return parent
-        return parent if call.id in self._composed_steps(parent) else None
-
-    def _composed_steps(self, call: Call) -> set[CallId]:
-        """Return the direct parts of the composition that a call returned, not its sends."""
-        if call.id not in self._steps:
-            has_composed = place_id(call.id, (0,)) in self.calls
-            count = len(self._children[call.id]) + call.outputs if has_composed else 0
-            self._steps[call.id] = {place_id(call.id, (index,)) for index in range(count)}
-        return self._steps[call.id]
+        return parent if _is_step(call) or not has_socket(call.socket) else None
 
     def has_key(self, call: Call) -> bool:
         """Return whether a function sent a call with an idempotency key."""
@@ -112,8 +103,11 @@ class Lineage:
             yield calls[0], by_source
 
 
-def _address(call: Call) -> str:
-    return address_of(call.network, call.socket)
+def _is_step(call: Call) -> bool:
+    """Return whether a call is a step; one of `complete` only ends the step that its parent is."""
+    return bool(call.canvas) and not (
+        has_short_name(call.socket, COMPLETE) and not call.canvas.startswith(f"{call.parent}:")
+    )
 
 
 def _place(call: Call) -> _Place:

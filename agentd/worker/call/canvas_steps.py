@@ -65,9 +65,20 @@ def finish_call(
     """Return what is committed for a call that ended, whether it is part of a canvas or not."""
     finished = _finish(route, message, outcome, received_at, jitter)
     finished.traceparent = message.traceparent
-    if message.plug == RESULT_PLUG:  # no function has run, so statistics must not count it
-        finished.call = structs.replace(finished.call, started_at=None, duration=None)
+    if message.plug == RESULT_PLUG:
+        _record_as_relay(finished, message)
     return finished
+
+
+def _record_as_relay(finished: Finished, message: Message) -> None:
+    """Record that no function has run, and that a failure only repeats that of another call."""
+    finished.call = structs.replace(finished.call, started_at=None, duration=None)
+    if finished.failed_canvas and (failure := finished.call.failure):
+        step = decoding.decode(message.body, Failure).step
+        # Without a failed step, the failure is that of the task.
+        failure = structs.replace(failure, step=step if isinstance(step, str) else message.parent)
+        finished.call = structs.replace(finished.call, failure=failure)
+        finished.events = tuple(event for event in finished.events if event.action != "failed")
 
 
 def _finish(
@@ -206,17 +217,7 @@ def _fail_canvas(route: CallRoute, message: Message, at: datetime) -> Finished:
     finished = reject(route, message, structs.replace(failure, step=UNSET), at, given=given)
     finished.outgoing = tuple(sent for sent in finished.outgoing if not sent.message.reason)
     finished.failed_canvas = CallId(message.parent)
-    if message.plug == RESULT_PLUG:
-        # Without a failed step, the failure is that of the task.
-        _mark_as_relay(finished, failure.step if isinstance(failure.step, str) else message.parent)
     return finished
-
-
-def _mark_as_relay(finished: Finished, step: str) -> None:
-    """Record that a call only repeats the failure of another."""
-    if failure := finished.call.failure:
-        finished.call = structs.replace(finished.call, failure=structs.replace(failure, step=step))
-        finished.events = tuple(event for event in finished.events if event.action != "failed")
 
 
 def _alone(route: CallRoute) -> CallRoute:

@@ -1,7 +1,6 @@
 """Records of calls: their state, result and events.
 
-A *composition* is a set of calls with one result, and its *steps* are those calls. `relays.py`
-explains the further records that a composition leaves.
+A *composition* is a set of calls with one result, and its *steps* are those calls.
 """
 
 from __future__ import annotations
@@ -103,12 +102,21 @@ class Call(Struct, frozen=True):
         return ""
 
     @property
+    def may_be_replaced_round(self) -> bool:
+        """Whether it is a round of a loop that a later one has replaced, unless it has a result.
+
+        The outcome of such a round is that of its parent, the first call of the loop.
+        """
+        has_finished = self.status is CallStatus.FINISHED
+        return has_finished and bool(self.canvas and self.outputs) and not self.size
+
+    @property
     def is_relay(self) -> bool:
-        """Whether it has only passed on the outcome of a composition.
+        """Whether it has only passed on the outcome of a composition; see `RESULT_PLUG`.
 
         If that went wrong, it counts as a call.
         """
-        if self.plug != RESULT_PLUG or self.replays:
+        if self.plug != RESULT_PLUG:
             return False
         return self.status in (CallStatus.FINISHED, CallStatus.SUPERSEDED) or self.fails_with_step
 

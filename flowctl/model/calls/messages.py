@@ -93,7 +93,7 @@ REJECTED = "rejected"
 """The type of the failure of a call that a person or a gate has rejected."""
 RESULT_PLUG = "(result)"
 """The `plug` of a message that brings the outcome of a composition to the task that returned it,
-for its plugs.
+for its plugs. Only workers of 0.6.0 send one, and a composition whose task was removed.
 """
 
 UNKNOWN_TOTAL = 2**62

@@ -40,7 +40,7 @@ def _page_lines(page: CallRecords) -> Iterator[Line]:
     yield from _input_lines(page.given, call.status)
     if page.result or not call.failure:
         yield from section("Result")
-        yield from _result_lines(page.result, call.status)
+        yield from _result_lines(page.result, call)
     if call.output:
         yield from section("Output")
         yield from (line("  ", printable(row)) for row in final_text(call.output).splitlines())
@@ -147,9 +147,11 @@ def _input_lines(given: Value | None, status: CallStatus) -> Iterator[Line]:
     yield from value_lines(given)
 
 
-def _result_lines(result: Result | None, status: CallStatus) -> Iterator[Line]:
+def _result_lines(result: Result | None, call: Call) -> Iterator[Line]:
     if result is None:
-        why = "not recorded" if status in TERMINAL else "recorded when the call ends"
+        why = "not recorded" if call.status in TERMINAL else "recorded when the call ends"
+        if call.may_be_replaced_round:
+            why = f"that of its loop, which began with call {call.parent}"
         yield line((f"  {why}", Tone.DIM))
     else:
         yield from value_lines(result)

@@ -85,7 +85,7 @@ def _explain_missing(control: Control, call: Call, missing: NotFound) -> NotFoun
 def outcomes(control: Control, ids: Sequence[CallId]) -> dict[CallId, Answer]:
     """Return the outcomes of the calls that ended, except joined ones.
 
-    A superseded call has the outcome of the later call.
+    A superseded call has the outcome of the later call, and a round of a loop that of the loop.
     """
     rows = control.store.traffic.calls.outcomes(ids)
     answers = {
@@ -104,6 +104,8 @@ def outcomes(control: Control, ids: Sequence[CallId]) -> dict[CallId, Answer]:
         for call, _ in rows
         if call.status is CallStatus.SUPERSEDED and call.failure
     }
+    if rounds := [call for call, result in rows if not result and call.may_be_replaced_round]:
+        successors |= control.store.traffic.calls.first_rounds(rounds)
     later = outcomes(control, sorted(set(successors.values()))) if successors else {}
     return answers | {id_: later[other] for id_, other in successors.items() if other in later}
 

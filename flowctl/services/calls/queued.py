@@ -19,7 +19,6 @@ from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call, Result
 from flowctl.model.calls.held_calls import HeldCall, HeldQuery
 from flowctl.model.calls.messages import Failure, Message, Timer
-from flowctl.model.calls.relays import without_relays
 from flowctl.model.calls.values import Value
 from flowctl.model.calls.waits import held_text
 from flowctl.model.cluster.access import Role
@@ -165,23 +164,15 @@ def _find_delayed(control: Control, timer: Timer) -> QueuedCall:
     return queued_call if message.content_type else structs.replace(queued_call, given=None)
 
 
-def _outputs(control: Control, call: Call) -> list[Call]:
-    """Return the calls that a call has sent, itself or by a relay (`Call.is_relay`)."""
-    outputs: list[Call] = []
-    children, _ = calls.page(control, CallFilter(parent=call.id, ascending=True, all_records=True))
-    for child in children:
-        outputs += _outputs(control, child) if child.is_relay else [child]
-    return outputs
-
-
 def records(control: Control, call: Call) -> CallRecords:
     """Return all records of a call."""
     given, result = payloads(control, call)
+    outputs, _ = calls.page(control, CallFilter(parent=call.id, ascending=True))
     return CallRecords(
         call=call,
         given=given,
         result=result,
-        sent=_outputs(control, call),
+        sent=outputs,
         again=control.store.traffic.calls.replays([call.id]),
         events=events.newest(control, events.EventQuery(kind="call", object=call.id), limit=50),
         tags=tags.of_run(control, call.run_id),
@@ -216,7 +207,7 @@ def run(control: Control, name: str) -> list[Call]:
         NotFound: there is neither such a run nor such a call.
     """
     try:
-        return without_relays(waits.with_held(control, calls.trace(control, name)))
+        return waits.with_held(control, calls.trace(control, name))
     except NotFound:
         return [find(control, name).call]
 

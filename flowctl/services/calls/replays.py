@@ -278,7 +278,7 @@ def replay(control: Control, name: str, edited: Payload | None = None) -> Repeat
     _send(control, socket, as_late(message, around))
     note(control, "replayed", [(old, AS_NEW_CALL + call_id)])
     ends = tuple(collector.socket for collector in around)
-    is_step = bool(reported_failures.steps_among(control, [old]))
+    is_step = bool(control.store.traffic.calls.find_steps([old]))
     return structs.replace(repeat_of(old, message), ends_before=ends, is_step=is_step)
 
 
@@ -368,6 +368,9 @@ def _retry(
             for call in held:
                 _return_edited(control, socket, call, letters[call.id], edited)
         yield from (Repeat(old=call, id=call.id, run_id=call.run_id) for call in held)
+    # Only now, since these may be refused: the steps above are reopened already.
+    for socket, group in groups:
+        letters = letters_by_queue[socket.queue]
         rest = [call for call in reversed(group) if call.id not in letters]
         if not once:  # another command may have taken them since they were selected
             rest = control.store.traffic.retries.find_pending(rest)

@@ -29,8 +29,6 @@ from flowctl.model.calls.canvas import (
     Breakage,
     Canvas,
     Pointer,
-    place_id,
-    read_pointer,
     result_id,
 )
 from flowctl.model.calls.messages import INCOMPLETE, PURGED, REMOVED, RESULT_PLUG, Message
@@ -116,7 +114,7 @@ def refuse_left_steps(control: Control, call: Call) -> None:
 
 
 def refuse_relay(call: Call) -> None:
-    """Refuse to replay the call that reports the outcome of a composition.
+    """Refuse to use the outcome of a composition as an input, while its task has not taken it.
 
     Raises:
         Refused: it is such a call.
@@ -230,31 +228,11 @@ def _direct_causes(control: Control, calls: Sequence[Call]) -> dict[CallId, list
 def _retriable_steps(control: Control, calls: Sequence[Call]) -> dict[CallId, list[Call]]:
     """Return the `failed_steps`, without those whose results an outer canvas no longer takes."""
     by_report = failed_steps(control, calls)
-    omitted = _in_omitted_parts(
-        control, [step.id for group in by_report.values() for step in group]
-    )
+    steps = [step for group in by_report.values() for step in group]
+    omitted = control.store.traffic.retries.find_omitted(steps) if steps else set()
     return {
         id_: [step for step in group if step.id not in omitted] for id_, group in by_report.items()
     }
-
-
-def steps_among(control: Control, calls: Sequence[Call]) -> list[CallId]:
-    """Return those of these calls that are steps of a composition or canvas."""
-    steps = [call.id for call in calls if call.canvas and call.parent and not call.plug]
-    # Records of 0.6.0 lack the position.
-    started = [
-        call
-        for call in calls
-        if call.parent and not (call.plug or call.canvas) and has_socket(call.socket)
-    ]
-    if not started:
-        return steps
-    parents = control.store.traffic.calls.find(sorted({call.parent for call in started}))
-    patterns = {parent.id for parent in parents if not has_socket(parent.socket)}
-    branches = {
-        place_id(parent.id, (index,)) for parent in parents for index in range(parent.outputs)
-    }
-    return steps + [call.id for call in started if call.parent in patterns or call.id in branches]
 
 
 def _detached_steps(control: Control, calls: Sequence[Call]) -> list[CallId]:
@@ -262,27 +240,12 @@ def _detached_steps(control: Control, calls: Sequence[Call]) -> list[CallId]:
 
     A retry of one would skip the later steps, and follow plugs.
     """
-    if not (steps := steps_among(control, calls)):
+    traffic = control.store.traffic
+    if not (steps := traffic.calls.find_steps(calls)):
         return []
-    breakages = control.store.traffic.retries.breakages(causes=steps)
-    awaited = {breakage.cause for breakage in breakages}
-    omitted = _in_omitted_parts(control, [step for step in steps if step in awaited])
-    pointers = {call.id: read_pointer(call.canvas) for call in calls}
-    omitted |= {id_ for id_, pointer in pointers.items() if pointer and pointer.keep}
-    return [step for step in steps if step not in awaited or step in omitted]
-
-
-def _in_omitted_parts(control: Control, steps: Sequence[CallId]) -> set[CallId]:
-    """Return the steps whose failure has reached an outer canvas that has continued without it."""
-
-    def is_omitted(group: Sequence[CallId]) -> bool:
-        canvases = control.store.traffic.retries.find_reports((), group).values()
-        pointers = (read_pointer(canvas.outer) for canvas in canvases)
-        return any(pointer and pointer.keep for pointer in pointers)
-
-    if not (steps and is_omitted(steps)):
-        return set()
-    return {step for step in steps if is_omitted([step])}
+    breakages = traffic.retries.breakages(causes=[step.id for step in steps])
+    awaited = {breakage.cause for breakage in breakages} - traffic.retries.find_omitted(steps)
+    return [step.id for step in steps if step.id not in awaited]
 
 
 def composing_calls(control: Control, steps: Sequence[Call]) -> list[Call]:
@@ -334,7 +297,7 @@ def _causes(control: Control, breakages: Sequence[Breakage]) -> dict[CallId, lis
 def _canvases(control: Control, calls: Sequence[Call]) -> dict[CallId, CallId]:
     """Return the canvas of each call that represents one, or that has received its failure."""
     canvas_ids = {call.id: call.id for call in calls if not has_socket(call.socket)}
-    canvas_ids |= _returned_canvases(control, calls)
+    canvas_ids |= control.store.traffic.retries.failed_canvases(calls) if calls else {}
     ends = [call for call in calls if short_name_of(call.socket) in (START, COMPLETE)]
     if not ends:
         return canvas_ids
@@ -352,18 +315,6 @@ def _canvases(control: Control, calls: Sequence[Call]) -> dict[CallId, CallId]:
         elif call.parent and call.id != result_id(CallId(call.parent)) and not call.replays:
             canvas_ids[call.id] = CallId(call.parent)
     return canvas_ids
-
-
-def _returned_canvases(control: Control, calls: Sequence[Call]) -> dict[CallId, CallId]:
-    """Return the same for the calls of tasks that have returned a composition."""
-    canvas_ids = {
-        call.id: CallId(call.parent)
-        for call in calls
-        if call.plug == RESULT_PLUG and call.id != result_id(CallId(call.parent))
-    }
-    ids = [call.id for call in calls if call.status is CallStatus.FAILED]
-    broken = control.store.traffic.retries.breakages(canvases=ids) if ids else []
-    return canvas_ids | {breakage.pointer.canvas: breakage.pointer.canvas for breakage in broken}
 
 
 def _names_another(call: Call) -> bool:

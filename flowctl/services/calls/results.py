@@ -37,7 +37,7 @@ class RecordedCall(PendingCall):
                 return self.answer
             self._network = _pending_network(control, call)
             self._is_found = True
-            if self._network is None and calls.is_outcome(call):
+            if self._network is None and calls.is_outcome(calls.successor_of(control, call)):
                 self.answer = on_record(control, call)
         if self.answer is None and self._network:
             self.answer = self._network.poll(control)

@@ -12,22 +12,21 @@ from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from threading import Event
 
-from msgspec import Struct, structs
+from msgspec import Struct
 from msgspec.structs import replace
 
 from flowctl.errors import StateDenied
 from flowctl.model.addresses import QueueName
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call
-from flowctl.model.calls.messages import RESULT_PLUG, Payload
-from flowctl.model.calls.relays import without_relays
+from flowctl.model.calls.messages import Payload
 from flowctl.model.calls.values import Value
 from flowctl.model.ids import RunId, new_id
 from flowctl.model.local_run import SocketInputs, Trial
 from flowctl.model.networks.flow import NetworkSpec, Track
 from flowctl.model.networks.snapshots import Blobs
 from flowctl.model.summaries import CallRecords
-from flowctl.services.calls import calls, queued, replays
+from flowctl.services.calls import calls, queued, replays, reported_failures
 from flowctl.services.control import Control
 from flowctl.services.local import local, run_recipe
 from flowctl.services.local.local import Capture
@@ -108,15 +107,14 @@ def _records(
     """
     before = {(records.call.id, records.call.status): records for records in known}
     all_records = []
-    for listed in without_relays(control.store.traffic.calls.run(run_id)):
+    for listed in control.store.traffic.calls.run(run_id):
         records = before.get((listed.id, listed.status))
         if records is None:
             call = control.store.traffic.calls.get(listed.id)
             values = queued.payloads(control, call)
-            shown = structs.replace(call, parent=listed.parent)
             dropped = events.dropped_sends(control, call.id)
             records = CallRecords(
-                shown, *values, sent=(), again=(), events=(), dropped_sends=dropped
+                call, *values, sent=(), again=(), events=(), dropped_sends=dropped
             )
         all_records.append(records)
     return tuple(all_records)
@@ -130,8 +128,7 @@ def input_of(control: Control, name: str) -> SocketInputs:
         Refused: its input is not recorded.
     """
     located = queued.find(control, name)
-    if located.call.plug == RESULT_PLUG:  # its input is the outcome of its task
-        located = queued.find(control, located.call.parent)
+    reported_failures.refuse_relay(located.call)
     given = located.given or replays.read_input(control, located.call)
     return SocketInputs(
         socket=located.call.socket, payloads=(whole(control, _payload(located.call, given)),)

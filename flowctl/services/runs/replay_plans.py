@@ -23,15 +23,13 @@ from flowctl.model.addresses import (
     has_socket,
     processor_of,
     queue_of,
-    socket_name,
 )
 from flowctl.model.calls.call_events import AS_NEW_CALL
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call
-from flowctl.model.calls.canvas import START
 from flowctl.model.calls.inputs import ARGUMENTS
 from flowctl.model.calls.joining import JOINED_BY
-from flowctl.model.calls.messages import RESULT_PLUG, Message, Outgoing
+from flowctl.model.calls.messages import Message, Outgoing
 from flowctl.model.calls.replay_plans import JoinValue, ReplayPlan, Skip, repeat_id
 from flowctl.model.calls.values import Value
 from flowctl.model.cluster.access import Right
@@ -98,11 +96,6 @@ class _Planner:
         self._calls = control.store.traffic.calls
         self._ids = {call.id for call in selected}
         processors = control.store.flows.processors()
-        self._canvases = {
-            address_of(processor.network, socket_name(processor.name, START))
-            for processor in processors
-            if processor.spec.canvas
-        }
         self._without_keys = {
             (processor.network, processor.name)
             for processor in processors
@@ -191,14 +184,14 @@ class _Planner:
             links |= new_links
             runs = sorted(self._calls.runs_of(list(new_links.values())) - known)
             known.update(runs)
-        return Lineage(calls, links, self._canvases)
+        return Lineage(calls, links)
 
     def _follow_selected(self, lineage: Lineage) -> None:
         """Count what followed from the selected calls, and note which of these are skipped."""
         selected = [call for call in lineage.calls.values() if call.id in self._ids]
         origins = lineage.origins(selected)
         for call in (call for call in lineage.calls.values() if call.id in origins):
-            if call.id not in self._followers and has_socket(call.socket) and not call.is_relay:
+            if call.id not in self._followers and has_socket(call.socket):
                 self._count_follower(call, origins[call.id], lineage)
         if self._join_sockets:
             self._follow_into_joins(list(lineage.arrivals(selected, origins)))
@@ -210,8 +203,7 @@ class _Planner:
             elif call.id in origins:
                 self._skips[call.id] = Skip.FOLLOWS
             elif not has_socket(call.socket) or (
-                (call.plug == RESULT_PLUG or lineage.pattern_of(call))
-                and call.status is CallStatus.FINISHED
+                lineage.pattern_of(call) and call.status is CallStatus.FINISHED
             ):
                 self._skips.setdefault(call.id, Skip.CANVAS)
 

@@ -1,8 +1,7 @@
-"""SQL conditions for the calls of a `CallFilter`, and for the rules in `model/calls/relays.py`.
+"""SQL conditions for the calls of a `CallFilter`.
 
-A *relay* is a record that only brings the outcome of a composition back to its task. A call *fails
-with a step* if its failure only repeats that of a step of its composition. Listings omit relays,
-and listings of failures omit such repetitions, unless the filter has `all_records` or a `call_id`.
+A call *fails with a step* if its failure only repeats that of a step of its composition. Listings
+of failures omit such repetitions, unless the filter has `all_records` or a `call_id`.
 """
 
 from __future__ import annotations
@@ -13,22 +12,14 @@ from peewee import SQL
 
 from flowctl.model.addresses import address_of
 from flowctl.model.calls.call_queries import CallFilter
-from flowctl.model.calls.messages import RESULT_PLUG
-from flowctl.model.states import CallStatus
+from flowctl.model.states import TERMINAL, CallStatus
+from flowctl.state.calls import previous_release
 from flowctl.state.db.database import Database
 from flowctl.state.db.rows import within
-from flowctl.state.db.traffic_tables import IS_UNFINISHED, STEP_MARK, CallRow
+from flowctl.state.db.traffic_tables import FAILS_WITH_STEP, IS_UNFINISHED, CallRow
 from flowctl.state.networks.name_changes import calls_under_all_names
 from flowctl.state.records.tags import calls_tagged
 
-FAILS_WITH_STEP = f"(status = 'failed' AND substr(error, 1, {len(STEP_MARK)}) = '{STEP_MARK}')"
-"""`Call.fails_with_step`."""
-IS_RELAY = (
-    f"(plug = '{RESULT_PLUG}' AND replays = ''"
-    f" AND (status IN ('finished', 'superseded') OR {FAILS_WITH_STEP}))"
-)
-"""`Call.is_relay`."""
-IS_CALL = SQL(f"NOT {IS_RELAY}")
 HAS_OWN_FAILURE = f"(status = 'failed' AND NOT {FAILS_WITH_STEP})"
 OWN_STATUS = f"CASE WHEN {FAILS_WITH_STEP} THEN 'finished' ELSE status END"
 """The status by the outcome of the function alone."""
@@ -38,9 +29,7 @@ def conditions_of(database: Database, call_filter: CallFilter) -> list[Any]:
     """Return the conditions for the rows of the calls that a filter selects."""
     network = "" if call_filter.ran_by else call_filter.network
     is_failed = call_filter.status == (CallStatus.FAILED,)
-    where = within(
-        CallRow, id=call_filter.call_id, run_id=call_filter.run_id, parent=call_filter.parent
-    )
+    where = within(CallRow, id=call_filter.call_id, run_id=call_filter.run_id)
     processor = call_filter.processor
     socket = call_filter.socket
     if (is_named := calls_under_all_names(database, network, processor, socket)) is not None:
@@ -52,9 +41,10 @@ def conditions_of(database: Database, call_filter: CallFilter) -> list[Any]:
         if network and is_failed:  # by its index, SQLite would read all calls of the network
             where.append(CallRow.network.concat("") == network)
     where += _statuses(call_filter.status) + _ran_by(call_filter) + _own_work(call_filter)
-    if call_filter.parent:
-        # The condition of the partial index of parents.
-        where.append(SQL("parent <> ''"))
+    if parent := call_filter.parent:
+        relays = previous_release.relays_of(database, parent, *TERMINAL)
+        # The first is the condition of the partial index of parents.
+        where += [SQL("parent <> ''"), CallRow.parent.in_([parent, *relays])]
     where += _period(call_filter)
     if call_filter.text:
         where.append(_mentions(call_filter.text))
@@ -86,7 +76,7 @@ def _own_work(call_filter: CallFilter) -> list[Any]:
     if call_filter.all_records or call_filter.call_id:
         return []
     is_failed = call_filter.status == (CallStatus.FAILED,)
-    return [SQL(f"NOT {FAILS_WITH_STEP}") if is_failed else IS_CALL]
+    return [SQL(f"NOT {FAILS_WITH_STEP}") if is_failed else previous_release.NOT_RELAY]
 
 
 def _ran_by(call_filter: CallFilter) -> list[Any]:

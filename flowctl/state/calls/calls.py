@@ -1,9 +1,7 @@
 """Queries for calls, results and runs, and their deletion.
 
-Counts of calls omit *relays*, the records that only return the outcome of a composition
-(`call_conditions.py`). `outputs` is the number of messages that a call has sent. A queued call may
-have no record, so a run is done only when each of these messages has a call that has ended or waits
-(`RunCount`).
+Listings, counts and the calls of runs have no *relays* (`previous_release.py`). Only the queries by
+whole IDs return records as they are stored.
 """
 
 from __future__ import annotations
@@ -23,18 +21,15 @@ from flowctl.model.calls.inputs import restore
 from flowctl.model.calls.messages import OMITTED
 from flowctl.model.calls.values import JSON, MAX_LISTED_INPUT, Value
 from flowctl.model.cluster.retention import NO_LETTERS, DeadLetterSockets
+from flowctl.model.ids import CallId
 from flowctl.model.states import ACTIVE, TERMINAL, CallStatus
 from flowctl.model.summaries import RunRow
-from flowctl.state.calls.call_conditions import (
-    HAS_OWN_FAILURE,
-    IS_CALL,
-    IS_RELAY,
-    OWN_STATUS,
-    conditions_of,
-)
+from flowctl.state.calls import previous_release
+from flowctl.state.calls.call_conditions import HAS_OWN_FAILURE, OWN_STATUS, conditions_of
 from flowctl.state.calls.cancels import forget_cancelled
 from flowctl.state.calls.canvas_rows import patterns_of
 from flowctl.state.calls.left_values import delete_values
+from flowctl.state.calls.previous_release import NOT_RELAY
 from flowctl.state.calls.reused_keys import forget_inputs
 from flowctl.state.calls.run_rows import forget_calls
 from flowctl.state.calls.streams import shorten
@@ -76,6 +71,8 @@ class Calls(Repository):
     def get(self, id_or_prefix: str) -> Call:
         """Return one call with its printed output, if this account may read that.
 
+        The ID of a relay stands for its task.
+
         Raises:
             NotFound: no id has this prefix.
             InvalidInput: several ids have it.
@@ -101,7 +98,10 @@ class Calls(Repository):
             raise InvalidInput(
                 f'several calls begin with "{id_or_prefix}"', remedy="use a longer prefix"
             )
-        return Call(**dict(zip(names, rows[0], strict=True)))
+        call = Call(**dict(zip(names, rows[0], strict=True)))
+        if call.is_relay and (tasks := read(CallRow.id == call.parent)):
+            call = Call(**dict(zip(names, tasks[0], strict=True)))
+        return previous_release.present_call(call, self.find)
 
     @snapshot
     def page(self, filter: CallFilter) -> tuple[list[Call], int]:  # noqa: A002
@@ -205,6 +205,20 @@ class Calls(Repository):
         return [call for chunk in chunks(ids) for call in self._list_calls(CallRow.id.in_(chunk))]
 
     @reading
+    def find_steps(self, calls: Sequence[Call]) -> list[Call]:
+        """Return those of these calls that are steps, each with its position."""
+        return [call for call in previous_release.with_positions(calls, self.find) if call.canvas]
+
+    @reading
+    def first_rounds(self, calls: Sequence[Call]) -> dict[CallId, CallId]:
+        """Return the first call of the loop for those rounds that a later one has replaced."""
+        loops = {call.id: CallId(call.parent) for call in calls if call.may_be_replaced_round}
+        for chunk in chunks(list(loops)):
+            for (id_,) in select(self.database, [ResultRow.call_id], ResultRow.call_id.in_(chunk)):
+                del loops[id_]
+        return loops
+
+    @reading
     def replays(self, ids: Sequence[str]) -> list[Call]:
         """Return the calls that repeat one of these, oldest first."""
         repeats: list[Call] = []
@@ -256,12 +270,12 @@ class Calls(Repository):
     @reading
     def run(self, run_id: str) -> list[Call]:
         """Return the calls of a run, oldest first."""
-        return self._list_calls(CallRow.run_id == run_id)
+        return previous_release.present_calls(self._list_calls(CallRow.run_id == run_id))
 
     @reading
     def of_runs(self, run_ids: Sequence[str]) -> list[Call]:
         """Return the calls of some runs, oldest first."""
-        return self._list_calls(CallRow.run_id.in_(list(run_ids)))
+        return previous_release.present_calls(self._list_calls(CallRow.run_id.in_(list(run_ids))))
 
     @reading
     def runs_of(self, ids: Sequence[str]) -> set[str]:
@@ -291,7 +305,7 @@ class Calls(Repository):
         begins = {row[0]: row[1:] for row in self.database.rows(first.where(SQL("rank = 1")))}
         query = CallRow.select(
             CallRow.run_id,
-            _count_where(IS_CALL),
+            _count_where(NOT_RELAY),
             _count_where(SQL(HAS_OWN_FAILURE)),
             _count_where(CallRow.status.in_(ACTIVE)),
             fn.MIN(fn.COALESCE(*began)),
@@ -325,7 +339,7 @@ class Calls(Repository):
             fn.COALESCE(fn.SUM(CallRow.outputs), 0),
             _count_omitted(),
             _count_where(SQL(HAS_OWN_FAILURE)),
-            _count_where(SQL(IS_RELAY)),
+            _count_where(~NOT_RELAY),
         )
         rows = self.database.rows(query.where(CallRow.run_id == run_id).group_by(CallRow.status))
         count = {status: (int(calls), int(outputs)) for status, calls, outputs, *_ in rows}
@@ -356,7 +370,7 @@ class Calls(Repository):
         lately = [CallRow.at >= since - _LEAD, CallRow.finished_at >= since]
         if until is not None:
             lately += [CallRow.at <= until, CallRow.finished_at <= until]
-        where = [CallRow.network == network, *lately, IS_CALL]
+        where = [CallRow.network == network, *lately, NOT_RELAY]
         return [
             InputRate(
                 socket=socket,
@@ -398,7 +412,7 @@ class Calls(Repository):
                 CallRow.network == network,
                 CallRow.at >= since,
                 CallRow.finished_at.is_null(False),
-                IS_CALL,
+                NOT_RELAY,
                 ResultRow.content_type == JSON,
                 fn.LENGTH(ResultRow.body) <= _SHORT,
             )
@@ -410,10 +424,8 @@ class Calls(Repository):
     @reading
     def results_of(self, run_id: str, sockets: Sequence[str]) -> list[tuple[Call, Result]]:
         """Return the calls of these sockets (`processor.socket`) in a run, with their results."""
-        outcomes = self._with_results(CallRow.run_id == run_id, CallRow.socket.in_(list(sockets)))
-        return [
-            (call, result) for call, result in outcomes if result is not None and not call.is_relay
-        ]
+        where = [CallRow.run_id == run_id, CallRow.socket.in_(list(sockets)), NOT_RELAY]
+        return [(call, result) for call, result in self._with_results(*where) if result is not None]
 
     @reading
     def outcomes(self, ids: Sequence[str]) -> list[tuple[Call, Result | None]]:

@@ -37,6 +37,7 @@ from flowctl.model.calls.tickets import Tickets
 from flowctl.model.ids import CallId, RunId, alone, in_network, not_spared, spared, steps_of
 from flowctl.model.networks.collectors import Collectors
 from flowctl.model.states import ACTIVE, TERMINAL, CallStatus
+from flowctl.state.calls import previous_release
 from flowctl.state.calls.call_rows import write_omissions
 from flowctl.state.calls.canvas_closing import Closing
 from flowctl.state.calls.canvas_rows import CanvasRows
@@ -168,6 +169,8 @@ class Cancels(Repository):
         if canvas is None:
             return False
         Closing(rows, BY_USER).cancel(canvas)
+        if previous_release.has_workers(self.database):
+            previous_release.end_cancelled(rows, canvas.tree)
         return True
 
     @writing

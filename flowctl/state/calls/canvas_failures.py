@@ -26,9 +26,9 @@ from flowctl.model.calls.canvas import (
     read_path,
     read_pointer,
 )
-from flowctl.model.calls.messages import RESULT_PLUG
 from flowctl.model.ids import CallId
 from flowctl.model.states import CallStatus
+from flowctl.state.calls import previous_release
 from flowctl.state.calls.canvas_closing import Closing, has_open_steps
 from flowctl.state.calls.canvas_rows import CanvasRows, LockedCanvas
 from flowctl.state.db.bulk_sql import chunks
@@ -154,10 +154,9 @@ def reports_of(database: Database, canvas: Canvas, status: CallStatus) -> list[C
     """Return the reports with a status, while the canvas has no result."""
     if not canvas.exit:
         return []
-    where = [SQL("parent <> ''"), CallRow.parent == canvas.id, CallRow.status == status]
     if canvas.is_returned:
-        reports = select(database, [CallRow.id], *where, CallRow.plug == RESULT_PLUG)
-        return [id_ for (id_,) in reports]
+        return previous_release.relays_of(database, canvas.id, status)
+    where = [SQL("parent <> ''"), CallRow.parent == canvas.id, CallRow.status == status]
     rows = select(database, [CallRow.id, CallRow.socket], *where)
     named = [id_ for id_, socket in rows if has_short_name(socket, COMPLETE)]
     if not named:

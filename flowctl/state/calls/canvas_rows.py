@@ -128,8 +128,10 @@ class CanvasRows:
 
     def save(self, canvas: LockedCanvas) -> None:
         """Write the changed state of a canvas."""
-        is_this = [CanvasRow.id == canvas.tree.id]
-        update(self.database, CanvasRow, is_this, failed=canvas.has_failures, closed=canvas.closed)
+        state: dict[str, Any] = {"failed": canvas.has_failures}
+        if not self.database.is_older:  # a sender may be upgraded before the database
+            state["closed"] = canvas.closed
+        update(self.database, CanvasRow, [CanvasRow.id == canvas.tree.id], **state)
 
     def forget(self, ids: Sequence[CallId]) -> None:
         """Delete all data of canvases except their calls."""

@@ -1,19 +1,74 @@
-"""What the daemons and the open work of 0.6.0 need. Nothing else depends on that release."""
+"""What the daemons, the open work and the records of 0.6.0 need.
+
+Its steps have no `Call.canvas`, and its compositions return through the queue of their task. Such a
+message leaves a *relay* (`Call.is_relay`), as does that of a task that was removed meanwhile.
+Readers get the records in their present form: without relays, and with the positions of steps.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections import defaultdict
+from collections.abc import Callable, Iterator, Sequence
 
+from msgspec import structs
 from peewee import SQL
 
+from flowctl.model.addresses import has_socket, network_of
+from flowctl.model.calls.call_events import BY_USER
+from flowctl.model.calls.calls import Call
+from flowctl.model.calls.canvas import Canvas, Path, Pointer, place_id, read_pointer, result_id
+from flowctl.model.calls.messages import RESULT_PLUG
 from flowctl.model.cluster.releases import PREVIOUS
 from flowctl.model.ids import CallId, steps_of
+from flowctl.model.states import CallStatus
+from flowctl.planning.canvas_transaction import CanvasChanges
+from flowctl.planning.composition_ends import Exits, after_cancelled
+from flowctl.state.calls.call_rows import write_omissions
 from flowctl.state.calls.canvas_rows import CanvasRows, patterns_of
+from flowctl.state.calls.outbox import put
 from flowctl.state.db.bulk_sql import chunks
-from flowctl.state.db.canvas_tables import CanvasRow
+from flowctl.state.db.canvas_tables import CanvasFailureRow, CanvasRow
 from flowctl.state.db.database import Database
 from flowctl.state.db.rows import select, server_time
-from flowctl.state.db.traffic_tables import CallRow, WorkerReportRow
+from flowctl.state.db.traffic_tables import FAILS_WITH_STEP, CallRow, WorkerReportRow
+from flowctl.state.networks import name_changes
+from flowctl.state.networks.collectors import read_collectors
+
+NOT_RELAY = SQL(
+    f"NOT (plug = '{RESULT_PLUG}' AND (status IN ('finished', 'superseded') OR {FAILS_WITH_STEP}))"
+)
+"""The opposite of `Call.is_relay`."""
+
+FindCalls = Callable[[Sequence[str]], list[Call]]
+"""Returns the records with these IDs as they are stored."""
+
+
+def has_workers(database: Database) -> bool:
+    """Return whether workers of 0.6.0 run."""
+    if database.is_older:
+        return True
+    is_alive = WorkerReportRow.expires_at > server_time(database)
+    is_previous = WorkerReportRow.release == PREVIOUS
+    return bool(select(database, [WorkerReportRow.worker], is_alive, is_previous, limit=1))
+
+
+def end_cancelled(rows: CanvasRows, canvas: Canvas) -> None:
+    """End a cancelled canvas at once: these workers do not end it when its steps have come back."""
+    database = rows.database
+    now = database.clock.now()
+    if canvas.outer:
+        changes = CanvasChanges(now)
+        changes.report_failure(canvas, BY_USER, canvas.id, 0, canvas.id)
+        put(database, changes.outgoing)
+    elif canvas.exit:
+        queue = name_changes.history(database).present(canvas.exit)
+        collectors = read_collectors(database, network_of(queue))
+        exits = Exits(queue=queue, plugs=(), collectors=collectors, delayed_targets={})
+        after = after_cancelled(exits, canvas, now)
+        put(database, [(canvas.id, sent) for sent in after.outgoing])
+        write_omissions(database, after.records)
+    rows.end_patterns(canvas.id, (), CallStatus.CANCELLED, now)
+    rows.forget([canvas.id])
 
 
 def with_former_keys(database: Database, keys: Sequence[str]) -> list[str]:
@@ -21,9 +76,7 @@ def with_former_keys(database: Database, keys: Sequence[str]) -> list[str]:
 
     That is the plain ID of the canvas, which also cancels a run that has this ID.
     """
-    is_alive = WorkerReportRow.expires_at > server_time(database)
-    is_previous = WorkerReportRow.release == PREVIOUS
-    if not select(database, [WorkerReportRow.worker], is_alive, is_previous, limit=1):
+    if not has_workers(database):
         return list(keys)
     prefix = steps_of("")
     return [*keys, *(key.removeprefix(prefix) for key in keys if key.startswith(prefix))]
@@ -39,3 +92,127 @@ def inner_canvases(rows: CanvasRows, id_: CallId) -> dict[CallId, str]:
         query = query.where(CanvasRow.outer_step == "", *is_child)
         ids += [inner for (inner,) in rows.database.rows(query)]
     return {inner: tree.outer for inner, tree in rows.trees(ids).items()}
+
+
+def omitted_steps(rows: CanvasRows, steps: Sequence[str]) -> set[CallId]:
+    """Return those of these failed steps whose failures a canvas around their own one omits.
+
+    The pointers of 0.6.0 do not tell that.
+    """
+    steps_by_canvas = defaultdict[CallId, set[CallId]](set)
+    fields = (CanvasFailureRow.canvas, CanvasFailureRow.call_id)
+    for some in chunks(steps):
+        for canvas, step in select(rows.database, fields, CanvasFailureRow.call_id.in_(some)):
+            steps_by_canvas[canvas].add(step)
+    omitted: set[CallId] = set()
+    while level := steps_by_canvas:
+        steps_by_canvas = defaultdict(set)
+        for id_, tree in rows.trees(level).items():
+            if tree.is_tolerated:
+                omitted |= level[id_]
+            elif outer := read_pointer(tree.outer):
+                steps_by_canvas[outer.canvas] |= level[id_]
+    return omitted
+
+
+# Relays
+
+
+def relays_of(database: Database, task: str, *statuses: CallStatus) -> list[CallId]:
+    """Return the records of the messages that have brought outcomes back to the call of a task."""
+    where = [SQL("parent <> ''"), CallRow.parent == task, CallRow.plug == RESULT_PLUG]
+    rows = select(database, [CallRow.id], *where, CallRow.status.in_(statuses))
+    return [id_ for (id_,) in rows]
+
+
+def relayed_failures(calls: Sequence[Call]) -> dict[CallId, CallId]:
+    """Return the canvas of each of these calls that has brought back the failure of one."""
+    return {
+        call.id: CallId(call.parent)
+        for call in calls
+        if call.plug == RESULT_PLUG and call.id != result_id(CallId(call.parent))
+    }
+
+
+def present_call(call: Call, find: FindCalls) -> Call:
+    """Return a call, with the task of its relay as its parent if a relay has sent it."""
+    senders = find([call.parent]) if call.plug and call.parent else []
+    if senders and senders[0].is_relay:
+        return structs.replace(call, parent=senders[0].parent)
+    return call
+
+
+def present_calls(calls: Sequence[Call]) -> list[Call]:
+    """Return all calls of runs in their present form."""
+    return _without_relays(_with_positions(calls))
+
+
+def _without_relays(calls: list[Call]) -> list[Call]:
+    """Remove relays; what they have sent becomes outputs of their tasks."""
+    returned = [call for call in calls if call.plug == RESULT_PLUG]
+    # The failures of such messages are over once a retry has succeeded.
+    done = {call.parent for call in returned if call.status is CallStatus.FINISHED}
+    relays = {str(call.id): call for call in returned if call.is_relay or call.parent in done}
+    if not relays:
+        return calls
+    outputs = {str(call.id): call.outputs for call in calls}
+    for relay in relays.values():
+        if relay.parent in outputs:
+            outputs[relay.parent] += relay.outputs if relay.replays else relay.outputs - 1
+
+    def shown(call: Call) -> Call:
+        parent = relays[call.parent].parent if call.parent in relays else call.parent
+        return structs.replace(call, parent=parent, outputs=outputs[call.id])
+
+    return [shown(call) for call in calls if call.id not in relays]
+
+
+# Steps without their positions
+
+
+def with_positions(calls: Sequence[Call], find: FindCalls) -> list[Call]:
+    """Return single calls with the positions of the steps among them."""
+    known = {call.id: call for call in calls}
+    unplaced = list(filter(_may_lack_position, calls))
+    while parents := {call.parent for call in unplaced if call.parent} - known.keys():
+        found = find(sorted(parents))
+        known |= {call.id: call for call in found}
+        unplaced = [call for call in found if not has_socket(call.socket)]
+    placed = {call.id: call for call in _with_positions(list(known.values()))}
+    return [placed[call.id] for call in calls]
+
+
+def _may_lack_position(call: Call) -> bool:
+    """Return whether a call is a pattern inside a canvas, a send, or a step of 0.6.0."""
+    return bool(call.parent) and not (call.plug or call.canvas)
+
+
+def _with_positions(calls: Sequence[Call]) -> list[Call]:
+    """Find the positions of steps by their IDs, which are derived from them."""
+    unplaced = {call.id: call for call in filter(_may_lack_position, calls)}
+    if not any(has_socket(call.socket) for call in unplaced.values()):
+        return list(calls)
+    parents = {call.parent for call in unplaced.values()}
+    roots = (call for call in calls if has_socket(call.socket) or not call.parent)
+    pointers = {
+        step: Pointer(root.id, path).text()
+        for root in roots
+        if root.id in parents
+        for step, path in _steps_of_root(root, unplaced)
+    }
+    return [
+        structs.replace(call, canvas=pointers[call.id]) if call.id in pointers else call
+        for call in calls
+    ]
+
+
+def _steps_of_root(root: Call, unplaced: dict[CallId, Call]) -> Iterator[tuple[CallId, Path]]:
+    unread: list[tuple[Path, Call]] = [((), root)]
+    while unread:
+        path, pattern = unread.pop()
+        for index in range(pattern.outputs):
+            child = unplaced.get(place_id(root.id, (*path, index)))
+            if child and has_socket(child.socket):
+                yield child.id, (*path, index)
+            elif child:
+                unread.append(((*path, index), child))

@@ -17,9 +17,10 @@ from peewee import SQL
 from flowctl.errors import StateDenied
 from flowctl.model.calls.call_events import AS_NEW_CALL, AWAITED, BY_USER
 from flowctl.model.calls.calls import Call, Event
-from flowctl.model.calls.canvas import Breakage, Canvas
+from flowctl.model.calls.canvas import Breakage, Canvas, read_pointer
 from flowctl.model.ids import CallId
 from flowctl.model.states import CallStatus
+from flowctl.state.calls import previous_release
 from flowctl.state.calls.cancels import Cancels
 from flowctl.state.calls.canvas_failures import CanvasFailures
 from flowctl.state.calls.canvas_rows import CanvasRows
@@ -146,6 +147,21 @@ class RetriedCalls(Repository):
     ) -> list[Breakage]:
         """Return where these canvases have failed, and where these calls have failed a canvas."""
         return self._canvas_failures().breakages(canvases, causes)
+
+    @reading
+    def failed_canvases(self, calls: Sequence[Call]) -> dict[CallId, CallId]:
+        """Return the canvas of each of these calls that has failed with the one that it started."""
+        ids = [call.id for call in calls if call.status is CallStatus.FAILED]
+        failed = {breakage.pointer.canvas for breakage in self.breakages(canvases=ids)}
+        return previous_release.relayed_failures(calls) | {id_: id_ for id_ in failed}
+
+    @reading
+    def find_omitted(self, steps: Sequence[Call]) -> set[CallId]:
+        """Return those of these failed steps whose failures a canvas omits or keeps."""
+        pointers = {step.id: read_pointer(step.canvas) for step in steps}
+        omitted = {id_ for id_, pointer in pointers.items() if pointer and pointer.keep}
+        others = sorted(pointers.keys() - omitted)
+        return omitted | previous_release.omitted_steps(CanvasRows(self.database), others)
 
     @reading
     def find_reports(

@@ -30,6 +30,8 @@ IS_UNRUN, CALL_IS_UNRUN = _UNRUN.format(""), _UNRUN.format("call.")
 """The SQL condition that a call ended without a worker; if its message returns, it runs."""
 STEP_MARK = "(step)"
 """Begins the `error` of a call that fails with a step; not every account may read `failure`."""
+FAILS_WITH_STEP = f"(status = 'failed' AND substr(error, 1, {len(STEP_MARK)}) = '{STEP_MARK}')"
+"""`Call.fails_with_step`."""
 IS_UNFINISHED = "status <> 'finished'"
 """The SQL condition of the index on the status of calls; SQLite needs queries to repeat it."""
 _OPEN_STATUSES = ", ".join(f"'{status}'" for status in CallStatus if status not in TERMINAL)

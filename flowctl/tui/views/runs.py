@@ -8,7 +8,7 @@ from contextlib import suppress
 from typing import Any, NamedTuple
 
 from flowctl.errors import Denied, NotFound
-from flowctl.model.calls.relays import own_failures, without_relays
+from flowctl.model.calls.relays import own_failures
 from flowctl.model.calls.tags import Match, selector
 from flowctl.model.summaries import RunRow
 from flowctl.render.basics.lines import EMPTY, Line, Span, cut_off
@@ -108,7 +108,7 @@ class Trace(ListView):
         self._selected = selected = self.grid.key.rpartition("/")[2]
 
         def read(control: Control) -> _Run:
-            run_calls = without_relays(waits.with_held(control, calls.trace(control, about.name)))
+            run_calls = waits.with_held(control, calls.trace(control, about.name))
             table = waterfall(run_calls, width - 4, control.clock.now())
             # At first, the call that the user came from is selected, or else the first failure.
             candidates = [call for call in run_calls if call.id == (selected or about.name)]

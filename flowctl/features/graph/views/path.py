@@ -16,7 +16,6 @@ from flowctl.features.graph.views.graphview import GraphSnapshot, GraphView, ske
 from flowctl.features.monitoring.rules.live import Overlay
 from flowctl.features.monitoring.services.flow_graphs import Reading
 from flowctl.model.calls.calls import Call
-from flowctl.model.calls.relays import without_relays
 from flowctl.render.basics.lines import Span
 from flowctl.render.basics.tones import Tone
 from flowctl.render.calls.paths import Hop, hops, whole
@@ -81,7 +80,7 @@ class Path(GraphView):
 
         def read(control: Control) -> RunSnapshot:
             nonlocal last
-            run_calls = without_relays(calls.trace(control, about.name if about else ""))
+            run_calls = calls.trace(control, about.name if about else "")
             topology = networks.topology(control, run_calls[0].network)
             last = sketch_graph(topology, request, last)
             reading = Reading(Overlay(), None, True, {})
