@@ -21,7 +21,7 @@ from flowctl.model.calls.canvas import (
     Step,
 )
 from flowctl.model.calls.commits import Finished
-from flowctl.model.calls.messages import Failure, Outgoing
+from flowctl.model.calls.messages import REJECTED, Failure, Outgoing
 from flowctl.model.calls.values import Value
 from flowctl.model.ids import CallId
 from flowctl.model.states import CallStatus
@@ -96,11 +96,31 @@ def launch_commit(program: Node, value: Any, id_: str = "root", **canvas: Any) -
     return Finished(call=root, launch=Launch(canvas=made, input=Value(json.dumps(value).encode())))
 
 
+def returned_commit(program: Node, step: Outgoing | None = None, **fields: Any) -> Finished:
+    """What is committed where a task returns a composition: the call `task`, or a step."""
+    id_ = step.message.id if step else "task"
+    outer = step.message.canvas if step else ""
+    marks = {"is_returned": True, "is_composition": True}
+    made = launch_commit(program, 5, id_, exit="shop.parse.rows", outer=outer, **marks)
+    parent = step.message.parent if step else ""
+    values = {"socket": "parse.rows", "worker": "w", "parent": parent, "canvas": outer}
+    made.call = structs.replace(made.call, duration=0.25, **values | fields)
+    return made
+
+
+def rejection_commit(outgoing: Outgoing, **fields: Any) -> Finished:
+    """What is committed of a step that a person rejected."""
+    made = failure_commit(outgoing, Failure(type=REJECTED, message="no"))
+    made.call = structs.replace(made.call, **fields)
+    return made
+
+
 def success_commit(outgoing: Outgoing, **fields: Any) -> Finished:
     """What is committed of a step that its function finished."""
     message = outgoing.message
     socket = outgoing.queue.partition(".")[2]
-    record = call(message.id, run_id=message.run_id, socket=socket, parent=message.parent, **fields)
+    of_message = {"run_id": message.run_id, "parent": message.parent, "canvas": message.canvas}
+    record = call(message.id, socket=socket, **of_message | fields)
     value = json.loads(message.body)
     if message.content_type == BOUND:
         value = value["input"]

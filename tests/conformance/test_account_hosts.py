@@ -159,7 +159,7 @@ def test_an_operator_continues_a_composition_that_a_task_returned(team: Team) ->
     team.add("hosts_operator", Role.OPERATOR)
     with team.store("hosts_operator") as store:
         store.traffic.retries.reopen([step.message.id])
-    assert traffic.calls.get("relay").is_relay
+    assert traffic.calls.find(["relay"])[0].status is CallStatus.SUPERSEDED
     assert traffic.calls.get(step.message.parent).status is CallStatus.WAITING
     assert traffic.calls.get("task").status is CallStatus.WAITING
 

@@ -79,7 +79,7 @@ def test_canvas_result_equals_that_of_plain_functions(store: Store, name: str) -
     assert set(rows(store).values()) == {0}
     calls = store.traffic.calls.run("run")
     assert {call.status for call in calls} == {CallStatus.FINISHED}
-    assert store.traffic.calls.run_count("run").is_quiet(1)
+    assert store.traffic.runs.state("run").has_ended
 
 
 @pytest.mark.quick
@@ -165,14 +165,15 @@ def test_wide_funnel_handles_branches_that_end_simultaneously(store: Store) -> N
 def test_failed_branch_fails_the_canvas_and_is_named(store: Store) -> None:
     good, bad = starts(store, parallel(step("a.mark"), pipeline(step("b.mark"), step("b.mark"))))
     conclude(store, failure_commit(bad))
+    assert store.traffic.calls.get("root").status is CallStatus.WAITING
+    conclude(store, success_commit(good))
     root = store.traffic.calls.get("root")
     assert root.status is CallStatus.FAILED
     assert root.failure
     assert root.failure.message == "parallel[1].pipeline[0] (b.mark): bad row"
     assert root.failure.traceback == BAD.traceback
-    conclude(store, success_commit(good))
     assert store.traffic.calls.get(good.message.id).status is CallStatus.FINISHED
-    assert store.traffic.calls.run_count("run").is_quiet(1)
+    assert store.traffic.runs.state("run").has_ended
 
 
 def test_retried_branch_lets_the_canvas_succeed(store: Store) -> None:
@@ -180,9 +181,11 @@ def test_retried_branch_lets_the_canvas_succeed(store: Store) -> None:
     good, bad, worse = starts(store, tree)
     conclude(store, failure_commit(bad), failure_commit(worse))
     conclude(store, success_commit(good))
-    store.traffic.retries.reopen([bad.message.id])
     assert store.traffic.calls.get("root").status is CallStatus.FAILED
+    store.traffic.retries.reopen([bad.message.id])
+    assert store.traffic.calls.get("root").status is CallStatus.WAITING
     conclude(store, success_commit(bad))
+    assert store.traffic.calls.get("root").status is CallStatus.FAILED
     store.traffic.retries.reopen([worse.message.id])
     root = store.traffic.calls.get("root")
     assert (root.status, root.failure, root.finished_at) == (CallStatus.WAITING, None, None)
@@ -219,17 +222,17 @@ def test_patterns_around_a_failure_stop_waiting_until_it_is_retried(
         places = ((0,), (0, 1), (1,))
         return [store.traffic.calls.get(place_id(CallId("root"), place)).status for place in places]
 
-    gone, waits = CallStatus.CANCELLED, CallStatus.WAITING
+    gone, waits, done = CallStatus.CANCELLED, CallStatus.WAITING, CallStatus.FINISHED
     conclude(store, failure_commit(one))
-    assert statuses() == [gone, waits, waits]
-    conclude(store, failure_commit(two))
-    assert statuses() == [gone, gone, waits]
-    store.traffic.retries.reopen([two.message.id])
-    assert statuses() == [gone, waits, waits]
-    store.traffic.retries.reopen([one.message.id])
+    (last,) = conclude(store, failure_commit(two), success_commit(other))
     assert statuses() == [waits, waits, waits]
-    (last,) = conclude(store, success_commit(one), success_commit(two), success_commit(other))
     conclude(store, success_commit(last))
+    assert statuses() == [gone, gone, done]
+    store.traffic.retries.reopen([one.message.id])
+    assert statuses() == [waits, gone, done]
+    store.traffic.retries.reopen([two.message.id])
+    assert statuses() == [waits, waits, done]
+    conclude(store, success_commit(one), success_commit(two))
     assert value_of(store) == evaluate(tree, 5)
     assert {call.status for call in store.traffic.calls.run("run")} == {CallStatus.FINISHED}
 
@@ -293,61 +296,73 @@ def test_non_list_value_cannot_be_split(store: Store) -> None:
 
 
 def test_cancelling_ends_a_canvas_and_notifies_workers(store: Store) -> None:
-    _, waits = starts(store, parallel(pipeline(step("a.mark")), step("b.mark")))
+    queued, running = starts(store, parallel(step("a.mark"), pipeline(step("b.mark"), step())))
     assert store.traffic.cancels.cancel_canvas(CallId("root"))
+    assert store.traffic.cancels.cancelled_after(0)[1] == ["steps/root"]
+    assert store.traffic.calls.get("root").status is CallStatus.CANCELLED
+    assert conclude(store, success_commit(running)) == []
+    assert not store.traffic.runs.state("run").has_ended
+    assert conclude(store, cancel_commit(queued)) == []
+    assert store.traffic.calls.get("root").status is CallStatus.CANCELLED
+    assert store.traffic.runs.state("run").has_ended
+    assert set(rows(store).values()) == {0}
     assert not store.traffic.cancels.cancel_canvas(CallId("root"))
-    assert store.traffic.cancels.cancelled_after(0)[1] == ["root"]
-    assert store.traffic.calls.get("root").status is CallStatus.CANCELLED
-    assert conclude(store, success_commit(waits)) == []
-    assert store.traffic.calls.get("root").status is CallStatus.CANCELLED
 
 
 def test_individually_cancelled_step_fails_the_canvas(store: Store) -> None:
-    one, _ = starts(store, parallel(step("a.mark"), step("b.mark")))
+    other, one = starts(store, parallel(step("b.mark"), step("a.mark")))
     assert conclude(store, cancel_commit(one)) == []
+    assert store.traffic.cancels.cancelled_after(0)[1] == ["steps/root"]
+    assert conclude(store, cancel_commit(other)) == []
     root = store.traffic.calls.get("root")
     assert root.failure
     assert (root.status, root.failure.type) == (CallStatus.FAILED, "cancelled")
-    assert root.failure.message == "parallel[0] (a.mark): a person cancelled it"
+    assert root.failure.message == "parallel[1] (a.mark): a person cancelled it"
+
+
+def start_nested(store: Store) -> tuple[Outgoing, Outgoing]:
+    """Start a canvas whose step is a processor that is a canvas; return the step of each."""
+    (start,) = starts(store, pipeline(step("flow.start")))
+    place = {"exit": "shop.flow.complete", "outer": start.message.canvas}
+    inner = launch_commit(pipeline(step("a.mark")), 5, start.message.id, **place)
+    inner.call = structs.replace(inner.call, parent=start.message.parent)
+    (first,) = conclude(store, inner)
+    return start, first
 
 
 def test_nested_canvas_reports_its_cancellation_to_the_outer_one(store: Store) -> None:
-    starts(store, pipeline(step("a.mark")), exit="shop.flow.complete", outer="up:3")
-    assert store.traffic.cancels.cancel_canvas(CallId("root"))
-    unsent = store.traffic.outbox.list_unsent(datetime.max.replace(tzinfo=UTC), 10)
-    [notice] = [item for item in unsent if item.queue == "shop.flow.complete"]
-    assert notice.message.canvas == "up:3"
-    assert json.loads(notice.message.body)["type"] == "cancelled"
+    start, first = start_nested(store)
+    assert store.traffic.cancels.cancel_canvas(start.message.id)
+    assert conclude(store, cancel_commit(first)) == []
+    root = store.traffic.calls.get("root")
+    assert (root.status, root.failure.type) == (CallStatus.FAILED, "cancelled")
 
 
 def test_canvases_within_a_canvas_end_with_it(store: Store) -> None:
-    """The step of one is the root of the next, as where a processor is a canvas."""
-    (first,) = starts(store, pipeline(step("a.start")))
-    inner = launch_commit(pipeline(step("b.mark")), 1, first.message.id)
-    inner.call = structs.replace(inner.call, parent=first.message.parent)
-    store.traffic.recorder.commit([inner])
+    start, first = start_nested(store)
     store.traffic.recorder.commit([launch_commit(pipeline(step("a.mark")), 1, "other")])
     assert store.traffic.cancels.cancel_canvas(CallId("root"))
     place, ended = store.traffic.cancels.cancelled_after(0)
-    assert ended == ["root", first.message.id]
+    assert ended == ["steps/root", f"steps/{start.message.id}"]
     assert store.traffic.cancels.cancelled_after(place) == (place, [])
-    assert store.traffic.calls.get(first.message.id).status is CallStatus.CANCELLED
+    assert store.traffic.calls.get(start.message.id).status is CallStatus.CANCELLED
+    assert conclude(store, cancel_commit(first)) == []
     assert store.traffic.calls.get("other").status is CallStatus.WAITING
     assert [row["id"] for row in store.dump()["canvas"]] == ["other"]
 
 
 def test_recipe_canvas_forwards_its_result(store: Store) -> None:
-    (first,) = starts(store, pipeline(step("a.mark")), exit="shop.flow.complete", outer="up:3")
+    start, first = start_nested(store)
     (end,) = conclude(store, success_commit(first))
     assert (end.queue, json.loads(end.message.body)) == ("shop.flow.complete", ["a", 5])
-    assert (end.message.canvas, end.message.parent) == ("up:3", "root")
+    assert (end.message.canvas, end.message.parent) == ("root:0", start.message.id)
 
 
 def test_recipe_canvas_reports_its_failure_once(store: Store) -> None:
     one, two = starts(store, parallel(step(), step()), exit="shop.flow.complete")
-    (end,) = conclude(store, failure_commit(one))
+    assert conclude(store, failure_commit(one)) == []
+    (end,) = conclude(store, failure_commit(two))
     assert json.loads(end.message.body)["message"] == "parallel[0] (a.mark): bad row"
-    assert conclude(store, failure_commit(two)) == []
 
 
 def test_state_of_a_failed_canvas_is_deleted_with_its_record(store: Store) -> None:

@@ -7,13 +7,11 @@ from flowctl.authoring.type_checks import type_warnings
 from flowctl.errors import InvalidArguments, InvalidInput, Refused
 from flowctl.features.monitoring.services import flow_graphs
 from flowctl.model.calls.call_queries import CallFilter
-from flowctl.model.calls.relays import steps_in
 from flowctl.model.calls.tags import RunStatus
 from flowctl.render.calls import paths
 from flowctl.render.calls.traces import trace_text
 from flowctl.services.calls import calls, failures, replays
 from flowctl.services.calls.run_progress import RunProgress
-from flowctl.services.local import trials
 from flowctl.services.networks import networks
 from flowctl.services.records import call_selectors
 from flowctl.services.runs import found_runs, replay_plans
@@ -114,9 +112,8 @@ def test_what_follows_a_composition_is_below_its_task(flow, shop):
     by_socket = {call.socket: call for call in handle.trace()}
     assert len(by_socket) == len(handle.trace())
     assert by_socket["tasks.summary"].parent == by_socket["tasks.plugged"].id
-    steps = steps_in(calls.run(flow._control, handle.id))
-    assert {name for name, call in by_socket.items() if call.id not in steps} == {
-        "tasks.split", "tasks.plugged", "tasks.audit", "tasks.summary",
+    assert {name for name, call in by_socket.items() if not call.canvas} == {
+        "tasks.split", "tasks.plugged", "tasks.audit", "tasks.summary", "parallel",
     }  # fmt: skip
 
 
@@ -126,13 +123,6 @@ def test_a_replay_plan_counts_each_task_once(flow, shop):
     reached = replay_plans.plan(flow._control, chosen).reached
     assert "shop/tasks.total" in reached
     assert {followers.calls for followers in reached.values()} == {1}
-
-
-def test_a_trial_from_a_relay_takes_the_input_of_its_task(flow, shop):
-    handle = shop.checkout.send(shop.Order(1, ["pot"]))
-    flow.failures()
-    (relay,) = [call for call in calls.run(flow._control, handle.id) if call.is_relay]
-    assert trials.input_of(flow._control, relay.id) == trials.input_of(flow._control, handle.id)
 
 
 @pytest.mark.parametrize("text", ['"tea"', '{"item": "tea"}'])

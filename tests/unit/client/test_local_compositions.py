@@ -29,6 +29,7 @@ from flowctl.services.calls import calls, cancellations, replays
 from flowctl.services.calls.run_progress import RunProgress, missing_calls
 from flowctl.services.records import retention
 from flowctl.services.runs import removed_failures
+from flowctl.state.calls import canvas_ends
 from tests.composing_app import SOURCE
 
 
@@ -153,6 +154,7 @@ def test_a_failure_that_is_retried_before_its_report_is_read_reaches_no_plug(
         return read_report(*arguments)
 
     monkeypatch.setattr(canvas_steps, "_fail_canvas", read_after_a_retry)
+    monkeypatch.setattr(canvas_ends, "_read_exits", lambda *_: None)  # as if its task was removed
     shop.app.plug(shop.checkout, shop.report, on="error", delay="1m")
     with LocalFlow() as flow:
         handle = shop.checkout.send(shop.Order(1, ["pot", "tea"]))
@@ -356,14 +358,6 @@ def test_a_removed_failure_of_a_composition_is_not_awaited_by_its_gather(flow, s
     removed_failures.remove(flow._control, errors(flow, names=(call.id,)))
     flow.advance(10)
     assert has_incomplete_gather(flow)
-
-
-def test_the_outcome_of_a_composition_is_not_replayed_as_an_input(flow, shop):
-    handle = shop.count_down.send(1)
-    flow.results(shop.count_down)
-    (outcome,) = [call for call in calls.run(flow._control, handle.id) if call.is_relay]
-    with pytest.raises(Refused, match="only passes on"):
-        replays.replay(flow._control, outcome.id)
 
 
 def test_an_omitted_step_is_not_retried(flow, shop):

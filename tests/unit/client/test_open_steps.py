@@ -56,7 +56,7 @@ def test_a_plan_names_the_runs_that_still_need_a_removed_socket(flow, shop):
     (warning,) = step_warnings(flow, "bank.charge")
     assert warning.startswith("1 open run still needs bank.charge")
     assert handle.id[:12] in warning
-    assert step_warnings(flow, "tasks.checkout")  # its result returns to it
+    assert step_warnings(flow, "tasks.checkout")  # its result goes over its plugs
     assert not step_warnings(flow, "tasks.price")  # these steps have ended
     with pytest.raises(Refused, match="still needs bank"):
         network_edits.carry_out(flow._control, removal(flow, "bank.charge"))
@@ -170,10 +170,9 @@ def test_find_names_no_plug_behind_a_composition_that_waits(flow, shop):
     assert places(flow)[0][:2] == (RunStatus.APPROVAL, "approvals.review")
 
 
-def test_find_names_the_paused_task_to_which_a_result_returns(flow, shop):
-    shop.plugged.send(shop.Order(7, ["samovar"]))
-    request(flow, "tasks.checkout", Desired.PAUSED)
+def test_a_paused_task_does_not_hold_back_the_result_of_its_composition(flow, shop):
+    handle = shop.split.send([shop.Order(7, ["samovar"])])
+    for task in ("tasks.checkout", "tasks.plugged"):
+        request(flow, task, Desired.PAUSED)
     flow.approvals(shop.review)[0].approve()
-    assert [place[1:] for place in places(flow)] == [
-        ("tasks.checkout", "tasks.checkout is paused on request")
-    ]
+    assert handle.run_result(shop.summary) == ["7: 900"]
