@@ -58,7 +58,7 @@ class LocalScheduler:
     def fire_schedules(self) -> float:
         """Send the due calls of schedules; return the seconds until the next due time."""
         now = self._control.clock.now()
-        self._cron.check_runs(now)
+        self._cron.check_runs()
         self._cron.fire(now)
         return self._cron.seconds_to_due_time(now)
 

@@ -9,11 +9,12 @@ from enum import StrEnum
 from typing import Any
 
 import msgspec
-from msgspec import Struct
+from msgspec import Struct, structs
 
 from flowctl.model.addresses import QueueName, SocketName, processor_of
 from flowctl.model.calls.calls import Call, Event, Result
 from flowctl.model.calls.dropped_sends import DroppedSends
+from flowctl.model.calls.runs import RunState, RunStatus
 from flowctl.model.calls.tags import Tag
 from flowctl.model.calls.values import Value
 from flowctl.model.cluster.findings import Finding
@@ -349,6 +350,25 @@ class RunRow(Struct, frozen=True):
     seconds: float | None
     partial: bool = False
     """Whether a gather or join continued without a value."""
+    status: RunStatus = RunStatus.UNKNOWN
+    finished: int = 0
+    open: int = 0
+    """Calls that have not ended, also those without a record."""
+    waits: str = ""
+    """Why it has not ended."""
+
+    def with_state(self, state: RunState | None) -> RunRow:
+        """Return this row with the status and the counts of its run, if these are known."""
+        if state is None:
+            return self
+        return structs.replace(
+            self,
+            status=state.status,
+            finished=state.finished,
+            failed=state.failed,
+            open=state.open,
+            waits=state.reason,
+        )
 
 
 class GateRow(Struct, frozen=True):

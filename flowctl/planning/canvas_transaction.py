@@ -78,8 +78,8 @@ class CanvasChanges:
     roots: dict[CallId, int] = field(default_factory=dict)
     """Started roots, with the number of calls that they start."""
     nodes: list[tuple[CallId, str, int]] = field(default_factory=list)
-    finished: list[CallId] = field(default_factory=list)
-    """Patterns that have their results."""
+    finished: dict[RunId, list[CallId]] = field(default_factory=dict)
+    """Patterns that have their results, by their runs."""
     arrivals: dict[Place, list[Arrival]] = field(default_factory=lambda: defaultdict(list))
     ended: list[tuple[Canvas, Value, CallId]] = field(default_factory=list)
     """Canvases with their results, and the owners of these."""
@@ -108,7 +108,7 @@ class CanvasChanges:
             elif isinstance(move, Open):
                 self._open(canvas, move)
             elif isinstance(move, Close):
-                self._close(place_id(canvas.id, move.path))
+                self._close(canvas, move)
             elif isinstance(move, Arrive):
                 arrival = Arrival(move.index, move.value.body, cause, owner)
                 self.arrivals[canvas.id, move.path].append(arrival)
@@ -146,9 +146,10 @@ class CanvasChanges:
         call = _pattern(canvas, move, self._moment())
         self.opened[call.id] = call
 
-    def _close(self, call_id: CallId) -> None:
+    def _close(self, canvas: Canvas, move: Close) -> None:
+        call_id = place_id(canvas.id, move.path)
         if (call := self.opened.get(call_id)) is None:
-            self.finished.append(call_id)
+            self.finished.setdefault(RunId(canvas.run_id), []).append(call_id)
         else:
             self.opened[call_id] = structs.replace(
                 call, status=CallStatus.FINISHED, finished_at=self.now, duration=0.0

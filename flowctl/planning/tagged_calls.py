@@ -11,6 +11,7 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.messages import PURGED, REMOVED
+from flowctl.model.calls.runs import SentCall
 from flowctl.model.calls.tags import Selector, Tag, split_term
 from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.portable.tasks.derived_ids import is_keyed_id
@@ -49,10 +50,15 @@ def other_keys(calls: Iterable[Call], selected: Collection[str]) -> list[str]:
     return [f"{plural(count, 'call')} with another key"] if count else []
 
 
-def other_calls(calls: Sequence[Call], selected: Collection[str]) -> list[str]:
-    """Return a phrase for the calls of a run that are neither selected nor ended, if any."""
-    others = [call for call in calls if call.id not in selected]
-    count = sum(map(may_run, others)) + unrecorded_outputs(calls, {call.id for call in others})
+def other_calls(
+    calls: Sequence[Call], sent: Iterable[SentCall], selected: Collection[str]
+) -> list[str]:
+    """Return a phrase for the calls of a run that are neither selected nor ended, if any.
+
+    `sent` are those without a record.
+    """
+    count = sum(may_run(call) for call in calls if call.id not in selected)
+    count += sum(call.id not in selected and call.parent not in selected for call in sent)
     return [f"{plural(count, 'other call')} of run {calls[0].run_id}"] if count else []
 
 
@@ -131,9 +137,3 @@ def has_several_values(receivers: Iterable[tuple[Tag, str]]) -> bool:
         values[tag.name].add(tag.value)
         calls[tag.name].add(call_id)
     return any(len(values[name]) > 1 and len(calls[name]) > 1 for name in values)
-
-
-def unrecorded_outputs(calls: Sequence[Call], ids: Collection[str]) -> int:
-    """Return how many outputs of some calls have no record yet, and so no known ID."""
-    recorded = sum(call.parent in ids and not call.replays for call in calls)
-    return max(0, sum(call.outputs for call in calls if call.id in ids) - recorded)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from itertools import islice
 
 from msgspec.structs import replace
@@ -10,12 +10,13 @@ from msgspec.structs import replace
 from flowctl.errors import NotFound
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.values import Value
+from flowctl.model.summaries import RunRow
 from flowctl.presenters.selection import Page, Selection
 from flowctl.render.basics.table import MOST_COUNTED, Sheet, Table, page_footer, tables
 from flowctl.render.calls import call_tables as traffic_views
 from flowctl.render.calls.traces import trace_document
 from flowctl.render.networks import flow_tables as flow_views
-from flowctl.services.calls import calls, queued
+from flowctl.services.calls import calls, queued, run_states
 from flowctl.services.control import Control
 from flowctl.services.object_names import scope
 from flowctl.services.records import call_pages, events, tags
@@ -70,7 +71,11 @@ def _list_runs(control: Control, selection: Selection) -> Table:
         far=_SEARCHED_CALLS,
         having=_run_filter(selection),
     )
-    return traffic_views.runs(islice(runs, selection.rows), control.clock.now())
+    return _runs_table(control, list(islice(runs, selection.rows)))
+
+
+def _runs_table(control: Control, rows: Sequence[RunRow]) -> Table:
+    return traffic_views.runs(run_states.with_states(control, rows), control.clock.now())
 
 
 def _run_filter(selection: Selection) -> CallFilter:
@@ -83,7 +88,8 @@ def _run_filter(selection: Selection) -> CallFilter:
 def _describe_run(control: Control, name: str) -> Sheet:
     now = control.clock.now()
     run_calls = queued.run(control, name)
-    row = traffic_views.summarize_run(run_calls)
+    state = run_states.of_call(control, run_calls[0])
+    row = traffic_views.summarize_run(run_calls).with_state(state)
     tagged = tags.of_run(control, row.id)
     reasons = first_of(traffic_views.omissions(run_calls))
     properties = flow_views.properties(traffic_views.RUNS, row, now)
@@ -92,7 +98,9 @@ def _describe_run(control: Control, name: str) -> Sheet:
         name=row.id,
         properties=tuple((key, reasons if key == "partial" else text) for key, text in properties)
         + traffic_views.tags_property(tagged),
-        document=trace_document(run_calls, waits=waits.explain(control, run_calls), tags=tagged),
+        document=trace_document(
+            run_calls, waits=waits.explain(control, run_calls), tags=tagged, state=state
+        ),
         tables=(("Calls", traffic_views.calls(run_calls, now)),),
     )
 
@@ -130,7 +138,7 @@ def _all_runs(control: Control, selection: Selection) -> Iterator[Table]:
         control, scope(control, selection.network), having=_run_filter(selection)
     )
     pages = iter(lambda: list(islice(runs, ROWS)), [])
-    return tables(pages, lambda rows: traffic_views.runs(rows, control.clock.now()))
+    return tables(pages, lambda rows: _runs_table(control, rows))
 
 
 def _all_events(control: Control, selection: Selection) -> Iterator[Table]:

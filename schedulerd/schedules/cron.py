@@ -6,7 +6,7 @@ Due times that wait, for the previous run or as part of a backfill, are recorded
 
 A *fire* is the record of one due time. `catchup` first decides which of the times since the last
 check run at all (`_decide`). `overlap` then decides whether these are sent, wait or are skipped
-while the previous run has not ended (`_plan`). A *backfill* makes up for past times.
+while an earlier run has not ended (`_plan`). A *backfill* makes up for past times.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from math import inf
 from msgspec.structs import replace
 
 from flowctl import failpoints
-from flowctl.errors import BrokerUnavailable, InvalidInput, NotFound
+from flowctl.errors import InvalidInput
 from flowctl.model.addresses import QueueName, socket_queue
 from flowctl.model.calls.messages import Message, Outgoing, SendOptions
 from flowctl.model.calls.values import Value
@@ -39,12 +39,10 @@ from flowctl.planning.schedule import (
     times_to_fire,
     zone_of,
 )
-from flowctl.services.calls import queued
-from flowctl.services.calls.run_progress import RunProgress
 from flowctl.services.control import Control
 from flowctl.services.leader.flow_cache import CachedFlows, FlowCache
-from flowctl.services.queues import queues, stored_calls
 from schedulerd.queues.outbox import publish
+from schedulerd.schedules.overlap import ScheduledRuns
 
 log = logging.getLogger(__name__)
 
@@ -59,9 +57,6 @@ SET_BACK = timedelta(hours=3)
 
 Schedules continue from the new time.
 """
-_SHORTEST_PAUSE = 0.2
-_PAUSE_FACTOR = 20
-"""The pause after a check of a run, as a multiple of its duration: it reads all calls."""
 
 
 @dataclass(slots=True)
@@ -88,8 +83,8 @@ class Cron:
         self._served: set[QueueName] = set()
         """The sockets whose processors are requested to run."""
         self._waiting: dict[QueueName, list[Fire]] = {}
-        self._runs: dict[QueueName, ScheduledRun | None] = {}
-        """The last run of each schedule that allows no overlap."""
+        self._runs: dict[QueueName, ScheduledRuns] = {}
+        """The runs of each schedule that allows no overlap."""
 
     def fire(self, now: datetime) -> int:
         """Fire what is due at `now` (the database's time) and return the number.
@@ -109,7 +104,7 @@ class Cron:
             for name, watched in self._active.items()
             if watched.next_at is not None and watched.next_at <= now
         }
-        self.check_runs(now, self._control.clock.monotonic())
+        self.check_runs(self._control.clock.monotonic())
         decided = {name: _decide(name, watched, now) for name, watched in due.items()}
         ready = {name for name in self._waiting if self._may_start(name)}
         plans = {name: self._plan(name, decided.get(name, []), now) for name in {*due, *ready}}
@@ -123,8 +118,8 @@ class Cron:
             raise
         for name, (planned, waiting) in plans.items():
             self._waiting[name] = waiting
-            if name in self._runs and (sent := [fire for fire, outgoing in planned if outgoing]):
-                self._runs[name] = ScheduledRun(self._control, sent[-1])
+            if runs_of_schedule := self._runs.get(name):
+                runs_of_schedule.holding += [fire.call_id for fire, sent in planned if sent]
         self._waiting = {name: waiting for name, waiting in self._waiting.items() if waiting}
         for name, handled in decided.items():
             _advance(due[name], [fire.due_at for fire, _ in handled], now)
@@ -134,7 +129,7 @@ class Cron:
         """Return the seconds until the next due time or check of a run, as far as it is known."""
         moment = self._control.clock.monotonic()
         waits = [self.seconds_to_due_time(now)]
-        waits += [run.check_at - moment for run in self._runs.values() if run and not run.has_ended]
+        waits += [runs.check_at - moment for runs in self._awaited_runs()]
         waits += [0.0 for name in self._waiting if self._may_start(name)]
         return max(min([*waits, LONGEST]), SHORTEST)
 
@@ -143,26 +138,29 @@ class Cron:
         times = (state.next_at for state in self._active.values() if state.next_at)
         return min(((time - now).total_seconds() for time in times), default=inf)
 
-    def check_runs(self, now: datetime, moment: float = inf) -> None:
-        """Find out which previous runs have ended, of those due for a check at a monotonic time."""
-        for run in self._runs.values():
-            if run and not run.has_ended and run.check_at <= moment:
-                run.check(now)
+    def check_runs(self, moment: float = inf) -> None:
+        """Find out which awaited runs have ended, of those due for a check at a monotonic time."""
+        for runs in self._awaited_runs():
+            if runs.check_at <= moment:
+                runs.check()
+
+    def _awaited_runs(self) -> list[ScheduledRuns]:
+        """Return the runs for whose end due times wait."""
+        of_waiting = (self._runs.get(name) for name in self._waiting)
+        return [runs for runs in of_waiting if runs and runs.holding]
 
     def _may_start(self, name: QueueName) -> bool:
         """Return whether a waiting due time of a socket can be sent, as far as it is known."""
-        run = self._runs.get(name)
-        is_free = run is None or run.has_ended
+        is_free = name not in self._runs or not self._runs[name].holding
         return is_free and name in self._served and bool(self._waiting[name])
 
-    def _busy_run(self, name: QueueName, now: datetime) -> ScheduledRun | None:
-        """Return the previous run of a schedule if it has not ended."""
+    def _busy_run(self, name: QueueName, now: datetime) -> str:
+        """Return the ID of a run with which the next one would overlap, if that is not allowed."""
+        if not _is_exclusive(self._sockets[name]):
+            return ""
         if name not in self._runs:
-            last = self._control.store.scheduling.last_sent(name)
-            self._runs[name] = ScheduledRun(self._control, last) if last else None
-        if run := self._runs[name]:
-            run.check(now)
-        return run if run and not run.has_ended else None
+            self._runs[name] = ScheduledRuns(self._control, name)
+        return self._runs[name].find_busy(now)
 
     def _plan(
         self, name: QueueName, decided: Sequence[tuple[Fire, bool]], now: datetime
@@ -173,13 +171,13 @@ class Cron:
         """
         schedule = self._sockets[name].spec.schedule
         assert schedule is not None
-        busy = self._busy_run(name, now) if _is_exclusive(self._sockets[name]) else None
+        busy = self._busy_run(name, now)
         waiting = self._waiting.get(name, [])
         known = {fire.due_at for fire in waiting}
         new = [(fire, is_due) for fire, is_due in decided if fire.due_at not in known]
         due = [fire for fire, is_due in new if is_due]
         send, wait, skip = decide_overlap(schedule.overlap, [*waiting, *due], is_busy=bool(busy))
-        cause = f"run {busy.fire.call_id} has not ended" if busy else "an earlier time runs first"
+        cause = f"run {busy} has not ended" if busy else "an earlier time runs first"
         wait = [fire if fire.waiting_since else replace(fire, waiting_since=now) for fire in wait]
         planned: list[_Fired] = [
             *((fire, None) for fire, is_due in new if not is_due),
@@ -223,7 +221,7 @@ class Cron:
         self._sockets = sockets
         self._served = served
         self._runs = {
-            name: run for name, run in self._runs.items() if _is_exclusive(sockets.get(name))
+            name: runs for name, runs in self._runs.items() if _is_exclusive(sockets.get(name))
         }
         self._waiting = {}
         for fire in self._control.store.scheduling.waiting_fires():
@@ -342,40 +340,3 @@ def _advance(watched: _ScheduleState, moments: Sequence[datetime], now: datetime
     # A long list of missed times is fired in parts.
     since = watched.after if len(moments) >= AT_ONCE else now
     watched.next_at = next_due(watched.schedule, watched.after, since=since)
-
-
-class ScheduledRun:
-    """A run that a schedule started, followed until it has ended."""
-
-    def __init__(self, control: Control, fire: Fire) -> None:
-        self._control = control
-        self.fire = fire
-        self._progress = RunProgress(control, fire.call_id, is_awaited=False)
-        self._queued_at = fire.sent_at or fire.due_at
-        """When the first call was last known to be queued."""
-        self.has_ended = False
-        self.check_at = 0.0
-        """The monotonic time of the next regular check."""
-
-    def check(self, now: datetime) -> None:
-        """Update `has_ended`."""
-        clock = self._control.clock
-        began = clock.monotonic()
-        try:
-            self.has_ended = self.has_ended or self._is_over(now)
-        except BrokerUnavailable:
-            self._queued_at = now  # other schedules must still be recorded
-        ended = clock.monotonic()
-        self.check_at = ended + min(max(_SHORTEST_PAUSE, (ended - began) * _PAUSE_FACTOR), 5.0)
-
-    def _is_over(self, now: datetime) -> bool:
-        try:
-            return self._progress.check().done
-        except NotFound:
-            pass
-        # No record: the call is queued or about to start, or it was purged or is not tracked.
-        unsent = stored_calls.unsent_owners(self._control, [self.fire.socket])
-        waiting = queues.count_waiting(self._control, [self.fire.socket], with_delayed=False)
-        if self.fire.call_id in unsent or waiting:
-            self._queued_at = now
-        return (now - self._queued_at).total_seconds() > queued.RECORDED_WITHIN

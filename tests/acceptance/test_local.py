@@ -17,7 +17,7 @@ from typing import Any
 
 import pytest
 
-from flowctl.model.calls.call_queries import CallFilter
+from flowctl.model.calls.call_queries import CallFilter, RunCount
 from flowctl.model.local_run import SocketInputs
 from flowctl.services.control import Control, open_control
 from flowctl.services.local import local, run_recipe
@@ -227,7 +227,7 @@ def by_daemons(
         harvest = run_recipe.execute(control, recipe, given, timeout=TIMEOUT)
         if "byrun" in recipe.spec.name:  # a value that waits is no end: nobody waits for it
             until(
-                lambda: control.store.traffic.calls.run_count(harvest.run_id).waiting,
+                lambda: RunCount.of(control.store.traffic.calls.run(harvest.run_id)).waiting,
                 "a value waits",
             )
         return outcome(control, harvest)

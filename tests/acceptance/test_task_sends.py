@@ -99,7 +99,7 @@ def run(cluster: Cluster, socket: str, value: str) -> tuple[list[Call], dict[str
     cluster.invoke("wait", "run", run_id)
     with cluster.control() as control:
         calls = control.store.traffic.calls
-        assert calls.run_count(run_id).is_quiet(1)
+        assert control.store.traffic.runs.state(run_id).has_ended
         found = sorted(calls.run(run_id), key=lambda call: bool(call.parent))
         results = calls.results_of(run_id, [call.socket for call in found])
     return found, {call.id: json.loads(result.body) for call, result in results}

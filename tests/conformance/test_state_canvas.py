@@ -15,6 +15,7 @@ from msgspec import structs
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.canvas import Node, place_id
 from flowctl.model.calls.messages import Outgoing
+from flowctl.model.calls.runs import RunState
 from flowctl.model.calls.values import MAX_SENT, Value
 from flowctl.model.ids import CallId
 from flowctl.model.states import CallStatus
@@ -79,7 +80,7 @@ def test_canvas_result_equals_that_of_plain_functions(store: Store, name: str) -
     assert set(rows(store).values()) == {0}
     calls = store.traffic.calls.run("run")
     assert {call.status for call in calls} == {CallStatus.FINISHED}
-    assert store.traffic.runs.state("run").has_ended
+    assert store.traffic.runs.state("run") == RunState(id="run", finished=len(calls))
 
 
 @pytest.mark.quick

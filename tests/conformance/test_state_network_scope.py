@@ -48,7 +48,7 @@ def test_calls_and_results_of_other_networks_are_not_found(both: Store) -> None:
     found, total = limited.traffic.calls.page(CallFilter(since=NOON - timedelta(days=1)))
     assert (ids(found), total) == (["shop-call"], 1)
     assert ids(limited.traffic.calls.run("run")) == ["shop-call"]
-    assert limited.traffic.calls.run_count("run").calls == 1
+    assert len(limited.traffic.calls.run("run")) == 1
     assert [call.id for call, _ in limited.traffic.calls.outcomes(["shop-call", "mail-call"])] == [
         "shop-call"
     ]

@@ -113,10 +113,11 @@ def test_a_waiting_due_time_is_sent_once_and_does_not_expire(store: Store) -> No
     scheduling.backfill(first.socket, [first.due_at, fire(2).due_at])
     assert scheduling.expire(LATER) == 0
     assert [found.backfill for found in scheduling.waiting_fires()] == [True, True]
-    assert scheduling.last_sent(first.socket) is None
+    assert scheduling.last_fire(first.socket, called=True) is None
     assert [scheduling.fire([(first, outgoing("f1"))], term=None) for _ in range(2)] == [1, 0]
     assert [found.due_at for found in scheduling.waiting_fires()] == [fire(2).due_at]
-    assert scheduling.last_sent(first.socket) == scheduling.fire_of(first.call_id) == first
+    assert scheduling.last_fire(first.socket, called=True) == first.due_at
+    assert scheduling.fire_of(first.call_id) == first
 
 
 def test_a_deposed_leader_fires_nothing(store: Store) -> None:

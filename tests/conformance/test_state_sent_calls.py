@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from agentd.worker.call.sent_calls import Send, sent_calls
 from flowctl.clock import SystemClock
 from flowctl.model.calls.call_columns import call_of
-from flowctl.model.calls.call_queries import CallFilter
+from flowctl.model.calls.call_queries import CallFilter, RunCount
 from flowctl.model.calls.commits import Finished
 from flowctl.model.calls.messages import Message
 from flowctl.model.calls.values import NULL
@@ -46,7 +46,7 @@ def test_a_key_is_sent_and_counted_once(store: Store) -> None:
     for _ in range(2):  # as after a lost answer
         assert store.traffic.recorder.commit(batch).won == {"a", "b"}
         assert [len(item.outgoing) for item in batch] == [2, 1]
-    counts = [store.traffic.calls.run_count(run) for run in "ab"]
+    counts = [RunCount.of(store.traffic.calls.run(run)) for run in "ab"]
     assert [(count.outputs, count.running) for count in counts] == [(2, 2), (1, 1)]
     assert sorted(store.traffic.outbox.unsent_owners(QUEUES.values()).values()) == ["a", "a", "b"]
 
@@ -87,4 +87,4 @@ def test_the_account_of_an_agent_may_commit_them(shared_postgres: PostgresServer
         team.add("host", Role.AGENT)
         with team.store("host") as store:
             store.traffic.recorder.commit([outcome("a", "k", delay=60), outcome("b", "k", "")])
-        assert [team.owner.traffic.calls.run_count(run).outputs for run in "ab"] == [1, 1]
+        assert [RunCount.of(team.owner.traffic.calls.run(run)).outputs for run in "ab"] == [1, 1]

@@ -9,7 +9,7 @@ import pytest
 from msgspec import structs
 
 from flowctl.errors import InvalidInput, NotFound, Refused
-from flowctl.model.calls.call_queries import SORTED_AT_ONCE, SORTED_IF_FEW, CallFilter
+from flowctl.model.calls.call_queries import SORTED_AT_ONCE, SORTED_IF_FEW, CallFilter, RunCount
 from flowctl.model.calls.calls import Event
 from flowctl.model.calls.commits import Claim, Finished, Known
 from flowctl.model.calls.messages import Failure
@@ -339,12 +339,12 @@ def test_a_run_is_counted(store: Store) -> None:
         ]
     )
     store.traffic.recorder.begin([call("d", status=CallStatus.RUNNING)])
-    count = store.traffic.calls.run_count("run")
+    count = RunCount.of(store.traffic.calls.run("run"))
     assert (count.calls, count.outputs, count.failed, count.running) == (3, 3, 1, 1)
-    assert not count.is_quiet(1)
+    assert not store.traffic.runs.state("run").has_ended
     store.traffic.recorder.commit([finished_commit("d")])
-    assert store.traffic.calls.run_count("run").is_quiet(1)
-    assert store.traffic.calls.run_count("none").calls == 0
+    assert store.traffic.runs.state("run").has_ended
+    assert len(store.traffic.calls.run("none")) == 0
     assert ids(store.traffic.calls.run("run")) == ["a", "b", "c", "d"]
 
 

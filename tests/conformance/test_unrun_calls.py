@@ -33,7 +33,6 @@ from flowctl.services.calls import (
     canvases,
     celery_control,
     outcomes,
-    run_progress,
 )
 from flowctl.services.calls.outcomes import on_record
 from flowctl.services.calls.replies import PendingCall, Requester, to_pending_call
@@ -256,12 +255,15 @@ def test_revoke_finds_a_chosen_task_id_after_the_network_was_renamed(control: Co
 
 
 def test_a_run_goes_on_while_a_former_queue_has_messages(control: Control) -> None:
-    socket = set_up(control, network())
+    set_up(control, network())
+    sent = stores.outgoing("b", WORK)
+    control.store.traffic.recorder.commit([stores.finished_commit("a", sent)])
     renaming.rename_processor(control, "n/b", "c")
-    run, present = [stores.call(new_id())], {"n.c.work"}
-    assert not run_progress._may_be_queued(control, run, present)
-    calls.send(control, socket, ONE)
-    assert run_progress._may_be_queued(control, run, present)
+    control.broker.publish([sent])
+    control.store.traffic.outbox.mark_sent([sent])
+    assert RunProgress(control, "run").check().sentence == "1 call not started"
+    queues.purge(control, WORK)
+    assert RunProgress(control, "run").check().done
 
 
 def test_a_canvas_fails_when_a_step_is_cancelled_that_no_worker_receives(control: Control) -> None:

@@ -126,7 +126,7 @@ def test_many_threads_outlast_a_restart_on_one_connection(
     for thread in threads:
         thread.join(LONG)
     assert failures == []
-    assert store.traffic.calls.run_count("run").calls == 120
+    assert len(store.traffic.calls.run("run")) == 120
     count = "SELECT count(*) FROM pg_stat_activity WHERE application_name = 'flowctl'"
     assert postgres_server.query(count) == "1"
 

@@ -130,7 +130,7 @@ if child == 0:
     os._exit(0)
 store.traffic.recorder.commit([finished_commit("parent")])
 assert os.waitpid(child, 0)[1] == 0
-assert store.traffic.calls.run_count("run").calls == 3
+assert len(store.traffic.calls.run("run")) == 3
 store.close()
 """
 

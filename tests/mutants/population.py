@@ -104,10 +104,15 @@ SUBJECTS = {
     ),
     "progress of runs": (
         "flowctl/model/calls/relays.py",
+        "flowctl/model/calls/runs.py",
         "flowctl/services/calls/run_progress.py",
+        "flowctl/services/calls/run_states.py",
         "flowctl/services/queues/stored_calls.py",
         "flowctl/services/runs/found_runs.py",
         "flowctl/services/runs/run_results.py",
+        "flowctl/state/calls/run_rows.py",
+        "flowctl/state/calls/runs.py",
+        "schedulerd/schedules/overlap.py",
     ),
     "retention": (
         "flowctl/services/records/retention.py",

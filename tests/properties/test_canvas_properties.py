@@ -51,4 +51,4 @@ def test_any_canvas_tree_gives_the_same_result_as_plain_python(
     assert value_of(store, root) == evaluate(tree, 7)
     assert max(Counter(ran).values(), default=1) == 1
     assert {call.status for call in store.traffic.calls.run(run)} <= TERMINAL
-    assert store.traffic.calls.run_count(run).is_quiet(1)
+    assert store.traffic.runs.state(run).has_ended

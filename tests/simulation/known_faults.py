@@ -7,7 +7,6 @@ still show its fault, so a repair of the engine must delete the entry.
 
 from __future__ import annotations
 
-import re
 from collections.abc import Callable
 from dataclasses import dataclass
 
@@ -49,58 +48,6 @@ def _cancels_composition_of_request(violation: Violation, flow: Flow) -> bool:
     ]
     is_loss = violation.law.startswith(("missing call", "number of failures"))
     return is_loss and any(flow.nodes[name].composes for name in targets)
-
-
-def _late_socket(violation: Violation) -> str:
-    """Return the socket that ran after its run was reported as ended; empty for other laws."""
-    is_early = violation.law.endswith("run is reported as ended too early")
-    is_overlap = violation.law == "run starts before the previous one has ended"
-    return violation.detail.split()[0] if is_early or is_overlap else ""
-
-
-def _overlooks_steps(violation: Violation, flow: Flow) -> bool:
-    steps = {step for node in flow.nodes.values() for step in node.called}
-    requested = [
-        plug.target for plug in flow.plugs if plug.on == "request" and plug.source in steps
-    ]
-    has_loss = violation.law.startswith("run starts") or re.search(
-        "fail|dead|cancel", violation.detail
-    )
-    return bool(has_loss) and _late_socket(violation) in steps | influence.behind(flow, requested)
-
-
-def _forgets_outputs_at_retry(violation: Violation, flow: Flow) -> bool:
-    sends_when_failing = any(p.on == "error" or p.gather or p.argument for p in flow.plugs)
-    return violation.law == "after retry: run is reported as ended too early" and sends_when_failing
-
-
-def _forgets_request(violation: Violation, flow: Flow) -> bool:
-    has_request = any(plug.on == "request" for plug in flow.plugs)
-    has_purge = any(name == "purge" for _, name in flow.disturbances)
-    follows_purge = "purged" in violation.detail or violation.law.startswith("after retry")
-    return bool(_late_socket(violation)) and has_request and has_purge and follows_purge
-
-
-def _overlooks_delayed_link(violation: Violation, flow: Flow) -> bool:
-    targets = [plug.target for plug in flow.plugs if flow.is_link(plug) and "delay" in plug.keys]
-    return _late_socket(violation) in influence.behind(flow, targets)
-
-
-def _overlooks_notice(violation: Violation, flow: Flow) -> bool:
-    """Return whether the late socket depends on a gather or join, before which a branch can end."""
-    can_end = (
-        n for n in flow.nodes.values() if n.failures or n.kind != "task" or n.cancels or n.composes
-    )
-    ends = flow.nodes.values() if flow.disturbances else can_end
-    plugs = flow.reach(plug for node in ends for plug in flow.leaving(node.name))
-    collectors = [plug.target for plug in plugs if plug.gather or plug.argument]
-    return _late_socket(violation) in influence.behind(flow, collectors)
-
-
-def _overlooks_empty_map(violation: Violation, flow: Flow) -> bool:
-    nodes = flow.nodes.values()
-    empty = [n.name for n in nodes if any(p.form == "map" and not p.size for p in n.parts)]
-    return _late_socket(violation) in influence.behind(flow, (), empty)
 
 
 def _purges_result(violation: Violation, flow: Flow) -> bool:
@@ -174,60 +121,6 @@ FAULTS: tuple[KnownFault, ...] = (
         289,
     ),
     KnownFault(
-        "run ends beside a failed step",
-        "The end of a run is guessed from the queues of plugs. Once a composition has failed, nothing shows the steps that "
-        "its other branches have queued, so the run counts as ended after 3.5 seconds.",
-        _overlooks_steps,
-        "flows",
-        2,
-    ),
-    KnownFault(
-        "run ends early after a retry",
-        "The end of a run is guessed from the number of outputs of its calls. A retry resets that of the failed call, whose "
-        "messages to error plugs, gathers and joins still count as arrived, and so hide as many queued calls.",
-        _forgets_outputs_at_retry,
-        "flows",
-        7,
-    ),
-    KnownFault(
-        "run ends early after the purge of an approval",
-        "The purge resets the number of outputs of the approval, whose request still counts as arrived.",
-        _forgets_request,
-        "disturbances",
-        27,
-    ),
-    KnownFault(
-        "run ends before a delayed call in another network",
-        "Such a call has no record while it waits, and the guess of the end of a run does not read timers.",
-        _overlooks_delayed_link,
-        "flows",
-        94,
-    ),
-    KnownFault(
-        "run ends before a gather or join",
-        "A call that ends a branch, such as an empty generator, notifies the gather or join behind it directly. The guess "
-        "of the end of a run reads only the queues of the call's own plugs, and gives that notice up after 3.5 seconds.",
-        _overlooks_notice,
-        "flows",
-        83,
-    ),
-    KnownFault(
-        "run ends before the result of an empty map",
-        "The result of a composition returns through the queue of its task. The guess of the end of a run reads that queue "
-        "only if a first step is on record.",
-        _overlooks_empty_map,
-        "flows",
-        204,
-    ),
-    KnownFault(
-        "gc forgets a run whose calls are queued",
-        "Retention keeps the first call of a run, with its key and tags, only for calls that are open on record.",
-        lambda violation, _: (
-            violation.law.endswith("gc deletes the first call of an open run")
-            and violation.detail.endswith("no call was open on record")
-        ),
-        "histories",
-        8,
     ),
     KnownFault(
         "purge takes the result of a composition",
@@ -249,13 +142,6 @@ FAULTS: tuple[KnownFault, ...] = (
         lambda violation, _: violation.law == "step of a composition that cannot be cancelled",
         "disturbances",
         111,
-    ),
-    KnownFault(
-        "run ends while a worker holds its message",
-        "The end of a run is guessed from the depths of queues, and those of RabbitMQ omit the messages that a worker holds.",
-        causes.depends_on_hidden_deliveries,
-        "workers",
-        263,
     ),
 )
 

@@ -10,7 +10,8 @@ from typing import NamedTuple
 from flowctl.client.values import value_of
 from flowctl.clock import Clock
 from flowctl.errors import CallFailed, NotFound, Refused
-from flowctl.model.calls.tags import Match, RunStatus
+from flowctl.model.calls.runs import RunStatus
+from flowctl.model.calls.tags import Match
 from flowctl.services.calls import results
 from flowctl.services.calls.run_progress import RunProgress
 from flowctl.services.control import Control
@@ -75,8 +76,10 @@ class RunViews:
         return report
 
     def _wait(self) -> Report:
-        state = self._progress.check()
-        return Report(state.done, state.sentence, self._progress.failed > 0 if state.done else None)
+        condition = self._progress.check()
+        state = self._progress.state
+        has_failure = bool(state and state.failed) if condition.done else None
+        return Report(condition.done, condition.sentence, has_failure)
 
     def _result(self) -> Report:
         state = self._end.check()

@@ -5,7 +5,7 @@ import pytest
 from agentd.worker.call import partitions
 from agentd.worker.intake.cancellations import Cancellations
 from flowctl.model.calls.held_calls import HeldCall
-from flowctl.services.calls import run_progress
+from flowctl.state.calls import run_rows
 from tests.simulation import report
 from tests.simulation.series import SERIES
 
@@ -30,7 +30,7 @@ def test_a_limit_whose_keys_share_one_partition_is_noticed(monkeypatch):
 
 
 def test_a_run_that_ends_without_its_queued_calls_is_noticed(monkeypatch):
-    monkeypatch.setattr(run_progress, "missing_calls", lambda _calls: 0)
+    monkeypatch.setattr(run_rows, "open_calls", lambda _database, _messages: None)
     assert is_noticed("run is reported as ended too early", "flows", range(25))
 
 

@@ -24,7 +24,7 @@ from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call
 from flowctl.render.basics.table import Document, builtin
 from flowctl.render.calls.traces import trace_document, trace_text
-from flowctl.services.calls import queued, replays
+from flowctl.services.calls import queued, replays, run_states
 from flowctl.services.control import Control
 from flowctl.services.records import call_selectors, tags
 from flowctl.services.waits import waits
@@ -118,6 +118,7 @@ def _show_documents(
             replays.of_run(control, run_calls),
             waits.explain(control, run_calls),
             tags.of_run(control, run_calls[0].run_id),
+            run_states.of_call(control, run_calls[0]),
         )
         for run_calls in runs
     ]

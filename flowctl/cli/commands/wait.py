@@ -14,7 +14,8 @@ from flowctl.cli.frame.output import print_message, show_done
 from flowctl.cli.frame.parameters import Targets, Timeout
 from flowctl.cli.frame.session import session_of
 from flowctl.errors import InvalidInput, NotFound
-from flowctl.model.ids import is_id
+from flowctl.model.calls.runs import RunState
+from flowctl.model.ids import RunId, is_id
 from flowctl.model.states import TERMINAL
 from flowctl.presenters import kinds
 from flowctl.recipe.syntax.times import seconds
@@ -76,14 +77,20 @@ def wait(
                 timeout=limit,
                 on_change=lambda sentence: print_message(session.flags, f"waiting: {sentence}"),
             )
-            document: dict[str, object] = {}
-            if progress:
-                document = {
-                    "partial": progress.is_partial,
-                    "failed": progress.failed,
-                    "unrecorded": progress.unrecorded,
-                }
+            document = _run_document(progress.state) if progress else {}
             show_done(session.flags, kind, name, outcome, document)
+
+
+def _run_document(state: RunState | None) -> dict[str, object]:
+    """Return the keys for a run that has ended; without a state, its first call did not run."""
+    state = state or RunState(id=RunId(""), cancelled=1)
+    return {
+        "status": state.status,
+        "finished": state.finished,
+        "failed": state.failed,
+        "partial": bool(state.omitted),
+        "unrecorded": [],  # a key of released versions
+    }
 
 
 Probe = Callable[[Control, str, str], waiting.ConditionState]

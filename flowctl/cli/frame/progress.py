@@ -54,18 +54,19 @@ class Progressing:
 def line(progress: Progress, seconds: float) -> str:
     """Return progress as one line.
 
-    >>> from flowctl.model.calls.call_queries import RunCount
-    >>> count = RunCount(calls=5, outputs=9, failed=1, running=0, waiting=0)
-    >>> line(Progress(count=count, seeds=1, sentence="", busy=2), 3)
+    >>> from flowctl.model.calls.runs import OpenCalls, RunState, RunStatus
+    >>> queued = OpenCalls(status=RunStatus.QUEUED, queue="shop.price.total", count=5, call="a")
+    >>> state = RunState(id="run", finished=4, failed=1, waits=(queued,))
+    >>> line(Progress(state=state, sentence="", busy=2), 3)
     '[###############...............]  5 of 10 calls, 2 running, 1 failed  3s'
     """
-    count = progress.count
-    if not count.calls and not progress.running:
+    state = progress.state
+    if not state.ended and not progress.running:
         return f"{progress.sentence}  {duration(seconds)}"
-    done = min(_WIDTH, _WIDTH * count.calls // max(1, progress.expected))
+    done = min(_WIDTH, _WIDTH * state.ended // max(1, progress.expected))
     bar = "#" * done + "." * (_WIDTH - done)
-    failed = f", {count.failed:,} failed" if count.failed else ""
+    failed = f", {state.failed:,} failed" if state.failed else ""
     return (
-        f"[{bar}]  {count.calls:,} of {progress.expected:,} calls, "
+        f"[{bar}]  {state.ended:,} of {progress.expected:,} calls, "
         f"{progress.running:,} running{failed}  {duration(seconds)}"
     )

@@ -2,14 +2,16 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from datetime import datetime
 
 from msgspec import Struct
 
 from flowctl.model.addresses import SocketName
 from flowctl.model.calls.calls import Call
+from flowctl.model.calls.relays import own_failures
 from flowctl.model.ids import CallId, RunId
-from flowctl.model.states import CallStatus
+from flowctl.model.states import TERMINAL, CallStatus
 
 
 class CallFilter(Struct, frozen=True, kw_only=True):
@@ -71,7 +73,7 @@ class InputRate(Struct, frozen=True, kw_only=True):
 
 
 class RunCount(Struct, frozen=True, kw_only=True):
-    """Counts that show whether a run has ended: every message has become a call that has ended."""
+    """The totals of the records of a run, for the report at the end of `flowctl run`."""
 
     calls: int
     """Calls that are terminal or waiting in a join."""
@@ -83,11 +85,21 @@ class RunCount(Struct, frozen=True, kw_only=True):
     omitted: int = 0
     """Calls that make the run partial."""
     relays: int = 0
-    """Relays of compositions (see `relays.py`), which count neither as calls nor as outputs."""
+    """Always 0; released versions have this key."""
 
-    def is_quiet(self, seeds: int) -> bool:
-        """Return whether all calls that resulted from the `seeds` first messages have ended."""
-        return self.running == 0 and self.calls >= seeds + self.outputs
+    @classmethod
+    def of(cls, calls: Sequence[Call]) -> RunCount:
+        """Return the totals of all calls of a run."""
+        waiting = [call for call in calls if call.status is CallStatus.WAITING]
+        at_rest = [*waiting, *(call for call in calls if call.status in TERMINAL)]
+        return cls(
+            calls=len(at_rest),
+            outputs=sum(call.outputs for call in at_rest),
+            failed=len(own_failures(calls)),
+            running=len(calls) - len(at_rest),
+            waiting=len(waiting),
+            omitted=sum(call.is_omitted for call in calls),
+        )
 
 
 class Cancelled(Struct, frozen=True, kw_only=True):

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from enum import StrEnum
+from typing import NamedTuple
 
 from msgspec import Struct
 
@@ -49,6 +50,14 @@ _AT_REST = (RunStatus.APPROVAL, RunStatus.JOIN)
 NEXT_STEP = "its next step has not started"
 
 
+class SentCall(NamedTuple):
+    """A call that was sent in a run, and has no record yet."""
+
+    id: CallId
+    queue: QueueName
+    parent: str
+
+
 class OpenCalls(Struct, frozen=True, kw_only=True):
     """The open calls of a run that have the same status at one place."""
 
@@ -58,7 +67,6 @@ class OpenCalls(Struct, frozen=True, kw_only=True):
     count: int
     call: CallId
     """One of them."""
-    is_recorded: bool = True
     is_exempt: bool = False
     """Whether `overlap` ignores them: values in joins, and delayed sends of tasks until due."""
 
@@ -84,6 +92,11 @@ class RunState(Struct, frozen=True, kw_only=True):
     def open(self) -> int:
         """The number of open calls."""
         return self.compositions + sum(calls.count for calls in self.waits)
+
+    @property
+    def ended(self) -> int:
+        """The number of calls that have finished, have failed or were cancelled."""
+        return self.finished + self.failed + self.cancelled + self.omitted
 
     @property
     def has_ended(self) -> bool:

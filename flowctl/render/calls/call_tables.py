@@ -180,8 +180,8 @@ events = partial(build, "events", EVENTS, name=lambda event: str(event.id))
 
 RUNS = (
     Field("id", show=_id),
-    *attributes("network socket"),
-    *attributes("calls failed running", right=True),
+    *attributes("network socket status"),
+    *attributes("calls failed open", right=True),
     Field("partial", show=lambda value, _now: "partial" if value else NOTHING, title="NOTE"),
     Field("began_at", show=age, title="STARTED"),
     Field(
@@ -190,6 +190,8 @@ RUNS = (
         right=True,
         title="DURATION",
     ),
+    *attributes("finished running", right=True, wide=True),
+    Field("waits", show=_short, wide=True),
 )
 runs = partial(build, "runs", RUNS, name=lambda run: str(run.id))
 

@@ -5,12 +5,12 @@ The graph in the cockpit shows it; a *card* is the box of a processor or socket 
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass, replace
 
 from msgspec import structs
 
-from flowctl.model.addresses import processor_of
+from flowctl.model.addresses import QueueName, processor_of, queue_of
 from flowctl.model.calls.calls import Call
 from flowctl.model.states import CallStatus
 from flowctl.render.basics.lines import Span
@@ -25,7 +25,7 @@ _OUTCOMES = {
     CallStatus.RUNNING: ("● running", Tone.WARN),
     CallStatus.RECEIVED: ("◇ waiting", Tone.WAITING),
     CallStatus.QUEUED: ("◇ waiting", Tone.WAITING),
-    CallStatus.WAITING: ("◌ incomplete join", Tone.WAITING),
+    CallStatus.WAITING: ("◌ incomplete join", Tone.WAITING),  # unless it has a `waits_for`
     CallStatus.CANCELLED: ("■ cancelled", Tone.WARN),
     CallStatus.FINISHED: ("✓ done", Tone.GOOD),
     CallStatus.SUPERSEDED: ("■ superseded", Tone.DIM),
@@ -54,6 +54,8 @@ class Hop:
     """That of the call that needs most attention."""
     is_partial: bool = False
     """Whether a gather or join lacks a value here."""
+    waits_for: str = ""
+    """What its waiting calls wait for, unless they are values in a join."""
 
     @property
     def brief(self) -> Span:
@@ -63,6 +65,8 @@ class Hop:
             return Span(f"{took} wait" if took else "", Tone.WAITING)
         if self.is_partial and self.status is CallStatus.CANCELLED:
             return Span("◌ partial", Tone.WARN)
+        if self.waits_for and self.status is CallStatus.WAITING:
+            return Span(f"◇ waiting for {self.waits_for}", Tone.WAITING)
         text, tone = _OUTCOMES[self.status]
         return Span(f"{text} in {took}" if took and self.status in _TIMED else text, tone)
 
@@ -85,8 +89,13 @@ class Hop:
         return f"{plural(self.calls, 'call')}{failed}, ran {took}{in_total}"
 
 
-def hops(calls: Sequence[Call], *, sockets: bool) -> list[Hop]:
-    """Return the hops of a run in the order of time: of processors, or of sockets."""
+def hops(
+    calls: Sequence[Call], *, sockets: bool, approvals: Collection[QueueName] = ()
+) -> list[Hop]:
+    """Return the hops of a run in the order of time: of processors, or of sockets.
+
+    `approvals` are the sockets at which the run waits for a decision.
+    """
     by_key: dict[tuple[str, bool], Hop] = {}
     sent = send_times(calls)
     for call in sorted(map(_by_its_function, calls), key=_moment):
@@ -96,8 +105,17 @@ def hops(calls: Sequence[Call], *, sockets: bool) -> list[Hop]:
             by_key[call.plug, True] = _with(before, call, waited)
         name = call.socket if sockets else processor_of(call.socket)
         before = by_key.get((name, False), Hop(name, False, status=call.status))
-        by_key[name, False] = _with(before, call, call.duration)
+        waits_for = _waits_for(call, approvals) or before.waits_for
+        by_key[name, False] = replace(_with(before, call, call.duration), waits_for=waits_for)
     return list(by_key.values())
+
+
+def _waits_for(call: Call, approvals: Collection[QueueName]) -> str:
+    if call.status is not CallStatus.WAITING:
+        return ""
+    if queue_of(call.network, call.socket) in approvals:
+        return "a decision"
+    return "its steps" if call.started_at else ""
 
 
 def _by_its_function(call: Call) -> Call:

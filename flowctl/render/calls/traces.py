@@ -7,6 +7,7 @@ from datetime import datetime
 
 from flowctl.model.addresses import address_prefix
 from flowctl.model.calls.calls import Call
+from flowctl.model.calls.runs import RunState
 from flowctl.model.calls.tags import Tag, tags_text
 from flowctl.portable.formats.references import references_in
 from flowctl.render.basics.message_bodies import describe
@@ -115,11 +116,12 @@ def trace_document(
     again: Sequence[Call] = (),
     waits: Mapping[str, str] = {},
     tags: Sequence[Tag] = (),
+    state: RunState | None = None,
 ) -> Document:
     """Return a run as one document: its totals, its calls in tree order, and their replays."""
     sent = send_times(values)
     return {
-        "run": builtin(summarize_run(values)),
+        "run": builtin(summarize_run(values).with_state(state)),
         "tags": builtin(tags),
         "again": [{"call": call.id, "run": call.run_id, "replays": call.replays} for call in again],
         "calls": [

@@ -11,7 +11,7 @@ debounce ran a later call instead, and *joined* if another call has received its
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from contextlib import suppress
 from datetime import timedelta
 
@@ -487,6 +487,17 @@ def run(control: Control, name: str) -> list[Call]:
     return calls or control.store.traffic.calls.run(find(control, name).run_id)
 
 
+def continuing_runs(
+    control: Control, run_calls: Sequence[Call], known: Collection[RunId]
+) -> list[RunId]:
+    """Return some further runs in which joins by a field have used the values of these calls."""
+    values = [call.id for call in run_calls if call.status is CallStatus.JOINED]
+    links = control.store.traffic.joins.links(values, JOINED_BY) if values else []
+    users = (_record_of(control, CallId(other)) for _, other in links[:_MOST_LINKS])
+    runs = dict.fromkeys(call.run_id for call in users if call and call.run_id not in known)
+    return list(runs)[: max(0, _MOST_LINKS + 1 - len(known))]
+
+
 def trace(control: Control, name: str, *, with_senders: bool = True) -> list[Call]:
     """Return the calls of `run`, with what joins by a field have connected to it.
 
@@ -497,13 +508,9 @@ def trace(control: Control, name: str, *, with_senders: bool = True) -> list[Cal
     traced = run(control, name)
     runs = {traced[0].run_id}
     unread = list(traced)
-    while values := [call.id for call in unread if call.status is CallStatus.JOINED]:
-        unread = []
-        for _, other in traffic.joins.links(values, JOINED_BY)[:_MOST_LINKS]:
-            call = _record_of(control, CallId(other))
-            if call and call.run_id not in runs and len(runs) <= _MOST_LINKS:
-                runs.add(call.run_id)
-                unread += traffic.calls.run(call.run_id)
+    while further := continuing_runs(control, unread, runs):
+        runs.update(further)
+        unread = [call for run_id in further for call in traffic.calls.run(run_id)]
         traced = unread + traced  # the run that continues comes first
     if not with_senders:
         return traced

@@ -98,9 +98,8 @@ def execute(
         ending = serve_in_process(control, order, timeout, capture)
     if ending.trouble:
         raise Refused(ending.trouble, remedy=ending.remedy)
-    count = control.store.traffic.calls.run_count(run_id)
     seconds = control.clock.monotonic() - began
-    return run_recipe.read_results(control, recipe.spec, run_id, count, seconds, given), ending
+    return run_recipe.read_results(control, recipe.spec, run_id, seconds, given), ending
 
 
 def _begin(

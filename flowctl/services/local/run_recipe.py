@@ -2,8 +2,7 @@
 
 A *private instance* is a cluster for one command or test, with its database and broker in a folder,
 its *home*. It shares only the cache with the user's cluster. `flowctl dev`, `demo`, trial runs and
-comparisons create theirs here too. A *feed* is the inputs for one socket, and `seeds` counts the
-first messages of the run.
+comparisons create theirs here too. A *feed* is the inputs for one socket.
 """
 
 from __future__ import annotations
@@ -16,6 +15,7 @@ import shutil
 import tempfile
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager, suppress
+from functools import partial
 from pathlib import Path
 
 from msgspec import Struct, structs
@@ -28,7 +28,7 @@ from flowctl.model.calls.call_queries import CallFilter, RunCount
 from flowctl.model.calls.calls import Call, Result
 from flowctl.model.calls.canvas import COMPLETE, START
 from flowctl.model.calls.messages import Payload, SendOptions
-from flowctl.model.calls.relays import steps_in
+from flowctl.model.calls.runs import RunState, RunStatus
 from flowctl.model.ids import RunId, new_id
 from flowctl.model.local_run import SocketInputs
 from flowctl.model.networks.flow import NetworkSpec, PlugKind, PlugSpec
@@ -42,7 +42,7 @@ from flowctl.services.control import Control, open_control
 from flowctl.services.daemons import local_daemons
 from flowctl.services.daemons.host_limits import usable_cores
 from flowctl.services.networks import recipes, sockets
-from flowctl.services.queues import queues, stored_calls
+from flowctl.services.queues import backlog, queues, stored_calls
 from flowctl.system.files import open_atomically
 from flowctl.system.processes import kill_tree
 from flowctl.text import texts
@@ -78,8 +78,7 @@ Tests need many, and a copy is faster than migrations.
 class Progress(Struct, frozen=True, kw_only=True):
     """The progress of a run."""
 
-    count: RunCount
-    seeds: int
+    state: RunState
     sentence: str
     """What it waits for before the first call."""
     busy: int = 0
@@ -91,12 +90,12 @@ class Progress(Struct, frozen=True, kw_only=True):
     @property
     def running(self) -> int:
         """The number of calls that run now."""
-        return min(self.busy, self.expected - self.count.calls)
+        return min(self.busy, self.state.open)
 
     @property
     def expected(self) -> int:
         """The number of calls expected so far."""
-        return max(self.seeds + self.count.outputs, self.count.calls)
+        return self.state.ended + self.state.open
 
 
 class RunResults(Struct, frozen=True, kw_only=True):
@@ -284,41 +283,44 @@ def execute(
     apply(control, recipe)
     begun = feeds(recipe.spec, given)
     run_id = RunId(new_id())
-    seeds = sum(len(feed.payloads) for feed in begun)
     for feed in begun:
-        target = sockets.find(control, address_of(recipe.spec.name, feed.socket))
-        calls.send(control, target, feed.payloads, SendOptions(run_id=run_id))
-    count = _await_end_of_run(control, recipe.spec, run_id, seeds, timeout, on_progress)
-    seconds = control.clock.monotonic() - began
-    return read_results(control, recipe.spec, run_id, count, seconds, given)
-
-
-def _await_end_of_run(
-    control: Control,
-    spec: NetworkSpec,
-    run_id: RunId,
-    seeds: int,
-    timeout: float,
-    on_progress: Callable[[Progress], None],
-) -> RunCount:
-    last: list[RunCount] = []
-
-    def look() -> waiting.ConditionState:
-        count = control.store.traffic.calls.run_count(run_id)
-        last[:] = [count]
-        busy = sum(worker.busy for worker in control.store.fleet.workers(spec.name))
-        sentence = _describe_run(control, spec, count, busy)
-        on_progress(Progress(count=count, seeds=seeds, sentence=sentence, busy=busy))
-        state = waiting.ConditionState(bool(seeds) and count.is_quiet(seeds), sentence)
-        return state if state.done or count.running else _with_consumers(control, spec, state)
-
+        _send(control, address_of(recipe.spec.name, feed.socket), feed.payloads, run_id)
+    has_inputs = any(feed.payloads for feed in begun)
+    look = partial(_check_run, control, recipe.spec, run_id, on_progress, has_inputs=has_inputs)
     try:
         waiting.until(look, control.clock, timeout=timeout, longest=0.25)
     except TimedOut:
-        # Without seeds only schedules make calls, and the timeout is the regular end.
-        if seeds:
+        # Without inputs only schedules make calls, and the timeout is the regular end.
+        if has_inputs:
             raise
-    return last[0]
+    seconds = control.clock.monotonic() - began
+    return read_results(control, recipe.spec, run_id, seconds, given)
+
+
+def _send(control: Control, address: str, payloads: Sequence[Payload], run_id: RunId) -> None:
+    """Send first messages, which count as open calls of their run from now on."""
+    socket = sockets.find(control, address)
+    messages = calls.messages(control, socket, payloads, SendOptions(run_id=run_id))
+    backlog.expect(control, socket.queue, messages)
+    calls.send_messages(control, socket, messages, 0.0)
+
+
+def _check_run(
+    control: Control,
+    spec: NetworkSpec,
+    run_id: RunId,
+    on_progress: Callable[[Progress], None],
+    *,
+    has_inputs: bool,
+) -> waiting.ConditionState:
+    state = control.store.traffic.runs.state(run_id) or RunState(id=run_id)
+    busy = sum(worker.busy for worker in control.store.fleet.workers(spec.name))
+    sentence = _describe_run(control, spec, state, busy)
+    on_progress(Progress(state=state, sentence=sentence, busy=busy))
+    condition = waiting.ConditionState(has_inputs and state.is_at_rest, sentence)
+    if condition.done or state.count(RunStatus.RUNNING):
+        return condition
+    return _with_consumers(control, spec, condition)
 
 
 def _with_consumers(
@@ -336,7 +338,7 @@ def _with_consumers(
     return next((candidate for candidate in states if candidate.is_blocked), state)
 
 
-def _describe_run(control: Control, spec: NetworkSpec, count: RunCount, busy: int) -> str:
+def _describe_run(control: Control, spec: NetworkSpec, state: RunState, busy: int) -> str:
     """Return the state of a run; raise an error if a processor cannot run."""
     processors = control.store.flows.processors(spec.name)
     for processor in processors:
@@ -344,16 +346,15 @@ def _describe_run(control: Control, spec: NetworkSpec, count: RunCount, busy: in
     slow = [
         processor for processor in processors if processor.status is not ProcessorStatus.RUNNING
     ]
-    if slow and not count.calls:
+    if slow and not state.ended:
         return f"{slow[0].name} is {slow[0].status}"
-    return f"{count.calls} calls ended, {busy} running"
+    return f"{state.ended} calls ended, {busy} running"
 
 
 def read_results(
     control: Control,
     spec: NetworkSpec,
     run_id: RunId,
-    count: RunCount,
     seconds: float,
     given: Sequence[SocketInputs] = (),
 ) -> RunResults:
@@ -361,7 +362,7 @@ def read_results(
     ends = sinks(spec, given)
     results: dict[str, list[Result]] = {name: [] for name in ends}
     recorded = control.store.traffic.calls.run(run_id)
-    steps = steps_in(recorded)  # their results go to their compositions
+    steps = {call.id for call in recorded if call.canvas}  # their results go to their compositions
     for call, result in control.store.traffic.calls.results_of(run_id, ends):
         if call.id not in steps:
             results.setdefault(call.socket, []).append(result)
@@ -371,7 +372,7 @@ def read_results(
     held = stored_calls.count_approvals(control, run_id=run_id)
     return RunResults(
         run_id=run_id,
-        count=count,
+        count=RunCount.of(recorded),
         results={name: values for name, values in results.items() if values},
         failures=tuple(failures),
         omitted=tuple(call for call in recorded if call.is_omitted),

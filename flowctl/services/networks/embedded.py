@@ -97,10 +97,12 @@ def outcome(control: Control, socket: EntrySocket, ids: Sequence[CallId]) -> Ans
     """
     traffic = control.store.traffic
     run_id = ids[0]
-    count = traffic.calls.run_count(run_id)  # first: the last result may come meanwhile
+    # Until then the run does not know of the further arguments of a client.
+    has_arrived = len(ids) == 1 or len(traffic.calls.find(ids)) == len(ids)
+    state = traffic.runs.state(run_id)  # first: the last result may come meanwhile
     for call, result in traffic.calls.results_of(run_id, socket.exits):
         return Answer(id=call.id, socket=call.socket, status=call.status, result=result)
-    if not count.is_quiet(len(ids)):
+    if not (has_arrived and state and state.is_at_rest):
         return None
     exits = renamed_queues.with_present(control, socket.network, socket.exits)
     if exits != socket.exits:  # they were renamed in the meantime
@@ -109,14 +111,14 @@ def outcome(control: Control, socket: EntrySocket, ids: Sequence[CallId]) -> Ans
     for call in traffic.calls.page(call_filter)[0]:
         if failure := _failure(call):
             return failure
-    return None if count.waiting else _outcome_of_others(control, socket, run_id)
+    return _outcome_of_others(control, socket, run_id) if state.has_ended else None
 
 
 def _outcome_of_others(control: Control, socket: EntrySocket, first: CallId) -> Answer | None:
     """Return the outcome of a run without a result or a failure."""
     handovers = Handovers(control, RunId(first))
     calls = handovers.calls.values()
-    exits = [call.id for call in calls if call.socket in socket.exits and not call.is_relay]
+    exits = [call.id for call in calls if call.socket in socket.exits]
     exit_outcomes = control.store.traffic.calls.outcomes(exits) if exits else ()
     for call, result in exit_outcomes:
         if result is not None:

@@ -28,7 +28,8 @@ class _Run:
 
     def __init__(self, control: Control, run_id: RunId) -> None:
         traffic = control.store.traffic
-        self.is_quiet = traffic.calls.run_count(run_id).is_quiet(1)  # first: calls may follow
+        state = traffic.runs.state(run_id)  # first: calls may follow
+        self.is_at_rest = state is not None and state.is_at_rest
         self.calls = traffic.calls.run(run_id)
         self.results = defaultdict[str, list[Call]](list)
         """The children and retries of each call."""
@@ -73,7 +74,7 @@ class Handovers:
             if call.id not in self.calls:
                 self.calls[call.id] = call
                 run = self._read_run(call.run_id)
-                self.is_complete &= run.is_quiet and call.status is not CallStatus.WAITING
+                self.is_complete &= run.is_at_rest and call.status is not CallStatus.WAITING
                 pending += [*run.results[call.id], *self._successors(call, run)]
 
     def _successors(self, call: Call, run: _Run) -> list[Call]:
@@ -95,7 +96,7 @@ class Handovers:
         run = self._read_run(value.run_id)
         receivers = run.receivers[value.socket]
         # After a fork, the last value is the call of the join, and has the same origin.
-        if not run.is_quiet or any(call.id in self.calls for call in receivers):
+        if not run.is_at_rest or any(call.id in self.calls for call in receivers):
             return
         if len(receivers) > 1:
             self.ambiguous = value

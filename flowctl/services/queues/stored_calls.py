@@ -62,11 +62,6 @@ def held_queue(control: Control, call_id: str) -> QueueName:
     return control.store.traffic.waits.queue_of(call_id)
 
 
-def holds_run(control: Control, run_id: str) -> bool:
-    """Return whether a call that a run has sent is held, or was taken from the held calls."""
-    return control.store.traffic.waits.holds_run(run_id)
-
-
 def unsent_message(control: Control, call_id: str) -> Outgoing | None:
     """Return the message of a call if the broker has not confirmed it.
 

@@ -1,20 +1,20 @@
 """The runs that match a selector, and where each of them is now.
 
 A *selector* has tags such as `order=4711`, or a key. A *place* is a socket at which the run has
-unfinished or failed work, with a status; a run without any gets the place `DONE`. Queued messages
-have no records, so their places are inferred from the outputs of the recorded calls.
+unfinished or failed work, with a status; a run without any gets the place `DONE`. The state of
+the run decides whether it is open; the records of its unfinished calls add the details.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from contextlib import suppress
 from functools import cache, partial
 
 from msgspec import structs
 
 from flowctl.clock import within
-from flowctl.errors import Denied, NotFound, Unavailable
+from flowctl.errors import Denied, NotFound, StateDenied, Unavailable
 from flowctl.model.addresses import (
     QueueName,
     SocketName,
@@ -25,15 +25,21 @@ from flowctl.model.addresses import (
     queue_of,
     split_queue,
 )
+from flowctl.model.calls.call_columns import call_of
+from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.held_calls import HeldQuery, HoldReason
+from flowctl.model.calls.messages import Message, SendOptions
 from flowctl.model.calls.plug_messages import SKIPPED
-from flowctl.model.calls.relays import own_failures, without_relays
-from flowctl.model.calls.runs import RunStatus
+from flowctl.model.calls.relays import own_failures
+from flowctl.model.calls.runs import RunStatus, SentCall
 from flowctl.model.calls.tags import FoundRun, Match, RunPlace, Selector
-from flowctl.model.ids import CallId
+from flowctl.model.calls.values import NULL
+from flowctl.model.ids import CallId, RunId
+from flowctl.model.networks.naming import target_place
 from flowctl.model.states import CallStatus
-from flowctl.services.calls import calls, queued, run_progress
+from flowctl.services.calls import calls, queued, run_states
+from flowctl.services.calls.run_states import Run
 from flowctl.services.cluster import health
 from flowctl.services.control import Control
 from flowctl.services.networks import renamed_queues
@@ -44,6 +50,8 @@ from flowctl.text.formatting import clock_time
 
 ROWS = 20
 _BROKER_TIMEOUT = 2.0
+_MOST_SENT = 1000
+"""Calls of a run without a record that get a place."""
 _SHORT_QUEUE = 200
 """Dead letters up to which a queue is searched for a call; RabbitMQ has to deliver them all."""
 _HELD = {HoldReason.APPROVAL: RunStatus.APPROVAL, HoldReason.RETRY: RunStatus.RETRYING}
@@ -63,29 +71,51 @@ def find(control: Control, selector: Selector, limit: int = ROWS) -> list[FoundR
 
 def describe(control: Control, match: Match) -> FoundRun:
     """Return a run with its tags and the places of its calls that have not finished."""
-    run_calls = _calls_of(control, match.run_id)
-    places = [*_places(control, run_calls)] if run_calls else [_unrecorded(control, match)]
+    runs: list[Run] = []
+    with suppress(NotFound):
+        runs = run_states.with_continuations(control, run_states.read(control, match.run_id))
+    places = [place for run in runs for place in _places(control, run)]
     if not places:
-        last = max(without_relays(run_calls), key=lambda call: call.finished_at or match.at)
-        is_superseded = last.status is CallStatus.SUPERSEDED
-        places = [_place(RunStatus.DONE, last, "a later call ran instead" if is_superseded else "")]
-    places = _with_present_names(control, places, run_calls)
+        places = _done(control, runs, match) if runs else _before_record(control, match)
     # `RunStatus` is declared by precedence: the first place gives the run its status.
     places.sort(key=lambda place: [*RunStatus].index(place.status))
-    of_run = [call for call in run_calls if call.run_id == match.run_id]
-    first = next((call for call in of_run if not call.parent), None)
+    first = _first_call(control, match.run_id)
     return FoundRun(
         id=match.run_id,
         network=first.network if first else match.network,
         socket=first.socket if first else match.socket,
         began_at=(first and first.sent_at)
         or (match.at if match.at <= control.clock.now() else None),
-        calls=len(without_relays(of_run)),
+        calls=control.store.traffic.calls.count(CallFilter(run_id=match.run_id)),
         status=places[0].status,
         places=tuple(places),
         tags=tuple(tags.of_run(control, match.run_id)),
         key=match.key,
     )
+
+
+def _first_call(control: Control, run_id: RunId) -> Call | None:
+    records = control.store.traffic.calls
+    oldest = CallFilter(run_id=run_id, ascending=True, limit=1)
+    candidates = records.find([run_id]) or records.page_after(oldest)[0]
+    return next((call for call in candidates if call.run_id == run_id and not call.parent), None)
+
+
+def _done(control: Control, runs: Sequence[Run], match: Match) -> list[RunPlace]:
+    """Return the place of the last call of runs whose calls have all finished."""
+    filters = (CallFilter(run_id=run.state.id, sort="-finished_at", limit=1) for run in runs)
+    ends = [call for own in filters for call in control.store.traffic.calls.page_after(own)[0]]
+    if not ends:  # its records were deleted meanwhile
+        return [RunPlace(RunStatus.DONE, match.network, match.socket, "", "")]
+    last = max(ends, key=lambda call: call.finished_at or match.at)
+    detail = "a later call ran instead" if last.status is CallStatus.SUPERSEDED else ""
+    return _with_present_names(control, [_place(RunStatus.DONE, last, detail)], [last])
+
+
+def _before_record(control: Control, match: Match) -> list[RunPlace]:
+    """Return the places of a run whose first message no worker has recorded."""
+    held = [*map(waits.call_of_held, waits.held_calls(control, HeldQuery(run_id=match.run_id)))]
+    return [*_open_places(control, held)] or [_unrecorded(control, match)]
 
 
 def _with_present_names(
@@ -103,43 +133,96 @@ def _with_present_names(
     ]
 
 
-def _calls_of(control: Control, run_id: str) -> list[Call]:
-    """Return the calls of a run, and of the runs in which joins by a field continue its values."""
-    with suppress(NotFound):
-        return waits.with_held(control, calls.trace(control, run_id, with_senders=False))
-    return list(map(waits.call_of_held, waits.held_calls(control, HeldQuery(run_id=run_id))))
-
-
 def _place(status: RunStatus, call: Call, detail: str = "") -> RunPlace:
     return RunPlace(status, call.network, call.socket, call.id, detail)
 
 
-def _places(control: Control, run_calls: Sequence[Call]) -> Iterator[RunPlace]:
-    """Yield the places of the calls of a run that have not finished successfully."""
-    waiting = [call for call in run_calls if call.status in _OPEN and not _is_canvas(call)]
-    yield from _open_places(control, waiting)
-    with within(_BROKER_TIMEOUT):
-        retries = run_progress.queued_retries(control, run_calls)
-    if retries and control.store.traffic.cancels.are_dropped([run_calls[0].run_id]):
-        retries = {}
-    for queue in sorted(set(retries.values())):
-        network, socket = split_queue(queue)
-        yield _queued(control, network, socket)
-    latest = run_progress.latest_attempts(run_calls)
-    ended = [call for call in latest if call.id not in retries and call.failure != SKIPPED]
+def _places(control: Control, run: Run) -> list[RunPlace]:
+    """Return the places of the calls of a run that have not finished successfully."""
+    sent, dropped = _sent_calls(control, run.state.id)
+    recorded = [call for call in run.unfinished if call.status in _OPEN and not _is_canvas(call)]
+    places = [*_open_places(control, [*recorded, *sent])]
+    if not (places or run.state.has_ended):
+        places = [_waiting_place(control, run)]
+    places += _lost_places(control, run.unfinished)
+    places += [_place(RunStatus.CANCELLED, call, "a user cancelled the run") for call in dropped]
+    return _with_present_names(control, places, run.unfinished)
+
+
+def _sent_calls(control: Control, run_id: RunId) -> tuple[list[Call], list[Call]]:
+    """Return some calls without a record as queued ones: those that will run, and the cancelled."""
+    traffic = control.store.traffic
+    unrecorded: list[SentCall] = []
+    with suppress(StateDenied):  # an account that may only call
+        unrecorded = traffic.runs.unrecorded(run_id, _MOST_SENT)
+    target = cache(partial(_target, control))
+    is_cancelled = cache(partial(_is_cancelled, control, run_id))
+    live: list[Call] = []
+    dropped: list[Call] = []
+    for sent in unrecorded:
+        network, socket = target(sent.queue)
+        message = Message.first(sent.id, NULL, SendOptions(run_id=run_id))
+        call = call_of(
+            message,
+            network=network,
+            socket=socket,
+            status=CallStatus.QUEUED,
+            worker="",
+            agent="",
+            outputs=0,
+        )
+        (dropped if is_cancelled(network) else live).append(call)
+    return live, dropped
+
+
+def _is_cancelled(control: Control, run_id: RunId, network: str) -> bool:
+    return bool(control.store.traffic.cancels.are_dropped([run_id], network=network))
+
+
+def _target(control: Control, queue: QueueName) -> tuple[str, SocketName]:
+    """Return the network and the socket that a queue leads to now."""
+    queue = control.store.renaming.history().present(queue)
+    for plug in control.store.flows.plugs():
+        if plug.queue == queue:
+            return target_place(plug.network, plug.spec)
+    return split_queue(queue)
+
+
+def _waiting_place(control: Control, run: Run) -> RunPlace:
+    """Return a place for an open run whose calls have moved on, or wait for other calls."""
+    state = run.state
+    for calls_at_place in state.waits:
+        if calls_at_place.status is state.status and calls_at_place.queue:
+            network, socket = _target(control, calls_at_place.queue)
+            return RunPlace(state.status, network, socket, calls_at_place.call, "")
+    for call in reversed(run.unfinished):
+        if _is_canvas(call) or call.id in state.awaited:
+            return _place(state.status, call, state.reason)
+    return RunPlace(state.status, "", SocketName(""), "", state.reason)
+
+
+def _lost_places(control: Control, unfinished: Sequence[Call]) -> Iterator[RunPlace]:
+    """Yield the places of the calls that have failed or were cancelled, and have no retry."""
+    statuses = (CallStatus.FAILED, CallStatus.CANCELLED)
+    lost = [call for call in unfinished if call.status in statuses and not _is_skipped(call)]
+    retried: Collection[CallId] = ()
+    with suppress(StateDenied):  # an account that may only call
+        retried = control.store.traffic.retries.find_retries(lost) if lost else ()
+    ended = [call for call in lost if call.id not in retried]
     failed = own_failures(ended)
     dead = _dead_letters(control, failed) if failed else set()
     for call in failed:
         yield _place(RunStatus.DEAD if call.id in dead else RunStatus.FAILED, call, _reason(call))
-    for call in run_calls:
+    for call in ended:
         if call.failure and call.is_omitted:
             yield _place(RunStatus.PARTIAL, call, call.failure.message)
-    for call in ended:
-        # A canvas closes the patterns around a failed step in this way.
-        is_around_failure = bool(failed) and call.failure is None and not has_socket(call.socket)
-        if call.status is CallStatus.CANCELLED and not (call.is_omitted or is_around_failure):
+        # A canvas closes the patterns around such a call without a failure.
+        elif call.status is CallStatus.CANCELLED and (call.failure or has_socket(call.socket)):
             yield _place(RunStatus.CANCELLED, call, _reason(call))
-    yield from _next_places(control, run_calls, has_open_calls=bool(waiting))
+
+
+def _is_skipped(call: Call) -> bool:
+    return call.failure is not None and call.failure.type == SKIPPED.type
 
 
 def _is_canvas(call: Call) -> bool:
@@ -203,45 +286,6 @@ def _dead_letters(control: Control, failed: Sequence[Call]) -> set[str]:
                     }
             dead_ids |= letters
     return dead_ids
-
-
-def _next_places(
-    control: Control, run_calls: Sequence[Call], *, has_open_calls: bool
-) -> Iterator[RunPlace]:
-    """Yield where outputs wait, which have no record yet."""
-    canvases = [call for call in run_calls if _is_canvas(call)]
-    places = [*_output_places(control, _without_steps(run_calls, canvases))]
-    yield from places
-    if canvases and not (places or has_open_calls):
-        yield _place(RunStatus.QUEUED, canvases[-1], "its next step has not started")
-
-
-def _without_steps(run_calls: Sequence[Call], canvases: Sequence[Call]) -> list[Call]:
-    """Return the calls of a run as if waiting canvases had no outputs.
-
-    Their outputs are steps, and follow no plug.
-    """
-    ids = {str(call.id) for call in canvases}
-    return [
-        structs.replace(
-            call,
-            outputs=0 if call.id in ids else call.outputs,
-            parent="" if call.parent in ids else call.parent,
-        )
-        for call in run_calls
-    ]
-
-
-def _output_places(control: Control, run_calls: Sequence[Call]) -> Iterator[RunPlace]:
-    if run_progress.missing_calls(run_calls) <= 0:
-        return
-    if control.store.traffic.cancels.are_dropped([run_calls[0].run_id]):
-        yield _place(RunStatus.CANCELLED, run_calls[-1], "a user cancelled the run")
-    else:
-        with within(_BROKER_TIMEOUT):
-            targets = run_progress.queued_outputs(control, run_calls)
-        for network, socket in targets:
-            yield _queued(control, network, socket)
 
 
 def _queued(control: Control, network: str, socket: SocketName, call: str = "") -> RunPlace:

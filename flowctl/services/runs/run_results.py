@@ -5,13 +5,12 @@ from __future__ import annotations
 from flowctl.errors import NotFound, Refused
 from flowctl.model.addresses import has_socket
 from flowctl.model.calls.calls import Call
-from flowctl.model.calls.messages import RESULT_PLUG
 from flowctl.model.calls.plug_messages import SKIPPED
 from flowctl.model.calls.relays import own_failures
 from flowctl.model.networks.flow import Socket
 from flowctl.model.states import CallStatus
-from flowctl.services.calls import calls
-from flowctl.services.calls.run_progress import RunProgress, latest_attempts
+from flowctl.services.calls import calls, run_states
+from flowctl.services.calls.run_progress import RunProgress
 from flowctl.services.control import Control
 from flowctl.services.networks import renamed_queues
 from flowctl.services.waiting import ConditionState
@@ -31,23 +30,24 @@ class RunEnd:
         Raises:
             CallFailed: a gather or join waits for the retry of a failed call.
         """
-        control = self._control
+        progress = self._progress(self._name)
         try:
-            if not (state := self._check_run(self._name)).done:
-                _refuse_failures(
-                    control.store.traffic.retries.find_awaited(calls.run(control, self._name))
-                )
-                return state
-            traced = calls.trace(control, self._name, with_senders=False)
+            condition = progress.check()
         except NotFound:
             return ConditionState(False, f"run {self._name} has not started")
-        states = map(self._check_run, sorted({call.run_id for call in traced} - {self._name}))
-        return next((other for other in states if not other.done), state)
+        if progress.state is None:  # its first call was cancelled before it had a record
+            return condition
+        if not condition.done:
+            _refuse_failures(self._control.store.traffic.calls.find(progress.state.awaited))
+            return condition
+        _, *others = run_states.with_continuations(self._control, progress.state)
+        conditions = (self._progress(run.state.id).check() for run in others)
+        return next((other for other in conditions if not other.done), condition)
 
-    def _check_run(self, name: str) -> ConditionState:
+    def _progress(self, name: str) -> RunProgress:
         if name not in self._runs:
             self._runs[name] = RunProgress(self._control, name)
-        return self._runs[name].check()
+        return self._runs[name]
 
 
 def only_call(control: Control, name: str, socket: Socket) -> Call:
@@ -63,7 +63,7 @@ def only_call(control: Control, name: str, socket: Socket) -> Call:
     traced = calls.trace(control, name, with_senders=False)
     places = renamed_queues.present_sockets(control, traced)
     of_socket = [call for call in traced if places[call.id] == (socket.network, socket.name)]
-    results = [c for c in of_socket if c.status is CallStatus.FINISHED and c.plug != RESULT_PLUG]
+    results = [call for call in of_socket if call.status is CallStatus.FINISHED]
     if len(results) == 1:
         _refuse_failures([call for call in of_socket if call.failure != SKIPPED])
         return results[0]
@@ -81,7 +81,8 @@ def only_call(control: Control, name: str, socket: Socket) -> Call:
 
 def _refuse_failures(run_calls: list[Call]) -> None:
     """Raise `CallFailed` for the first failed call, or else for the first cancelled one."""
-    latest = latest_attempts(run_calls)
+    retried = {call.replays for call in run_calls}
+    latest = [call for call in run_calls if call.id not in retried]
     cancelled = [call for call in latest if call.status is CallStatus.CANCELLED]
     for call in (*own_failures(latest), *cancelled):
         if has_socket(call.socket):

@@ -15,11 +15,12 @@ from msgspec import Struct
 from flowctl.errors import InvalidInput, NotFound, Refused
 from flowctl.model.calls.call_queries import CallFilter, Cancelled
 from flowctl.model.calls.calls import Call
+from flowctl.model.calls.runs import RunState
 from flowctl.model.calls.tags import Selector, Tag
 from flowctl.model.ids import CallId, RunId
 from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.planning import tagged_calls
-from flowctl.services.calls import calls, cancellations, run_progress
+from flowctl.services.calls import calls, cancellations
 from flowctl.services.control import Control
 from flowctl.services.records import call_descent, call_selectors
 from flowctl.services.runs import removed_failures
@@ -123,13 +124,9 @@ def _continuing(
     runs: dict[RunId, list[Call]] = {run_id: []}
     for call in traced:
         runs.setdefault(call.run_id, []).append(call)
-    if not (
-        left := {
-            id_: run_calls
-            for id_, run_calls in runs.items()
-            if _may_continue(control, id_, run_calls)
-        }
-    ):
+    states = control.store.traffic.runs.states(runs)
+    left = {id_: own for id_, own in runs.items() if _may_continue(states.get(id_), own)}
+    if not left:
         return []
     receivers = [row for id_ in runs for row in control.store.tags.receivers(id_)]
     with_key = {run_id, *(call.id for call in traced)} & set[str]().union(*keyed.values())
@@ -140,25 +137,23 @@ def _continuing(
     if with_key:
         others += tagged_calls.other_keys(traced, tagged or with_key)
     for id_ in sorted(left.keys() - matching):
-        others += tagged_calls.other_calls(left[id_], tagged or ())
+        sent = control.store.traffic.runs.unrecorded(id_)
+        others += tagged_calls.other_calls(left[id_], sent, tagged or ())
     return [
         OpenRun(id=id_, calls=run_calls, tagged=tagged, others=others)
         for id_, run_calls in left.items()
     ]
 
 
-def _may_continue(control: Control, run_id: RunId, run_calls: Sequence[Call]) -> bool:
+def _may_continue(state: RunState | None, run_calls: Sequence[Call]) -> bool:
     """Return whether a run may have calls left, dead letters among them.
 
     Without the record of its first call that is unknown, so it may.
     """
-    return (
-        any(map(tagged_calls.may_run, run_calls))
-        or run_progress.missing_calls(run_calls) != 0
-        or any(call.status is CallStatus.FAILED for call in run_progress.latest_attempts(run_calls))
-        or run_id not in (str(call.id) for call in run_calls)
-        or bool(run_progress.unrecorded_retries(control, run_calls))
-    )
+    if state is None or not state.has_ended or state.failed:
+        return True
+    has_first_call = any(str(call.id) == state.id for call in run_calls)
+    return not has_first_call or any(map(tagged_calls.may_run, run_calls))
 
 
 def _tagged(
@@ -219,9 +214,11 @@ def _request_calls(control: Control, run: OpenRun, every: Sequence[OpenRun]) -> 
     elsewhere = {call.id for other in every if other is not run for call in other.calls}
     failed = [call for call in run.calls if call.id in tagged and call.status is CallStatus.FAILED]
     ids = removed_failures.cancel(control, failed) if failed else []
-    left = tagged_calls.unrecorded_outputs(run.calls, tagged)
-    retried = run_progress.may_be_retried([call for call in run.calls if call.id in tagged])
-    tagged = tagged.union(*control.store.traffic.retries.find_retries(retried).values())
+    # A failure may have been given up while its retry was queued.
+    lost = [call for call in run.calls if call.id in tagged and call.failure]
+    tagged = tagged.union(*control.store.traffic.retries.find_retries(lost).values())
+    sent = control.store.traffic.runs.unrecorded(run.id)
+    left = sum(call.parent in tagged and call.id not in tagged for call in sent)
     for id_ in sorted(tagged - ended - elsewhere):
         try:
             ids.append(cancellations.request(control, id_))

@@ -1,7 +1,8 @@
 """Queries for calls, results and runs, and their deletion.
 
 Listings, counts and the calls of runs have no *relays* (`previous_release.py`). Only the queries by
-whole IDs return records as they are stored.
+whole IDs return records as they are stored. A queued call may have no record, so only `runs.py` can
+tell whether a run has ended.
 """
 
 from __future__ import annotations
@@ -15,7 +16,7 @@ from msgspec import structs
 from peewee import JOIN, SQL, Case, fn
 
 from flowctl.errors import InvalidInput, NotFound, StateDenied
-from flowctl.model.calls.call_queries import SORTED_AT_ONCE, CallFilter, InputRate, RunCount
+from flowctl.model.calls.call_queries import SORTED_AT_ONCE, CallFilter, InputRate
 from flowctl.model.calls.calls import Call, Result
 from flowctl.model.calls.inputs import restore
 from flowctl.model.calls.messages import OMITTED
@@ -51,7 +52,6 @@ from flowctl.state.records.retention import expired_calls
 from flowctl.state.records.tags import forget_tags
 
 _LISTED = tuple(name for name in Call.__struct_fields__ if name != "output")
-_AT_REST = [*sorted(TERMINAL), CallStatus.WAITING]
 _NEVER = 2**62
 """Greater than every timestamp."""
 _CHUNK = 500
@@ -273,6 +273,12 @@ class Calls(Repository):
         return previous_release.present_calls(self._list_calls(CallRow.run_id == run_id))
 
     @reading
+    def with_status(self, run_id: str, statuses: Sequence[CallStatus]) -> list[Call]:
+        """Return the calls of a run that have one of these statuses, oldest first."""
+        call_filter = CallFilter(run_id=run_id, status=tuple(statuses), all_records=True)
+        return self._list_calls(*conditions_of(self.database, call_filter))
+
+    @reading
     def of_runs(self, run_ids: Sequence[str]) -> list[Call]:
         """Return the calls of some runs, oldest first."""
         return previous_release.present_calls(self._list_calls(CallRow.run_id.in_(list(run_ids))))
@@ -329,32 +335,6 @@ class Calls(Repository):
             )
             if run_id in begins
         ]
-
-    @reading
-    def run_count(self, run_id: str) -> RunCount:
-        """Return the number of calls of a run by socket and status."""
-        query = CallRow.select(
-            CallRow.status,
-            fn.COUNT(SQL("*")),
-            fn.COALESCE(fn.SUM(CallRow.outputs), 0),
-            _count_omitted(),
-            _count_where(SQL(HAS_OWN_FAILURE)),
-            _count_where(~NOT_RELAY),
-        )
-        rows = self.database.rows(query.where(CallRow.run_id == run_id).group_by(CallRow.status))
-        count = {status: (int(calls), int(outputs)) for status, calls, outputs, *_ in rows}
-        omitted, failed, relays = (sum(int(row[index]) for row in rows) for index in (3, 4, 5))
-        at_rest = [count.get(status, (0, 0)) for status in _AT_REST]
-        calls = sum(calls for calls, _ in at_rest)
-        return RunCount(
-            calls=calls - relays,
-            outputs=sum(outputs for _, outputs in at_rest) - relays,
-            failed=failed,
-            running=sum(calls for calls, _ in count.values()) - calls,
-            waiting=count.get(CallStatus.WAITING, (0, 0))[0],
-            omitted=omitted,
-            relays=relays,
-        )
 
     @reading
     def pace(self, network: str, since: datetime, until: datetime | None = None) -> list[InputRate]:

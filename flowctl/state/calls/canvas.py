@@ -25,7 +25,7 @@ from flowctl.model.calls.canvas import Canvas, Path, path_text, read_pointer
 from flowctl.model.calls.commits import Committed, Finished
 from flowctl.model.calls.messages import REJECTED, Failure, Message, Outgoing
 from flowctl.model.calls.values import NULL
-from flowctl.model.ids import CallId
+from flowctl.model.ids import CallId, RunId
 from flowctl.model.states import CallStatus
 from flowctl.planning.canvas import (
     Break,
@@ -47,10 +47,10 @@ from flowctl.state.calls.canvas_rows import (
     CanvasCache,
     CanvasRows,
     LockedCanvas,
-    close_patterns,
     inside,
 )
 from flowctl.state.calls.outbox import load_unsent, put
+from flowctl.state.calls.run_rows import finished_runs
 from flowctl.state.db.bulk_sql import chunks, insert_new, upsert
 from flowctl.state.db.canvas_tables import CanvasFailureRow, CanvasNodeRow, CanvasSlotRow
 from flowctl.state.db.database import Database
@@ -81,6 +81,11 @@ class Canvases:
         self._created: dict[CallId, Canvas] = {}
         self._former_rounds: dict[CallId, Canvas] = {}
         """The rounds of loops that new canvases replace, by the IDs of these."""
+
+    @property
+    def finished(self) -> Counter[RunId]:
+        """The numbers of the patterns and roots that have finished, by their runs."""
+        return self._rows.finished
 
     def supersede_outdated(self, reports: Sequence[Finished]) -> None:
         """Let failure reports send nothing if their canvases continued while they were queued."""
@@ -315,10 +320,12 @@ class Canvases:
             if not canvas.has_failures:
                 canvas.has_failures = True
                 self._rows.save(canvas)
-        write_calls(self._database, changes.opened.values(), rule)
+        written = write_calls(self._database, changes.opened.values(), rule)
+        self._rows.finished.update(finished_runs(changes.opened[CallId(id_)] for id_ in written))
         for id_, starts in changes.roots.items():
             update(self._database, CallRow, [CallRow.id == id_], outputs=CallRow.outputs + starts)
-        close_patterns(self._database, changes.finished, CallStatus.FINISHED, changes.now)
+        for run_id, ids in changes.finished.items():
+            self._rows.finish_calls(run_id, ids, changes.now)
 
     # Their ends
 

@@ -20,7 +20,7 @@ from flowctl.model.calls.inputs import restore
 from flowctl.model.calls.messages import Failure
 from flowctl.model.calls.plug_messages import delayed_targets, without_large_input
 from flowctl.model.calls.values import Value
-from flowctl.model.ids import CallId
+from flowctl.model.ids import CallId, RunId
 from flowctl.model.networks.flow import PlugKind
 from flowctl.model.states import CallStatus
 from flowctl.planning import composition_ends
@@ -28,7 +28,7 @@ from flowctl.planning.canvas_transaction import CanvasChanges, StepEnd
 from flowctl.planning.composition_ends import Exits
 from flowctl.state.calls.call_rows import FIRST, error_of, write_calls
 from flowctl.state.calls.canvas_failures import reports_of
-from flowctl.state.calls.canvas_rows import CanvasRows, close_patterns
+from flowctl.state.calls.canvas_rows import CanvasRows
 from flowctl.state.db.bulk_sql import insert_new
 from flowctl.state.db.database import Database
 from flowctl.state.db.fields import encode
@@ -70,7 +70,7 @@ class CanvasEnds:
         if any(getattr(node, "keep", False) for _, node in nodes(canvas.program)):
             # Workers of 0.6.0 leave the patterns around a kept failure waiting.
             self._rows.end_patterns(canvas.id, (), _status_of_patterns(canvas), self._now)
-        close_patterns(self._database, [canvas.id], CallStatus.FINISHED, self._now)
+        self._rows.finish_calls(RunId(canvas.run_id), [canvas.id], self._now)
         self._update(canvas, size=len(result.body), outputs=CallRow.outputs + outputs)
         self._changes.answers.append(answer_of(canvas, result))
         self._rows.forget([canvas.id])
@@ -134,8 +134,8 @@ class CanvasEnds:
 
     def end_round(self, canvas: Canvas) -> None:
         """End a round of a loop without a result: the next round has taken its place."""
-        self._rows.end_patterns(canvas.id, (), CallStatus.FINISHED, self._now)
-        close_patterns(self._database, [canvas.id], CallStatus.FINISHED, self._now)
+        ids = [*self._rows.pattern_ids(canvas.id, ()), canvas.id]
+        self._rows.finish_calls(RunId(canvas.run_id), ids, self._now)
         self._rows.forget([canvas.id])
 
     def _send(self, after: Aftermath, owner: CallId) -> int:

@@ -10,6 +10,7 @@ branch of a list that has started. A strand whose step has failed has a row in `
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
@@ -19,7 +20,7 @@ from peewee import fn
 
 from flowctl.model.addresses import QueueName
 from flowctl.model.calls.canvas import STEP_FAILED, Canvas, Path, path_text, place_id, read_path
-from flowctl.model.ids import CallId
+from flowctl.model.ids import CallId, RunId
 from flowctl.model.states import CallStatus
 from flowctl.planning.composition_ends import Exits
 from flowctl.state.calls.call_rows import error_of
@@ -78,6 +79,8 @@ class CanvasRows:
         self.database = database
         self.cache = cache or CanvasCache()
         self._locked: dict[CallId, LockedCanvas] = {}
+        self.finished = Counter[RunId]()
+        """The records that were set to finished, for `run_rows.count_finished`."""
 
     def trees(self, ids: Iterable[CallId]) -> dict[CallId, Canvas]:
         """Return canvases by their IDs. One from the cache may have ended."""
@@ -160,8 +163,19 @@ class CanvasRows:
 
     def end_patterns(self, canvas: CallId, part: Path, status: CallStatus, now: datetime) -> None:
         """Close the records of the patterns of a part that are still waiting."""
-        ids = [place_id(canvas, path) for path in self.patterns(canvas, part) if path]
-        close_patterns(self.database, ids, status, now)
+        close_patterns(self.database, self.pattern_ids(canvas, part), status, now)
+
+    def pattern_ids(self, canvas: CallId, part: Path) -> list[CallId]:
+        """Return the IDs of the started patterns of a part, except the root."""
+        return [place_id(canvas, path) for path in self.patterns(canvas, part) if path]
+
+    def finish_calls(self, run_id: RunId, ids: Sequence[CallId], now: datetime) -> None:
+        """Record waiting patterns or roots of one run as finished, and count them."""
+        first = [id_ for id_ in ids if str(id_) == run_id]
+        later = [id_ for id_ in ids if str(id_) != run_id]
+        close_patterns(self.database, first, CallStatus.FINISHED, now)
+        if closed := close_patterns(self.database, later, CallStatus.FINISHED, now):
+            self.finished[run_id] += closed
 
 
 def inside(table: Any, canvas: CallId, part: Path) -> list[Any]:
@@ -185,8 +199,8 @@ def patterns_of(database: Database, canvases: Sequence[str]) -> list[CallId]:
 
 def close_patterns(
     database: Database, ids: Sequence[CallId], status: CallStatus, now: datetime
-) -> None:
-    """Close waiting patterns; their duration is measured from their start.
+) -> int:
+    """Close waiting patterns and return their number; their duration is measured from their start.
 
     A task that returned a composition keeps the duration of its function, which is what occupied an
     executor.
@@ -194,8 +208,10 @@ def close_patterns(
     outcome: dict[str, object] = {"status": status, "finished_at": now}
     if status is CallStatus.FAILED:
         outcome |= {"failure": STEP_FAILED, "error": error_of(STEP_FAILED)}
+    closed = 0
     for some in chunks(ids):
         where = [CallRow.id.in_(some), CallRow.status == CallStatus.WAITING]
         took = (micros(now) - fn.COALESCE(CallRow.started_at, micros(now))) / 1e6
         duration = fn.COALESCE(CallRow.duration, took)
-        update(database, CallRow, where, duration=duration, **outcome)
+        closed += update(database, CallRow, where, duration=duration, **outcome)
+    return closed

@@ -173,12 +173,13 @@ def write_commit(
     if not any(outcome.pointer or outcome.launch for outcome in batch):
         new, won = _write_outcomes(database, batch)
         committed = Committed(won)
+        count_finished(database, map(_call, new))
     else:
         canvases = Canvases(database, cache)
         accepted, repeated = canvases.create(batch)
         new, won = _write_outcomes(database, accepted)
         committed = canvases.advance(batch, new, won | repeated)
-    count_finished(database, map(_call, new))
+        count_finished(database, map(_call, new), canvases.finished.elements())
     if storing := list(filter(_entries, batch)):
         recorded = set(map(id, new))
         storing = [outcome for outcome in storing if id(outcome) in recorded or not outcome.record]

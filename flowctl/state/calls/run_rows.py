@@ -13,7 +13,7 @@ process has a separate row, so that workers do not wait for each other.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Sequence
 from zlib import crc32
 
 from flowctl.model.calls.calls import Call
@@ -64,18 +64,24 @@ def close_recorded(database: Database, calls: Iterable[Call]) -> None:
     close_calls(database, [(call.run_id, call.id) for call in calls if str(call.id) != call.run_id])
 
 
-def count_finished(database: Database, calls: Iterable[Call]) -> None:
-    """Count the finished ones among the records that this transaction has written."""
+def finished_runs(calls: Iterable[Call]) -> list[RunId]:
+    """Return the run of each of these records that `finished_count` includes."""
     later = (call for call in calls if str(call.id) != call.run_id)
-    if runs := [call.run_id for call in later if call.status is CallStatus.FINISHED]:
-        add_finished(database, Counter(runs))
+    return [
+        call.run_id for call in later if call.status is CallStatus.FINISHED and not call.is_relay
+    ]
 
 
-def add_finished(database: Database, counts: Mapping[RunId, int]) -> None:
-    """Add to the numbers of finished calls of runs; do so at most once in one statement."""
-    if counts and not database.is_older:
+def count_finished(
+    database: Database, calls: Iterable[Call], further: Iterable[RunId] = ()
+) -> None:
+    """Count the finished ones among new records, and a call for each run in `further`.
+
+    Do so once in a transaction, so that all lock the rows in the same order.
+    """
+    if (runs := [*finished_runs(calls), *further]) and not database.is_older:
         writer = crc32(database.publisher.encode())
-        rows = [(run_id, writer, count) for run_id, count in sorted(counts.items())]
+        rows = [(run_id, writer, count) for run_id, count in sorted(Counter(runs).items())]
         insert_rows(database, "finished_count", _COUNTED, rows, ADD_FINISHED)
 
 

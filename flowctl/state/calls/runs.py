@@ -20,7 +20,7 @@ from flowctl.model.calls.call_events import AS_NEW_CALL, AWAITED
 from flowctl.model.calls.held_calls import HoldReason
 from flowctl.model.calls.messages import OMITTED, Outgoing
 from flowctl.model.calls.plug_messages import SKIPPED
-from flowctl.model.calls.runs import OpenCalls, RunState, RunStatus
+from flowctl.model.calls.runs import OpenCalls, RunState, RunStatus, SentCall
 from flowctl.model.ids import CallId, RunId, in_network
 from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.state.calls import run_rows
@@ -53,8 +53,8 @@ FROM call WHERE run_id = {{0}} AND {IS_OPEN_CALL} GROUP BY 3, 4, 5, 6, 7, 8, 9, 
 _HAS_NO_RECORD = "NOT EXISTS (SELECT 1 FROM call WHERE id = queued_call.call_id)"
 _UNRECORDED = f"""SELECT COUNT(*), MIN(call_id), run_id, queue, {_place_of("queued_call.call_id")}
 FROM queued_call WHERE run_id = {{0}} AND {_HAS_NO_RECORD} GROUP BY 3, 4, 5, 6"""
-_SENDERS = f"""SELECT parent, COUNT(*) FROM queued_call WHERE run_id = {{0}} AND {_HAS_NO_RECORD}
-GROUP BY parent"""
+_QUEUED = f"""SELECT call_id, queue, parent FROM queued_call
+WHERE run_id = {{0}} AND {_HAS_NO_RECORD} ORDER BY call_id LIMIT {{1}}"""
 _LOST = f"""SELECT run_id, id, network, socket, status, substr(error, 1, 20), finished_at FROM call
 WHERE run_id = {{0}} AND {IS_UNFINISHED} AND status IN ('failed', 'cancelled')
 AND substr(error, 1, {len(SKIPPED.type) + 1}) <> '{SKIPPED.type}:'"""
@@ -136,9 +136,10 @@ class Runs(Repository):
         return {run_id: _visible_state(run_id, records) for run_id, records in by_run.items()}
 
     @reading
-    def unrecorded_outputs(self, run_id: str) -> dict[str, int]:
-        """Return how many outputs of each call of a run are open, and have no record."""
-        return dict(look_up(self.database, _SENDERS, [(run_id,)]))
+    def unrecorded(self, run_id: str, limit: int = 0) -> list[SentCall]:
+        """Return the calls that were sent in a run and have no record yet: some, or all."""
+        rows = look_up(self.database, _QUEUED, [(run_id, limit or _ALL)])
+        return [SentCall(*row) for row in rows]
 
     @snapshot
     def open_scheduled(self, socket: QueueName, newest: int = 0) -> list[RunId]:
@@ -222,7 +223,7 @@ class _FoundRuns:
                 continue
             status = _refine(RunStatus.QUEUED, held_for, has_timer=has_timer)
             self._waits[run_id].append(
-                OpenCalls(status=status, queue=queue, count=count, call=call_id, is_recorded=False)
+                OpenCalls(status=status, queue=queue, count=count, call=call_id)
             )
 
     def add_lost(self, looks: _Looks) -> None:

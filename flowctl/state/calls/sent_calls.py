@@ -76,7 +76,7 @@ def count_sent_earlier(database: Database, outcomes: Sequence[Finished]) -> Coun
 
 
 def add_outputs(database: Database, counts: Mapping[str, int]) -> None:
-    """Add to the `outputs` of calls, or their runs would end before the last one is recorded."""
+    """Add to the `outputs` of calls."""
     for call_id, count in counts.items():
         update(database, CallRow, [CallRow.id == call_id], outputs=CallRow.outputs + count)
 

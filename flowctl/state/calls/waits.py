@@ -159,12 +159,6 @@ class Waits(Repository):
         return bool(select(self.database, [HeldCallRow.seq], limit=1))
 
     @reading
-    def holds_run(self, run_id: str) -> bool:
-        """Return whether a call that a run has sent is held, or was taken from the held calls."""
-        query = "SELECT 1 FROM held_call WHERE run_id = {0} AND run_id <> call_id LIMIT 1"
-        return bool(look_up(self.database, query, [(run_id,)]))
-
-    @reading
     def cancelled(self, keys: Iterable[str]) -> list[str]:
         """Return the held calls of cancelled calls, runs and canvases (see `Timers.expedite`)."""
         held: dict[str, None] = {}

@@ -165,13 +165,6 @@ class Scheduling(Repository):
         return load(self.database, Fire, FireRow, _WAITS, order=(FireRow.due_at,))
 
     @reading
-    def last_sent(self, socket: QueueName) -> Fire | None:
-        """Return the due time of a socket whose call was sent last."""
-        # Schedulers of earlier releases record no `sent_at`.
-        order = fn.COALESCE(FireRow.sent_at, FireRow.due_at).desc(), FireRow.due_at.desc()
-        return self._one_fire(order, FireRow.socket == socket, FireRow.call_id != "")
-
-    @reading
     def fire_of(self, run_id: str) -> Fire | None:
         """Return the due time at which a schedule started a run."""
         return self._one_fire((FireRow.due_at,), FireRow.call_id == run_id)

@@ -2,19 +2,8 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
-
 from tests.simulation.graph import Flow, Node
 from tests.simulation.laws import Violation
-from tests.simulation.workers import due_work, runtime
-
-_EARLY_ENDS = (
-    "run is reported as ended too early",
-    "run starts before the previous one has ended",
-    "scheduled runs overlap",
-)
-_compared: dict[str, list[Violation]] = {}
-"""The violations of the last flow that was run for a comparison."""
 
 
 def result_waits_in_queue(violation: Violation, flow: Flow) -> bool:
@@ -42,23 +31,6 @@ def _meets_full_queue(violation: Violation, flow: Flow) -> bool:
     )
 
 
-
-
-def depends_on_hidden_deliveries(violation: Violation, flow: Flow) -> bool:
-    """Return whether a run was taken for ended, and is not with a broker that counts the messages in workers."""
-    if not (violation.law.endswith(_EARLY_ENDS) and flow.cluster and flow.cluster.hides_deliveries):
-        return False
-    counting = replace(flow, cluster=replace(flow.cluster, hides_deliveries=False))
-    key = repr(counting)
-    if key not in _compared:
-        _compared.clear()
-        _compared[key] = runtime.simulate(counting).violations
-    return all(not _is_same_claim(violation, other) for other in _compared[key])
-
-
-def _is_same_claim(one: Violation, other: Violation) -> bool:
-    """Compare the law, the late socket and the view, but not the wording of the report."""
-    return one.law == other.law and one.detail.split('"')[0] == other.detail.split('"')[0]
 
 
 def _is_limited(node: Node) -> bool:

@@ -10,10 +10,10 @@ import pytest
 from flowctl.config.settings import load
 from flowctl.features.graph.views import trial_notes
 from flowctl.model.calls.call_queries import RunCount
-from flowctl.model.calls.messages import OMITTED, Failure, Message, Outgoing
-from flowctl.model.calls.tags import Match, RunStatus
-from flowctl.model.calls.values import NULL
-from flowctl.model.ids import CallId, RunId
+from flowctl.model.calls.messages import OMITTED, Failure
+from flowctl.model.calls.runs import RunStatus
+from flowctl.model.calls.tags import Match
+from flowctl.model.ids import RunId
 from flowctl.model.local_run import Trial
 from flowctl.model.states import CallStatus
 from flowctl.model.summaries import CallRecords
@@ -22,7 +22,7 @@ from flowctl.render.calls.found_runs import found_runs
 from flowctl.services.control import Control, open_control
 from flowctl.services.runs import found_runs as search
 from tests.command import Command
-from tests.stores import NOON, finished_commit
+from tests.stores import NOON, finished_commit, outgoing
 
 RECIPE = """
 network: shop
@@ -130,12 +130,26 @@ def test_wait_does_not_call_a_run_done_that_leaves_the_records(
     )
     command.ok("apply", "-", "-y", stdin=recipe)
     assert "is done" in command.ok("wait", "run", RUN).err
-    output = Outgoing(queue="shop.p.total-q.f", message=Message.first(CallId("output"), NULL))
+    output = outgoing("output", "shop.p.total-q.f", run_id=RUN)
     sender = finished_commit("sender", output, run_id=RUN, socket="p.total")
     control.store.traffic.recorder.commit([sender])
-    report = command.ok("wait", "run", RUN).err
-    assert "it may continue at q" in report
+    report = command("wait", "run", RUN, "--timeout", "0.1s").err
+    assert "1 call not started" in report
     assert "is done" not in report
+
+
+def test_runs_are_listed_with_their_status_and_numbers(command: Command, control: Control) -> None:
+    def listed() -> list[object]:
+        (run,) = command.ok("ls", "runs", "-o", "json").json["items"]
+        return [run[key] for key in ("status", "finished", "failed", "open", "waits")]
+
+    assert listed() == ["done", 1, 0, 0, ""]
+    record(control, "failed", CallStatus.FAILED, Failure(type="KeyError", message="pot"))
+    assert listed() == ["failed", 1, 1, 0, ""]
+    output = outgoing("output", f"shop.{PLUG}", run_id=RUN)
+    control.store.traffic.recorder.commit([finished_commit("price", output, run_id=RUN)])
+    assert listed() == ["queued", 2, 1, 1, "1 call not started"]
+    assert " queued " in command.ok("ls", "runs").out
 
 
 def test_found_run_is_partial_beside_its_failure(control: Control) -> None:
@@ -150,7 +164,7 @@ def test_found_run_is_partial_beside_its_failure(control: Control) -> None:
 
 def test_summaries_and_graphs_show_a_partial_run(control: Control) -> None:
     omit(control)
-    count = control.store.traffic.calls.run_count(RUN)
+    count = RunCount.of(control.store.traffic.calls.run(RUN))
     assert count == RunCount(calls=2, outputs=0, failed=0, running=0, waiting=0, omitted=1)
     calls = control.store.traffic.calls.run(RUN)
     (hop,) = paths.hops(calls, sockets=False)

@@ -6,8 +6,8 @@ from flowctl import CallFailed, parallel
 from flowctl.authoring.type_checks import type_warnings
 from flowctl.errors import InvalidArguments, InvalidInput, Refused
 from flowctl.features.monitoring.services import flow_graphs
-from flowctl.model.calls.call_queries import CallFilter
-from flowctl.model.calls.tags import RunStatus
+from flowctl.model.calls.call_queries import CallFilter, RunCount
+from flowctl.model.calls.runs import RunStatus
 from flowctl.render.calls import paths
 from flowctl.render.calls.traces import trace_text
 from flowctl.services.calls import calls, failures, replays
@@ -33,7 +33,7 @@ def counts(flow, handle):
     """Return the calls and the failures of a run, by each way of counting them."""
     control, records = flow._control, flow._control.store.traffic.calls
     (totals,) = records.run_totals([handle.id])
-    count = records.run_count(handle.id)
+    count = RunCount.of(records.run(handle.id))
     hops = [hop for hop in paths.hops(handle.trace(), sockets=True) if not hop.is_plug]
     return {
         (totals.calls, totals.failed),

@@ -26,7 +26,7 @@ from flowctl.model.calls.call_events import BATCH, unpack
 from flowctl.model.calls.call_totals import totals_of
 from flowctl.model.cluster.retention import Age
 from flowctl.services.calls import calls, cancellations, replays
-from flowctl.services.calls.run_progress import RunProgress, missing_calls
+from flowctl.services.calls.run_progress import RunProgress
 from flowctl.services.records import retention
 from flowctl.services.runs import removed_failures
 from flowctl.state.calls import canvas_ends
@@ -382,10 +382,11 @@ def test_an_empty_list_of_branches_is_a_composition(flow, shop):
 def test_every_call_of_a_composition_is_counted_before_and_after_its_retry(flow, shop, tmp_path):
     handle = shop.split.send([shop.Order(1, ["pot", "tea"])])
     flow.failures()
-    assert missing_calls(handle.trace()) == 0
+    runs = flow._control.store.traffic.runs
+    assert (runs.state(handle.id).open, runs.state(handle.id).failed) == (0, 1)
     repair(flow, tmp_path)
     assert flow.results(shop.summary) == [["1: 5.5"]]
-    assert missing_calls(handle.trace()) == 0
+    assert (runs.state(handle.id).open, runs.state(handle.id).failed) == (0, 0)
 
 
 corrected = App("corrected")

@@ -120,7 +120,7 @@ def test_a_gather_fails_once_for_several_failed_values(start):
     with start(sockets, plugs) as flow:
         run = flow.send("p.each", [2, 1, 2])
         assert [failure["type"] for failure in flow.results("p.alarm")] == ["incomplete"]
-        assert flow._control.store.traffic.calls.run_count(run.id).is_quiet(1)
+        assert flow._control.store.traffic.runs.state(run.id).has_ended
         flow.failures()
 
 

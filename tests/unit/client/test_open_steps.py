@@ -6,7 +6,7 @@ from agentd.local.local_control import LocalControl
 from agentd.local.local_queue import LocalQueue
 from flowctl import LocalFlow, parallel
 from flowctl.errors import Refused
-from flowctl.model.calls.tags import RunStatus
+from flowctl.model.calls.runs import RunStatus
 from flowctl.model.states import Desired
 from flowctl.render.calls.traces import trace_text
 from flowctl.services.calls import calls, cancellations, replays

@@ -15,8 +15,9 @@ from flowctl.model.networks.schedule import Catchup, Overlap, Schedule
 from flowctl.model.states import CallStatus
 from flowctl.planning.placement import plan
 from flowctl.services import change_log
-from flowctl.services.calls import backfills, schedules
+from flowctl.services.calls import backfills, cancellations, schedules
 from flowctl.services.leader.flow_cache import FlowCache
+from flowctl.services.queues import queues
 from schedulerd.fleet.fleet_health import write_health
 from schedulerd.schedules.cron import LONGEST, Cron
 from tests import stores
@@ -67,6 +68,10 @@ class Floor:
 
     def notes(self):
         return [event.note for event in self.control.store.events.list(kind="schedule")]
+
+    def notices(self):
+        findings = checks.run(checks.observe(self.control))
+        return [finding.text for finding in findings if finding.check == "schedules"]
 
     def backfill(self, start, end=""):
         return backfills.request(self.control.for_user("cli"), SOCKET, start, end)
@@ -132,8 +137,45 @@ def test_a_run_lasts_while_later_calls_run_but_not_while_a_value_waits_in_a_join
 def test_a_purged_run_does_not_block_the_schedule(floor):
     floor.schedule(every=10, overlap=Overlap.SKIP)
     assert [floor.after(10), floor.after(10)] == [1, 0]
-    floor.control.broker.purge(QUEUE)
+    queues.purge(floor.control, QUEUE)
     assert floor.after(10) == 1
+
+
+def test_a_run_lasts_while_a_worker_holds_its_first_message(floor):
+    floor.schedule(every=10, overlap=Overlap.SKIP)
+    floor.after(10)
+    (first,) = floor.control.broker.peek(QUEUE)
+    floor.control.broker.purge(QUEUE)
+    assert [floor.after(10), floor.after(10)] == [0, 0]
+    cancellations.cancel_run(floor.control, first.id)
+    assert floor.after(10) == 1
+
+
+@pytest.mark.parametrize("searched", [1000, 1])
+def test_an_earlier_run_that_is_reopened_holds_the_schedule(floor, monkeypatch, searched):
+    monkeypatch.setattr("schedulerd.schedules.overlap.NEWEST_RUNS", searched)
+    floor.schedule(every=60, overlap=Overlap.SKIP)
+    floor.after(60)
+    (first,) = floor.take(CallStatus.FAILED)
+    assert floor.after(60) == 1
+    floor.take()
+    floor.record("retry", first.id, CallStatus.RUNNING, replays=first.id)
+    assert floor.after(60) == 0
+    assert f"run {first.id} has not ended" in str(floor.notes())
+    floor.record("retry", first.id)
+    assert floor.after(60) == 1
+
+
+def test_status_names_a_schedule_that_a_run_has_held_for_long(plain):
+    plain.schedule(every=600, overlap=Overlap.SKIP)
+    plain.after(600)
+    (first,) = plain.control.broker.peek(QUEUE)
+    assert [plain.after(600) for _ in range(6)] == [0] * 6
+    assert plain.notices() == []
+    plain.after(600)
+    assert plain.notices() == [f"schedule parse.tick is held by run {first.id}"]
+    plain.take()
+    assert plain.notices() == []
 
 
 @pytest.mark.parametrize("overlap", EXCLUSIVE)
@@ -313,13 +355,9 @@ def test_a_backfill_warns_of_due_times_whose_runs_are_forgotten(plain, monkeypat
     ],
 )
 def test_status_names_the_times_that_the_default_catchup_left_out(plain, fields, count):
-    def notices():
-        findings = checks.run(checks.observe(plain.control))
-        return [finding.text for finding in findings if finding.check == "schedules"]
-
     plain.schedule(**fields)
     plain.after(3 * 86400)
-    assert sum("has not run: 2 times from 2026-03-11" in text for text in notices()) == count
-    assert len(notices()) == count
+    assert sum("has not run: 2 times from 2026-03-11" in text for text in plain.notices()) == count
+    assert len(plain.notices()) == count
     plain.after(3601)
-    assert not notices()
+    assert not plain.notices()

@@ -10,16 +10,17 @@ from msgspec.structs import replace
 from flowctl.model.calls.messages import Outgoing
 from flowctl.model.networks.flow import NetworkSpec, PlugSpec, Track
 from flowctl.model.states import CallStatus
-from flowctl.services.calls import cancellations, queued
+from flowctl.services.calls import cancellations
 from flowctl.services.calls.run_progress import RunProgress
 from flowctl.services.control import Control
+from flowctl.services.networks import undo
 from flowctl.services.queues import queues
 from tests.executor_harness import Still
 from tests.stores import apply, finished_commit, outgoing, processor, shop
 
-PLUG = "parse.rows-store.save"
-QUEUE = f"shop.{PLUG}"
+QUEUE = "shop.parse.rows-store.save"
 LOG = PlugSpec(source="parse.rows", target="log.line")
+LOG_QUEUE = "shop.parse.rows-log.line"
 
 
 @pytest.fixture
@@ -37,7 +38,7 @@ def publish(control: Control, *messages: Outgoing) -> None:
 def sentence_after_a_while(control: Control) -> str:
     progress = RunProgress(control, "run")
     progress.check()
-    control.clock.seconds += 10 * queued.RECORDED_WITHIN
+    control.clock.seconds += 3600
     return progress.check().sentence
 
 
@@ -56,24 +57,14 @@ def test_outputs_count_from_the_outbox_to_their_record(control: Control) -> None
     assert RunProgress(control, "run").check().done, "whatever else is in the queue"
 
 
-def test_a_message_that_left_its_queue_is_awaited_for_some_seconds(control: Control) -> None:
+def test_a_message_that_left_its_queue_is_awaited(control: Control) -> None:
     sent = outgoing("b", QUEUE)
     control.store.traffic.recorder.commit([finished_commit("a", sent)])
     publish(control, sent)
-    progress = RunProgress(control, "run")
-    assert not progress.check().done
-    control.clock.seconds += 60
-    assert not progress.check().done
     control.broker.purge(QUEUE)
-    assert not progress.check().done, "a worker may have received it"
-    control.clock.seconds += queued.RECORDED_WITHIN
-    control.store.traffic.recorder.commit(
-        [finished_commit("b", sent := outgoing("c", QUEUE), parent="a")]
-    )
-    control.store.traffic.outbox.mark_sent([sent])
-    assert not progress.check().done, "the time begins again with each call"
-    control.clock.seconds += queued.RECORDED_WITHIN
-    assert progress.check().done
+    assert sentence_after_a_while(control) == "1 call not started", "a worker may hold it"
+    control.store.traffic.recorder.commit([finished_commit("b", parent="a")])
+    assert RunProgress(control, "run").check().done
 
 
 def test_a_cancelled_run_does_not_wait_for_its_queued_calls(control: Control) -> None:
@@ -96,25 +87,35 @@ def test_outputs_for_another_network_count(control: Control) -> None:
     assert sentence_after_a_while(control) == "1 call not started"
 
 
-def test_calls_that_are_never_recorded_are_not_awaited(control: Control) -> None:
+def test_a_call_that_is_never_recorded_is_awaited_too(control: Control) -> None:
+    sent = outgoing("b", QUEUE)
+    control.store.traffic.recorder.commit([finished_commit("a", sent)])
+    publish(control, sent)
+    assert not RunProgress(control, "run").check().done
+    untracked = replace(finished_commit("b", parent="a"), record=False)
+    control.store.traffic.recorder.commit([untracked])
+    assert RunProgress(control, "run").check().sentence == "run run is done"
+
+
+def test_a_purged_call_without_a_record_is_awaited_again_after_undo(control: Control) -> None:
     spec = shop()
     log = processor("log", "line", track=Track.NONE)
     apply(control.store, shop(processors=(*spec.processors, log), plugs=(*spec.plugs, LOG)))
-    sent = outgoing("b", QUEUE), outgoing("c", "shop.parse.rows-log.line")
-    control.store.traffic.recorder.commit([finished_commit("a", *sent)])
-    publish(control, *sent)
-    assert not RunProgress(control, "run").check().done
-    control.store.traffic.recorder.commit(
-        [finished_commit("b", parent="a", plug=PLUG, socket="store.save")]
-    )
+    sent = outgoing("b", LOG_QUEUE)
+    control.store.traffic.recorder.commit([finished_commit("a", sent)])
+    publish(control, sent)
+    user = control.for_user("cli")
+    queues.purge(user, LOG_QUEUE)
     assert RunProgress(control, "run").check().done
+    undo.undo(user)
+    assert sentence_after_a_while(control) == "1 call not started"
 
 
 def test_a_delayed_call_of_a_function_is_awaited_but_does_not_overlap(control: Control) -> None:
     child = replace(outgoing("b", "shop.store.save"), delay=3600)
     record = finished_commit("b", parent="a", status=CallStatus.QUEUED).call
     sender = finished_commit("a", child)
-    sender.sent = (replace(record, socket="store.save", plug=""),)
+    sender.sent = (replace(record, socket="store.save", plug="", received_at=None),)
     control.store.traffic.recorder.commit([sender])
-    assert sentence_after_a_while(control) == "1 of 2 calls not finished"
-    assert RunProgress(control, "run", is_awaited=False).check().done
+    assert sentence_after_a_while(control) == "1 call delayed"
+    assert not control.store.traffic.runs.state("run").holds_schedule

@@ -11,7 +11,8 @@ from flowctl.model.calls.calls import Call, Event
 from flowctl.model.calls.commits import Finished
 from flowctl.model.calls.joining import JOINED_BY
 from flowctl.model.calls.messages import PURGED, Failure, Payload
-from flowctl.model.calls.tags import RunStatus, Tag
+from flowctl.model.calls.runs import RunStatus
+from flowctl.model.calls.tags import Tag
 from flowctl.model.ids import RunId, alone, new_id
 from flowctl.model.states import CallStatus
 from flowctl.planning import tagged_calls
@@ -72,7 +73,8 @@ def test_only_the_tagged_calls_and_their_descendants_end(me: Control) -> None:
     run, ids = nightly(me, reminder(11), reminder(12), reminder(12))
     child = stores.call(new_id(), run_id=run, parent=ids[1], status=CallStatus.QUEUED)
     parent = stores.call(ids[1], run_id=run, parent=run, outputs=2)
-    me.store.traffic.recorder.commit([Finished(call=parent, sent=(child,))])
+    output = stores.outgoing(new_id(), run_id=run, parent=ids[1])
+    me.store.traffic.recorder.commit([Finished(call=parent, sent=(child,), outgoing=(output,))])
     (gone,) = tagged_cancellations.cancel(me, ("order=12",), only_tagged=True)
     assert dropped(me, run, [*ids, child.id]) == {alone(ids[2]), alone(child.id)}
     assert (gone.calls, gone.left) == (2, 1)
@@ -193,7 +195,7 @@ def test_a_queued_retry_is_cancelled_also_after_errors_rm(me: Control) -> None:
 def test_a_run_with_a_queued_retry_has_not_ended(me: Control) -> None:
     run, ids = nightly(me, reminder(11))
     (retry,) = replays.retry(me, [fail(me, run, ids[0])], Payload(b"1"))
-    progress = RunProgress(me, run, is_awaited=False)
+    progress = RunProgress(me, run)
     assert progress.check().sentence == "1 call not started"
     (found,) = found_runs.find(me, ("order=11",))
     assert [place.status for place in found.places] == [RunStatus.QUEUED]

@@ -37,3 +37,14 @@ def test_undated_message_waits_from_the_previous_call():
 def test_sockets_are_distinguished_on_request():
     made = [call(0, "a.one"), call(1, "a.two")]
     assert [hop.name for hop in hops(made, sockets=True)] == ["a.one", "a.two"]
+
+
+def test_a_waiting_hop_names_what_it_waits_for():
+    composition, ask, join = (call(0, f"{name}.do", "", CallStatus.WAITING) for name in "abc")
+    made = [composition, replace(ask, started_at=None), replace(join, started_at=None)]
+    found = hops(made, sockets=False, approvals=["shop.b.do"])
+    assert {hop.name: hop.brief.text for hop in found} == {
+        "a": "◇ waiting for its steps",
+        "b": "◇ waiting for a decision",
+        "c": "◌ incomplete join",
+    }

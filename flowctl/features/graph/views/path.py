@@ -15,11 +15,13 @@ from flowctl.features.graph.views.graph_zoom import GraphRequest, RenderedGraph,
 from flowctl.features.graph.views.graphview import GraphSnapshot, GraphView, sketch_graph
 from flowctl.features.monitoring.rules.live import Overlay
 from flowctl.features.monitoring.services.flow_graphs import Reading
+from flowctl.model.addresses import QueueName
 from flowctl.model.calls.calls import Call
+from flowctl.model.calls.runs import RunStatus
 from flowctl.render.basics.lines import Span
 from flowctl.render.basics.tones import Tone
 from flowctl.render.calls.paths import Hop, hops, whole
-from flowctl.services.calls import calls
+from flowctl.services.calls import calls, run_states
 from flowctl.services.control import Control
 from flowctl.services.networks import networks
 from flowctl.tui.core.actions import Action, Group
@@ -35,6 +37,8 @@ class RunSnapshot(GraphSnapshot):
 
     run: str = ""
     calls: tuple[Call, ...] = ()
+    approvals: tuple[QueueName, ...] = ()
+    """The sockets at which it waits for a decision."""
 
 
 class Path(GraphView):
@@ -84,7 +88,9 @@ class Path(GraphView):
             topology = networks.topology(control, run_calls[0].network)
             last = sketch_graph(topology, request, last)
             reading = Reading(Overlay(), None, True, {})
-            return RunSnapshot(topology, reading, last, 1, run_calls[0].run_id, tuple(run_calls))
+            state = run_states.of_call(control, run_calls[0])
+            approvals = tuple(state.queues(RunStatus.APPROVAL))
+            return RunSnapshot(topology, reading, last, 1, state.id, tuple(run_calls), approvals)
 
         return read
 
@@ -92,7 +98,9 @@ class Path(GraphView):
         """Label the hops with their times."""
         if isinstance(self.seen, RunSnapshot):
             near = self.graph_widget.sketch.zoom if self.graph_widget.sketch else Zoom.CARDS
-            self._hops = hops(self.seen.calls, sockets=near is Zoom.SOCKETS)
+            self._hops = hops(
+                self.seen.calls, sockets=near is Zoom.SOCKETS, approvals=self.seen.approvals
+            )
             self.graph_widget.notes = {item_of(hop): hop.brief for hop in self._hops}
             self.graph_widget.prints = {
                 item_of(hop): hop.detail for hop in self._hops if hop.detail

@@ -16,19 +16,21 @@ from flowctl.errors import BrokerUnavailable, Denied
 from flowctl.features.alerts.rules.alert_rules import CHECKED_RULES, NO_PROGRESS
 from flowctl.features.alerts.services import alerts
 from flowctl.features.monitoring.rules import daemon_findings, stalls
-from flowctl.model.addresses import SocketName, processor_of, socket_queue
+from flowctl.model.addresses import QueueName, SocketName, processor_of, socket_of, socket_queue
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.joining import IncompleteJoins
+from flowctl.model.calls.runs import RunState, RunStatus
 from flowctl.model.cluster.alerts import subject
 from flowctl.model.cluster.findings import Finding, Severity
 from flowctl.model.cluster.fleet import Agent, Lease, Worker
 from flowctl.model.networks.flow import Processor
-from flowctl.model.networks.schedule import Catchup
+from flowctl.model.networks.schedule import Catchup, Overlap
 from flowctl.model.networks.webhooks import REFUSED
 from flowctl.model.states import CallStatus, DeploymentStatus
 from flowctl.model.summaries import QueueRow
 from flowctl.planning import findings, rollout_reports, socket_state
+from flowctl.services.calls import run_states
 from flowctl.services.cluster import ended_agents, extensions, fleet, health, obstacles
 from flowctl.services.control import Control
 from flowctl.services.object_names import scope, unknown_network_error
@@ -41,6 +43,7 @@ _SKEW = 5.0
 """Maximum seconds that a heartbeat may be in the future."""
 _RECENT_REFUSAL = timedelta(minutes=10)
 _RECENT_SKIP = timedelta(hours=1)
+_LONG_OVERLAP = timedelta(hours=1)
 _MOST_SKIPS = 1000
 _MOST_FAILURES = 1000
 """Maximum failures of one minute that are read."""
@@ -283,6 +286,42 @@ def _schedules(observation: Observation) -> Iterator[Finding]:
                 )
 
 
+def _held_schedules(observation: Observation) -> Iterator[Finding]:
+    """Yield the schedules whose due times do not run because of a run that may wait for long."""
+    control = observation.control
+    for processor in observation.processors:
+        for socket in processor.spec.sockets:
+            schedule = socket.schedule
+            if schedule is None or schedule.paused or schedule.overlap is Overlap.ALLOW:
+                continue
+            queue = socket_queue(processor.network, processor.name, socket.name)
+            if run := _find_holding_run(control, queue):
+                yield Finding(
+                    "schedules",
+                    Severity.NOTICE,
+                    f"schedule {socket_of(queue)} is held by run {run.id}",
+                    f"flowctl trace {run.id}; to end it: flowctl cancel --run {run.id}",
+                    details=f": {run.reason}",
+                    kind="socket",
+                    name=socket_of(queue),
+                    network=processor.network,
+                    processor=processor.name,
+                )
+
+
+def _find_holding_run(control: Control, queue: QueueName) -> RunState | None:
+    """Return a run that has kept the last due time from running: for a person, or for long."""
+    scheduling = control.store.scheduling
+    last_run = scheduling.last_fire(queue, called=True)
+    if last_run is None or last_run == scheduling.last_fire(queue):
+        return None
+    is_long = control.clock.now() - last_run > _LONG_OVERLAP
+    for run in run_states.holding_schedule(control, queue):
+        if run.count(RunStatus.APPROVAL) or (is_long and run.status is not RunStatus.RUNNING):
+            return run
+    return None
+
+
 def _calls(observation: Observation) -> Iterator[Finding]:
     return (finding for finding, _ in recent_failures(observation.control, observation.network))
 
@@ -407,6 +446,7 @@ CHECKS: tuple[Callable[[Observation], Iterable[Finding]], ...] = (
     _joins,
     _webhooks,
     _schedules,
+    _held_schedules,
     _library,
     _copies,
     _clocks,

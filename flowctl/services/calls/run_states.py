@@ -1,0 +1,75 @@
+"""Reads the state of runs for all interfaces; `model/calls/runs.py` defines it."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import NamedTuple
+
+from flowctl.model.addresses import QueueName, queue_of
+from flowctl.model.calls.calls import Call
+from flowctl.model.calls.runs import OpenCalls, RunState, RunStatus
+from flowctl.model.ids import RunId
+from flowctl.model.states import TERMINAL, CallStatus
+from flowctl.model.summaries import RunRow
+from flowctl.services.calls import calls
+from flowctl.services.control import Control
+
+_UNFINISHED = [status for status in CallStatus if status is not CallStatus.FINISHED]
+
+
+class Run(NamedTuple):
+    """The state of a run, and the records of its calls that have not finished."""
+
+    state: RunState
+    unfinished: list[Call]
+    """Read after the state: these are final if that has ended."""
+
+
+def read(control: Control, name: str) -> RunState:
+    """Return the state of a run, given by its ID, that of a call, or the beginning of one.
+
+    Raises:
+        NotFound: the run has neither a record nor an open call; its first message may be queued.
+    """
+    runs = control.store.traffic.runs
+    if state := runs.state(name):
+        return state
+    run_id = calls.find(control, name).run_id
+    return runs.state(run_id) or RunState(id=run_id)
+
+
+def of_call(control: Control, call: Call) -> RunState:
+    """Return the state of the run of a call, which may be a first message without a record."""
+    if state := control.store.traffic.runs.state(call.run_id):
+        return state
+    if call.status in TERMINAL:
+        has_failed = call.status is CallStatus.FAILED
+        return RunState(id=call.run_id, failed=int(has_failed), cancelled=int(not has_failed))
+    queue = queue_of(call.network, call.socket)
+    first = OpenCalls(status=RunStatus.QUEUED, queue=queue, count=1, call=call.id)
+    return RunState(id=call.run_id, waits=(first,))
+
+
+def with_continuations(control: Control, state: RunState) -> list[Run]:
+    """Return a run, and then those in which joins by a field continue its values."""
+    records = control.store.traffic.calls
+    runs = [Run(state, records.with_status(state.id, _UNFINISHED))]
+    for run in runs:  # it grows during the iteration
+        known = {earlier.state.id for earlier in runs}
+        further = calls.continuing_runs(control, run.unfinished, known)
+        others = control.store.traffic.runs.states(further).values()
+        runs.extend(Run(other, records.with_status(other.id, _UNFINISHED)) for other in others)
+    return runs
+
+
+def with_states(control: Control, rows: Sequence[RunRow]) -> list[RunRow]:
+    """Return the rows of a listing with the states of their runs."""
+    states = control.store.traffic.runs.states(row.id for row in rows)
+    return [row.with_state(states.get(RunId(row.id))) for row in rows]
+
+
+def holding_schedule(control: Control, socket: QueueName, newest: int = 0) -> list[RunState]:
+    """Return the runs with which a schedule's next one would overlap: of its `newest`, or all."""
+    runs = control.store.traffic.runs
+    states = runs.states(runs.open_scheduled(socket, newest))
+    return [state for state in states.values() if state.holds_schedule]
