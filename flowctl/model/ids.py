@@ -5,8 +5,8 @@ are written together are therefore close to each other in the indexes of the dat
 digits each call would change a separate page of each index, and a large database would write six
 times as much.
 
-`alone`, `steps_of`, `spared`, `not_spared` and `in_network` make the keys under which
-`state/calls/cancels.py` records cancellations. The key of a cancelled run is its ID.
+`alone` and the functions after it make the keys under which `state/calls/cancels.py` records
+cancellations. The key of a cancelled run is its ID.
 """
 
 from __future__ import annotations
@@ -57,6 +57,11 @@ def alone(call_id: str) -> str:
 def steps_of(canvas: str) -> str:
     """Return a key for the steps of a canvas, whose ID may also be that of a run."""
     return f"steps/{canvas}"
+
+
+def with_dropped_steps(call_id: str) -> str:
+    """Return a key that cancels nothing; it notes that steps which follow from a call have keys."""
+    return f"closed/{call_id}"
 
 
 def spared(call_id: str) -> str:

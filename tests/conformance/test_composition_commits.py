@@ -6,19 +6,23 @@ import json
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
+from datetime import UTC, datetime, timedelta
 from functools import partial
 from pathlib import Path
 from threading import Barrier
 from typing import Any
 
 import pytest
+from msgspec import structs
 
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.canvas import FAILURE, read_pointer
 from flowctl.model.calls.commits import Finished
 from flowctl.model.calls.messages import RESULT_PLUG, Outgoing
-from flowctl.model.ids import CallId, steps_of
+from flowctl.model.ids import CallId, alone, steps_of
 from flowctl.model.states import CallStatus
+from flowctl.state.calls import previous_release
+from flowctl.state.calls.canvas import Canvases
 from flowctl.state.db.drivers import Mode
 from flowctl.state.schema import Schema
 from flowctl.state.store import Store, open_store
@@ -139,6 +143,74 @@ def test_an_inner_composition_needs_its_task_no_longer(store: Store) -> None:
     assert (following.queue, json.loads(following.message.body)) == ("shop.b.mark", ["a", 5])
 
 
+def test_a_cancelled_composition_is_not_deleted_before_its_steps_have_come_back(
+    store: Store,
+) -> None:
+    def delete_inner() -> int:
+        expired = store.traffic.calls.expire(datetime.now(UTC) + timedelta(days=1), 10)
+        return expired + store.traffic.calls.delete(CallFilter(call_id=outer.message.id))
+
+    (outer,) = commit(store, returned_commit(ONE))
+    one, two = commit(store, returned_commit(parallel(step(), step()), outer))
+    store.traffic.cancels.cancel_canvas(outer.message.id)
+    assert delete_inner() == 0
+    commit(store, cancel_commit(one))
+    delete_inner()
+    commit(store, cancel_commit(two))
+    assert store.traffic.calls.get("task").status is CallStatus.FAILED
+    assert store.traffic.calls.delete(CallFilter(call_id=outer.message.id)) == 1
+
+
+def commit_as_previous_release(
+    store: Store, monkeypatch: pytest.MonkeyPatch, outcome: Finished
+) -> None:
+    """Record a step without checking whether another one is left."""
+    with monkeypatch.context() as patch:
+        patch.setattr(Canvases, "_end", lambda *_: None)
+        commit(store, outcome)
+
+
+def end_stalled(store: Store) -> list[str]:
+    """Search as the scheduler does; return the queues of the messages that this causes."""
+    before = {row["message_id"] for row in store.dump()["outbox"]}
+    for canvas in store.traffic.unrun_calls.stalled_canvases():
+        store.traffic.unrun_calls.end_stalled(canvas)
+    return [row["queue"] for row in store.dump()["outbox"] if row["message_id"] not in before]
+
+
+@pytest.mark.parametrize("keep", [False, True])
+def test_the_scheduler_ends_a_part_whose_last_step_the_previous_release_has_recorded(
+    store: Store, monkeypatch: pytest.MonkeyPatch, keep: bool
+) -> None:
+    program = pipeline(parallel(parallel(step(), step()), keep=keep), step("b.mark"))
+    bad, last = commit(store, launch_commit(program, 5, exit="shop.flow.complete"))
+    commit(store, failure_commit(bad))
+    assert end_stalled(store) == []
+    commit_as_previous_release(store, monkeypatch, success_commit(last))
+    assert end_stalled(store) == ["shop.b.mark" if keep else "shop.flow.complete"]
+    assert end_stalled(store) == []
+
+
+def test_the_scheduler_ends_a_closed_composition_whose_steps_the_previous_release_has_dropped(
+    store: Store, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(previous_release, "has_daemons", lambda _: True)
+    launch = returned_commit(parallel(step(), step()), run_id="task")
+    launch.launch = structs.replace(
+        launch.launch, canvas=structs.replace(launch.launch.canvas, run_id="task")
+    )
+    decided, outer = commit(store, launch)
+    (inner,) = commit(store, returned_commit(ONE, outer))
+    commit(store, rejection_commit(decided))
+    # The plain ID of the outer canvas would cancel the whole run.
+    former_keys = {outer.message.id, alone(outer.message.id)}
+    assert store.traffic.cancels.are_dropped(["task", *former_keys]) == former_keys
+    commit_as_previous_release(store, monkeypatch, cancel_commit(inner))
+    assert store.traffic.calls.get("task").status is CallStatus.WAITING
+    end_stalled(store)
+    assert store.traffic.calls.get("task").failure.type == "rejected"
+
+
 @pytest.mark.parametrize("system", ["sqlite", "postgres"])
 def test_a_canvas_is_sent_before_the_migration_and_ends_after_it(
     system: str, tmp_path: Path, request: pytest.FixtureRequest
@@ -156,11 +228,10 @@ def test_a_canvas_is_sent_before_the_migration_and_ends_after_it(
         assert value_of(store, "empty") == []
         commit(store, launch_commit(segment(step(), 2), 5, "no list", run_id="no list"))
         assert store.traffic.calls.get("no list").status is CallStatus.FAILED
-        commit(store, launch_commit(ONE, 5, "cancelled", run_id="cancelled"))
+        (cancelled,) = commit(store, launch_commit(ONE, 5, "cancelled", run_id="cancelled"))
         assert store.traffic.cancels.cancel_canvas(CallId("cancelled"))
         assert store.traffic.calls.get("cancelled").status is CallStatus.CANCELLED
-        # The workers of 0.6.0 drop steps by the plain ID of their canvas.
-        assert store.traffic.cancels.are_dropped(["cancelled"])
+        assert store.traffic.cancels.are_dropped([alone(cancelled.message.id)])
         store.migrate()
         for sent in steps:
             commit(store, success_commit(sent))

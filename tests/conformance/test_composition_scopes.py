@@ -8,6 +8,7 @@ import pytest
 
 from flowctl import CallFailed, LocalFlow, parallel
 from flowctl.errors import Refused
+from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.runs import RunStatus
 from flowctl.services.calls import cancellations
 from flowctl.services.runs import removed_failures
@@ -258,6 +259,29 @@ def test_giving_up_a_step_ends_its_running_composition(
     assert (waiting(flow), RAN) == ({}, ["a"])
     assert (handle.status, handle.call.failure.type) == ("failed", "cancelled")
     assert has_ended(store, handle)
+
+
+@pytest.mark.parametrize("sender", ["task", "omitted part", "program"])
+def test_a_key_runs_again_after_the_records_of_its_rejected_composition_are_deleted(
+    flow: LocalFlow, store: Store, sender: str
+) -> None:
+    PLANS["task"] = lambda: parallel(review.s("a"), review.s("b") | work)
+    PLANS["omitted part"] = lambda: inner.map(["task"], on_failure="omit")
+
+    def send() -> Any:
+        if sender == "program":
+            return PLANS["task"]().send(key="once")
+        return entry.options(key="once").send(sender)
+
+    first = send()
+    waiting(flow)["a"].reject()
+    assert (send().id, waiting(flow)) == (first.id, {})
+    store.traffic.calls.delete(CallFilter())
+    again = send()
+    assert send().id == again.id
+    for name in "ab":
+        waiting(flow)[name].approve()
+    assert (again.status, RAN) == ("finished", ["b"])
 
 
 @pytest.mark.slow

@@ -164,7 +164,7 @@ def test_a_cancellation_does_not_rely_on_workers_of_the_previous_release(
     flow: LocalFlow, store: Store, monkeypatch: pytest.MonkeyPatch, task: str
 ) -> None:
     """They record a dropped step, but do not end its canvas."""
-    monkeypatch.setattr(previous_release, "has_workers", lambda _: True)
+    monkeypatch.setattr(previous_release, "has_daemons", lambda _: True)
     monkeypatch.setattr(canvas_ends.CanvasEnds, "end_cancelled", lambda *_: None)
     PLANS["top"] = lambda: inner.s("below")
     PLANS["below"] = lambda: review.s("a") | work

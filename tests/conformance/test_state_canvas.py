@@ -17,7 +17,7 @@ from flowctl.model.calls.canvas import Node, place_id
 from flowctl.model.calls.messages import Outgoing
 from flowctl.model.calls.runs import RunState
 from flowctl.model.calls.values import MAX_SENT, Value
-from flowctl.model.ids import CallId
+from flowctl.model.ids import CallId, with_dropped_steps
 from flowctl.model.states import CallStatus
 from flowctl.state.store import Store
 from tests.canvases import (
@@ -64,6 +64,12 @@ def starts(store: Store, program: Node, value: object = 5, **canvas: object) -> 
 def conclude(store: Store, *batch: object) -> list[Outgoing]:
     found = store.traffic.recorder.commit(list(batch)).next_steps  # type: ignore[arg-type]
     return [item for more in found.values() for item in more]
+
+
+def dropped(store: Store) -> list[str]:
+    """The keys by which workers drop messages."""
+    keys = store.traffic.cancels.cancelled_after(0)[1]
+    return [key for key in keys if not key.startswith(with_dropped_steps(""))]
 
 
 def rows(store: Store) -> dict[str, int]:
@@ -299,7 +305,7 @@ def test_non_list_value_cannot_be_split(store: Store) -> None:
 def test_cancelling_ends_a_canvas_and_notifies_workers(store: Store) -> None:
     queued, running = starts(store, parallel(step("a.mark"), pipeline(step("b.mark"), step())))
     assert store.traffic.cancels.cancel_canvas(CallId("root"))
-    assert store.traffic.cancels.cancelled_after(0)[1] == ["steps/root"]
+    assert dropped(store) == ["steps/root"]
     assert store.traffic.calls.get("root").status is CallStatus.CANCELLED
     assert conclude(store, success_commit(running)) == []
     assert not store.traffic.runs.state("run").has_ended
@@ -313,7 +319,7 @@ def test_cancelling_ends_a_canvas_and_notifies_workers(store: Store) -> None:
 def test_individually_cancelled_step_fails_the_canvas(store: Store) -> None:
     other, one = starts(store, parallel(step("b.mark"), step("a.mark")))
     assert conclude(store, cancel_commit(one)) == []
-    assert store.traffic.cancels.cancelled_after(0)[1] == ["steps/root"]
+    assert dropped(store) == ["steps/root"]
     assert conclude(store, cancel_commit(other)) == []
     root = store.traffic.calls.get("root")
     assert root.failure
@@ -343,8 +349,8 @@ def test_canvases_within_a_canvas_end_with_it(store: Store) -> None:
     start, first = start_nested(store)
     store.traffic.recorder.commit([launch_commit(pipeline(step("a.mark")), 1, "other")])
     assert store.traffic.cancels.cancel_canvas(CallId("root"))
-    place, ended = store.traffic.cancels.cancelled_after(0)
-    assert ended == ["steps/root", f"steps/{start.message.id}"]
+    place, _ = store.traffic.cancels.cancelled_after(0)
+    assert dropped(store) == ["steps/root", f"steps/{start.message.id}"]
     assert store.traffic.cancels.cancelled_after(place) == (place, [])
     assert store.traffic.calls.get(start.message.id).status is CallStatus.CANCELLED
     assert conclude(store, cancel_commit(first)) == []

@@ -8,8 +8,7 @@ from datetime import datetime
 from msgspec import Struct
 
 from flowctl.model.addresses import SocketName
-from flowctl.model.calls.calls import Call
-from flowctl.model.calls.relays import own_failures
+from flowctl.model.calls.calls import Call, own_failures
 from flowctl.model.ids import CallId, RunId
 from flowctl.model.states import TERMINAL, CallStatus
 

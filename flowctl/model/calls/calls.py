@@ -5,6 +5,7 @@ A *composition* is a set of calls with one result, and its *steps* are those cal
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from datetime import datetime
 from enum import Enum, auto
 from typing import Annotated
@@ -119,6 +120,18 @@ class Call(Struct, frozen=True):
         if self.plug != RESULT_PLUG:
             return False
         return self.status in (CallStatus.FINISHED, CallStatus.SUPERSEDED) or self.fails_with_step
+
+
+def own_failures(calls: Sequence[Call]) -> list[Call]:
+    """Return the failed calls of a run, without those that only fail with a step.
+
+    If the record of that step was deleted, the outermost of them stands for it.
+    """
+    failed = [call for call in calls if call.status is CallStatus.FAILED]
+    if original := [call for call in failed if not call.fails_with_step]:
+        return original
+    recorded = {str(call.id) for call in calls}
+    return [call for call in failed if call.failed_step and call.failed_step not in recorded][:1]
 
 
 class Result(Value, frozen=True, kw_only=True):

@@ -13,11 +13,10 @@ from msgspec.structs import replace
 
 from flowctl import decoding
 from flowctl.model.calls.call_queries import Cancelled, CancelledCall
-from flowctl.model.calls.calls import Call, Result
+from flowctl.model.calls.calls import Call, Result, own_failures
 from flowctl.model.calls.canvas import BOUND, FAILURE
 from flowctl.model.calls.inputs import ARGUMENTS
 from flowctl.model.calls.messages import Message
-from flowctl.model.calls.relays import own_failures
 from flowctl.model.calls.tags import Tag, tags_text
 from flowctl.model.calls.values import JSON, Value
 from flowctl.model.states import ACTIVE, CallStatus

@@ -4,8 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
-from flowctl.model.calls.calls import Call
-from flowctl.model.calls.relays import own_failures
+from flowctl.model.calls.calls import Call, own_failures
 from flowctl.model.calls.values import Value
 from flowctl.model.states import CallStatus
 from flowctl.model.summaries import CallRecords

@@ -329,8 +329,11 @@ def progress(control: Control, ids: Sequence[CallId]) -> tuple[Call | None, str]
 def successor_of(control: Control, call: Call) -> Call:
     """Return the call that ran instead of a superseded one, once it has ended.
 
-    Otherwise the call itself is returned.
+    For a replaced round of a loop, return the first call of that loop. Otherwise the call itself is
+    returned.
     """
+    if call.may_be_replaced_round and control.store.traffic.calls.first_rounds([call]):
+        return _record_of(control, CallId(call.parent)) or call
     if call.status is CallStatus.SUPERSEDED and call.failure:
         later = _record_of(control, CallId(call.failure.call_id))
         return later if later and is_outcome(later) else call

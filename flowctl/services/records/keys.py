@@ -24,12 +24,16 @@ TIMEOUT = 2.0
 def latest_ids(control: Control, network: str, key: str, ids: Sequence[CallId]) -> list[CallId]:
     """Return the IDs that a key gives to calls now, from its first ones.
 
-    `errors rm` may have freed the key.
+    `errors rm` may have freed the key, or the record of a composition may have been deleted.
     """
     present = {id_: id_ for id_ in ids}
     if key:
         with suppress(StateUnavailable, StateDenied), within(TIMEOUT):
-            present = control.store.traffic.keys.present(network, ids)
+            keys = control.store.traffic.keys
+            present = keys.present(network, ids)
+            deleted = keys.deleted_with_dropped_steps(network, list(present.values()))
+            if free := {first: last for first, last in present.items() if last in deleted}:
+                present |= keys.renew(network, free, 0.0)
     return [present[id_] for id_ in ids]
 
 

@@ -27,11 +27,10 @@ from flowctl.model.addresses import (
 )
 from flowctl.model.calls.call_columns import call_of
 from flowctl.model.calls.call_queries import CallFilter
-from flowctl.model.calls.calls import Call
+from flowctl.model.calls.calls import Call, own_failures
 from flowctl.model.calls.held_calls import HeldQuery, HoldReason
 from flowctl.model.calls.messages import Message, SendOptions
 from flowctl.model.calls.plug_messages import SKIPPED
-from flowctl.model.calls.relays import own_failures
 from flowctl.model.calls.runs import RunStatus, SentCall
 from flowctl.model.calls.tags import FoundRun, Match, RunPlace, Selector
 from flowctl.model.calls.values import NULL

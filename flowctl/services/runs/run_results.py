@@ -4,9 +4,8 @@ from __future__ import annotations
 
 from flowctl.errors import NotFound, Refused
 from flowctl.model.addresses import has_socket
-from flowctl.model.calls.calls import Call
+from flowctl.model.calls.calls import Call, own_failures
 from flowctl.model.calls.plug_messages import SKIPPED
-from flowctl.model.calls.relays import own_failures
 from flowctl.model.networks.flow import Socket
 from flowctl.model.states import CallStatus
 from flowctl.services.calls import calls, run_states

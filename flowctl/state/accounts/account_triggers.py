@@ -252,7 +252,8 @@ BEGIN
         -- An administrator deletes messages without the scheduler, \
            and ends their calls as it would.
         OR flowctl_may('administer') AND flowctl_networks() IS NULL AND OLD.status <> 'finished'
-            AND (NEW.worker = '' OR OLD.status = 'waiting' AND NEW.status <> 'waiting')
+            AND (NEW.worker = '' OR OLD.status = 'waiting' AND NEW.status <> 'waiting'
+                OR EXISTS (SELECT 1 FROM canvas WHERE canvas.id = OLD.id))
         OR is_permitted AND to_jsonb(OLD) - outcome = to_jsonb(NEW) - outcome
     THEN
         RETURN NEW;

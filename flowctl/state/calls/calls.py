@@ -48,7 +48,7 @@ from flowctl.state.db.traffic_tables import (
     ResultRow,
 )
 from flowctl.state.networks import canvas_deletion
-from flowctl.state.records.retention import expired_calls
+from flowctl.state.records.retention import awaits_dropped_steps, expired_calls
 from flowctl.state.records.tags import forget_tags
 
 _LISTED = tuple(name for name in Call.__struct_fields__ if name != "output")
@@ -443,10 +443,10 @@ class Calls(Repository):
     def delete(self, filter: CallFilter) -> int:  # noqa: A002
         """Delete the calls that match a filter, and return their number.
 
-        Open calls are kept, unless the filter selects their status. `limit` and `offset` are
-        ignored.
+        Open calls are kept, unless the filter selects their status. So is a cancelled canvas until
+        its steps have ended. `limit` and `offset` are ignored.
         """
-        where = self._resolve(structs.replace(filter, all_records=True))
+        where = [*self._resolve(structs.replace(filter, all_records=True)), ~awaits_dropped_steps()]
         if not filter.status:
             where.append(CallRow.status.in_(sorted(TERMINAL)))
         return self._delete_all(where, sys.maxsize, with_cancellations=False)

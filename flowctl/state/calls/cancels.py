@@ -7,6 +7,7 @@ A cancellation is a *key* in the table `dropped`, and its *position* is the numb
 
 - `ID` cancels a run, which has the ID of its first call.
 - `steps/ID` (`steps_of`) cancels the steps of a canvas (`canvas_closing.py`).
+- `closed/ID` (`with_dropped_steps`) keeps a later send from using that ID (`reused_keys.py`).
 - `call/ID` (`alone`) cancels one call.
 - `spared/ID` lets its running attempt finish, unless `not-spared/ID` exists too.
 - With a prefix such as `shop:` (`in_network`), a key applies only to that network.
@@ -169,7 +170,7 @@ class Cancels(Repository):
         if canvas is None:
             return False
         Closing(rows, BY_USER).cancel(canvas)
-        if previous_release.has_workers(self.database):
+        if previous_release.has_daemons(self.database):
             previous_release.end_cancelled(rows, canvas.tree)
         return True
 

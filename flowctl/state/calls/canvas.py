@@ -36,6 +36,7 @@ from flowctl.planning.canvas import (
     parts_around,
 )
 from flowctl.planning.canvas_transaction import Arrival, CanvasChanges, Place, StepEnd
+from flowctl.state.calls import previous_release
 from flowctl.state.calls.call_rows import PROGRESS, error_of, write_calls
 from flowctl.state.calls.canvas_closing import ENDED_BY_BRANCH, Closing
 from flowctl.state.calls.canvas_ends import CanvasEnds
@@ -184,6 +185,22 @@ class Canvases:
         changes = CanvasChanges(self._database.clock.now())
         self._launch(changes, new)
         changes.steps += filter(None, map(_step_end, new))
+        outgoing, answers = self._follow(changes, rule)
+        sent: dict[CallId, list[Outgoing]] = defaultdict(list)
+        for owner, message in outgoing:
+            sent[owner].append(message)
+        unsent = self._unsent_messages(batch, {outcome.call.id for outcome in new})
+        next_steps = {id_: tuple(sent.get(id_, unsent.get(id_, ()))) for id_ in won}
+        return Committed(won, next_steps, answers)
+
+    def end_stalled(self, id_: CallId) -> None:
+        """End the parts of a canvas in which no step is left; the outbox gets their messages."""
+        self._follow(previous_release.unchecked_failures(self._rows, id_), PROGRESS)
+
+    def _follow(
+        self, changes: CanvasChanges, rule: str
+    ) -> tuple[list[tuple[CallId, Outgoing]], list[tuple[Message, Answer]]]:
+        """Write changes and all that follows; return messages with their owners, and replies."""
         outgoing: list[tuple[CallId, Outgoing]] = []
         answers: list[tuple[Message, Answer]] = []
         while changes.has_work:
@@ -196,12 +213,7 @@ class Canvases:
             answers += changes.answers
             changes = following
         put(self._database, outgoing)
-        sent: dict[CallId, list[Outgoing]] = defaultdict(list)
-        for owner, message in outgoing:
-            sent[owner].append(message)
-        unsent = self._unsent_messages(batch, {outcome.call.id for outcome in new})
-        next_steps = {id_: tuple(sent.get(id_, unsent.get(id_, ()))) for id_ in won}
-        return Committed(won, next_steps, answers)
+        return outgoing, answers
 
     def _unsent_messages(
         self, batch: Sequence[Finished], new: set[CallId]

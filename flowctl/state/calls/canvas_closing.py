@@ -9,22 +9,19 @@ the part (`canvas_ends.py`). So nothing that follows the part overlaps with one 
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-
 from flowctl.model.calls.call_events import BY_USER
 from flowctl.model.calls.canvas import (
+    Canvas,
     Path,
     Pointer,
-    Step,
-    children,
     path_text,
     place_id,
     read_pointer,
 )
 from flowctl.model.calls.messages import Failure
-from flowctl.model.ids import CallId, alone, steps_of
+from flowctl.model.ids import CallId, alone, steps_of, with_dropped_steps
 from flowctl.model.states import CallStatus
-from flowctl.planning.canvas import at, part_of
+from flowctl.planning.canvas import part_of
 from flowctl.state.calls import previous_release
 from flowctl.state.calls.canvas_rows import CANCELLED, WITH_OUTER, CanvasRows, LockedCanvas
 from flowctl.state.calls.dropped import drop
@@ -46,6 +43,8 @@ class Closing:
         self._rows = rows
         self._reason = reason
         self._keys: list[str] = []
+        self._whole: list[Canvas] = []
+        """The canvases whose steps are all dropped."""
 
     def cancel(self, canvas: LockedCanvas) -> None:
         """Close a whole canvas. That is a final failure for the canvases around it."""
@@ -81,10 +80,10 @@ class Closing:
         self._mark(canvas, part, path_text(cause))
         id_ = canvas.tree.id
         if part:
-            others = (path for path in self._steps(canvas, part) if path != cause)
+            others = (path for path in self._rows.steps(canvas.tree, part) if path != cause)
             self._keys += [alone(place_id(id_, path)) for path in others]
         else:
-            self._keys.append(steps_of(id_))
+            self._drop_steps(canvas.tree)
         positions = _inner_canvases(self._rows, id_, part)
         inner = [inner_id for inner_id, path in positions.items() if path != cause]
         self._close_inner(list(self._rows.lock(inner).values()))
@@ -96,7 +95,7 @@ class Closing:
             if canvas.is_closed_at(()):
                 continue
             self._mark(canvas, (), CANCELLED if self._reason == BY_USER else WITH_OUTER)
-            self._keys.append(steps_of(id_))
+            self._drop_steps(canvas.tree)
             is_waiting = [CallRow.id == id_, CallRow.status == CallStatus.WAITING]
             record_cancelled(self._rows.database, is_waiting, self._reason)
             canvases += self._rows.lock(_inner_canvases(self._rows, id_, ())).values()
@@ -105,20 +104,19 @@ class Closing:
         canvas.closed = canvas.closed | {path_text(part): cause}
         canvas.has_failures = True
         self._rows.save(canvas)
+        tree = canvas.tree
+        self._keys += map(with_dropped_steps, (tree.run_id, tree.nest or tree.id))
 
-    def _steps(self, canvas: LockedCanvas, part: Path) -> Iterator[Path]:
-        """Yield the positions of the steps in the started patterns of a part."""
-        for path, total in self._rows.patterns(canvas.tree.id, part).items():
-            pattern = at(canvas.tree.program, path)
-            for index in range(max(total, len(children(pattern)))):
-                if isinstance(at(pattern, (index,)), Step):
-                    yield (*path, index)
+    def _drop_steps(self, canvas: Canvas) -> None:
+        self._keys.append(steps_of(canvas.id))
+        self._whole.append(canvas)
 
     def _drop(self) -> None:
-        if self._keys:
-            database = self._rows.database
-            bump_revision(database)
-            drop(database, previous_release.with_former_keys(database, self._keys))
+        if not self._keys:
+            return
+        former = previous_release.former_keys(self._rows, self._whole)
+        bump_revision(self._rows.database)
+        drop(self._rows.database, [*dict.fromkeys([*self._keys, *former])])
 
 
 def _inner_canvases(rows: CanvasRows, id_: CallId, part: Path) -> dict[CallId, Path]:

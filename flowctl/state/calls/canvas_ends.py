@@ -70,8 +70,9 @@ class CanvasEnds:
         if any(getattr(node, "keep", False) for _, node in nodes(canvas.program)):
             # Workers of 0.6.0 leave the patterns around a kept failure waiting.
             self._rows.end_patterns(canvas.id, (), _status_of_patterns(canvas), self._now)
-        self._rows.finish_calls(RunId(canvas.run_id), [canvas.id], self._now)
+        # First: an account may not change the finished call of another host.
         self._update(canvas, size=len(result.body), outputs=CallRow.outputs + outputs)
+        self._rows.finish_calls(RunId(canvas.run_id), [canvas.id], self._now)
         self._changes.answers.append(answer_of(canvas, result))
         self._rows.forget([canvas.id])
 

@@ -11,7 +11,7 @@ branch of a list that has started. A strand whose step has failed has a row in `
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Any
@@ -19,9 +19,19 @@ from typing import Any
 from peewee import fn
 
 from flowctl.model.addresses import QueueName
-from flowctl.model.calls.canvas import STEP_FAILED, Canvas, Path, path_text, place_id, read_path
+from flowctl.model.calls.canvas import (
+    STEP_FAILED,
+    Canvas,
+    Path,
+    Step,
+    children,
+    path_text,
+    place_id,
+    read_path,
+)
 from flowctl.model.ids import CallId, RunId
 from flowctl.model.states import CallStatus
+from flowctl.planning.canvas import at
 from flowctl.planning.composition_ends import Exits
 from flowctl.state.calls.call_rows import error_of
 from flowctl.state.db.bulk_sql import chunks
@@ -160,6 +170,14 @@ class CanvasRows:
         fields = (CanvasNodeRow.path, CanvasNodeRow.total)
         rows = select(self.database, fields, *inside(CanvasNodeRow, canvas, part))
         return {read_path(text) or (): total for text, total in rows}
+
+    def steps(self, canvas: Canvas, part: Path) -> Iterator[Path]:
+        """Yield the positions of the steps in the started patterns of a part."""
+        for path, total in self.patterns(canvas.id, part).items():
+            pattern = at(canvas.program, path)
+            for index in range(max(total, len(children(pattern)))):
+                if isinstance(at(pattern, (index,)), Step):
+                    yield (*path, index)
 
     def end_patterns(self, canvas: CallId, part: Path, status: CallStatus, now: datetime) -> None:
         """Close the records of the patterns of a part that are still waiting."""

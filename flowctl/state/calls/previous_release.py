@@ -16,21 +16,35 @@ from peewee import SQL
 from flowctl.model.addresses import has_socket, network_of
 from flowctl.model.calls.call_events import BY_USER
 from flowctl.model.calls.calls import Call
-from flowctl.model.calls.canvas import Canvas, Path, Pointer, place_id, read_pointer, result_id
+from flowctl.model.calls.canvas import (
+    Canvas,
+    Path,
+    Pointer,
+    place_id,
+    read_path,
+    read_pointer,
+    result_id,
+)
 from flowctl.model.calls.messages import RESULT_PLUG
 from flowctl.model.cluster.releases import PREVIOUS
-from flowctl.model.ids import CallId, steps_of
+from flowctl.model.ids import CallId, alone
 from flowctl.model.states import CallStatus
 from flowctl.planning.canvas_transaction import CanvasChanges
 from flowctl.planning.composition_ends import Exits, after_cancelled
 from flowctl.state.calls.call_rows import write_omissions
-from flowctl.state.calls.canvas_rows import CanvasRows, patterns_of
+from flowctl.state.calls.canvas_rows import (
+    CANCELLED,
+    WITH_OUTER,
+    CanvasRows,
+    LockedCanvas,
+    patterns_of,
+)
 from flowctl.state.calls.outbox import put
 from flowctl.state.db.bulk_sql import chunks
 from flowctl.state.db.canvas_tables import CanvasFailureRow, CanvasRow
 from flowctl.state.db.database import Database
 from flowctl.state.db.rows import select, server_time
-from flowctl.state.db.traffic_tables import FAILS_WITH_STEP, CallRow, WorkerReportRow
+from flowctl.state.db.traffic_tables import FAILS_WITH_STEP, CallRow, SchedulerRow, WorkerReportRow
 from flowctl.state.networks import name_changes
 from flowctl.state.networks.collectors import read_collectors
 
@@ -43,17 +57,21 @@ FindCalls = Callable[[Sequence[str]], list[Call]]
 """Returns the records with these IDs as they are stored."""
 
 
-def has_workers(database: Database) -> bool:
-    """Return whether workers of 0.6.0 run."""
+def has_daemons(database: Database) -> bool:
+    """Return whether workers or schedulers of 0.6.0 run; both record the ends of steps."""
     if database.is_older:
         return True
-    is_alive = WorkerReportRow.expires_at > server_time(database)
-    is_previous = WorkerReportRow.release == PREVIOUS
-    return bool(select(database, [WorkerReportRow.worker], is_alive, is_previous, limit=1))
+    now = server_time(database)
+    return any(
+        select(
+            database, [table.release], table.expires_at > now, table.release == PREVIOUS, limit=1
+        )
+        for table in (WorkerReportRow, SchedulerRow)
+    )
 
 
 def end_cancelled(rows: CanvasRows, canvas: Canvas) -> None:
-    """End a cancelled canvas at once: these workers do not end it when its steps have come back."""
+    """End a cancelled canvas at once: these daemons do not end it when its steps have come back."""
     database = rows.database
     now = database.clock.now()
     if canvas.outer:
@@ -71,15 +89,51 @@ def end_cancelled(rows: CanvasRows, canvas: Canvas) -> None:
     rows.forget([canvas.id])
 
 
-def with_former_keys(database: Database, keys: Sequence[str]) -> list[str]:
-    """Return keys of `dropped`, and while workers of 0.6.0 run, those by which they drop steps.
+def former_keys(rows: CanvasRows, canvases: Sequence[Canvas]) -> list[str]:
+    """Return the keys by which these daemons drop the steps of canvases, if any of them runs."""
+    if not (canvases and has_daemons(rows.database)):
+        return []
+    keys: list[str] = []
+    for canvas in canvases:
+        if canvas.id == canvas.run_id:  # the plain ID would cancel the run
+            keys += [alone(place_id(canvas.id, path)) for path in rows.steps(canvas, ())]
+        else:
+            keys.append(canvas.id)
+    return keys
 
-    That is the plain ID of the canvas, which also cancels a run that has this ID.
+
+def stalled_canvases(database: Database) -> list[CallId]:
+    """Return the canvases that may not have ended, because these daemons recorded the last step.
+
+    They have failed or closed parts, and such a daemon does not check whether a step is left.
     """
-    if not has_workers(database):
-        return list(keys)
-    prefix = steps_of("")
-    return [*keys, *(key.removeprefix(prefix) for key in keys if key.startswith(prefix))]
+    is_closed = (CallRow.status == CallStatus.CANCELLED) & SQL("closed <> '{}'")
+    query = CanvasRow.select(CanvasRow.id).join(CallRow, on=(CallRow.id == CanvasRow.id))
+    query = query.where(CanvasRow.failed, (CallRow.status == CallStatus.WAITING) | is_closed)
+    return sorted(id_ for (id_,) in database.rows(query))
+
+
+def unchecked_failures(rows: CanvasRows, id_: CallId) -> CanvasChanges:
+    """Return changes that check whether a step is left in the parts of one of these canvases."""
+    changes = CanvasChanges(rows.database.clock.now())
+    canvas = rows.lock([id_]).get(id_)
+    if canvas is None or _has_ended_in_outer(rows, canvas):
+        return changes
+    is_own = CanvasFailureRow.canvas == id_
+    for (text,) in select(rows.database, [CanvasFailureRow.path], is_own):
+        changes.touch(canvas.tree, read_path(text) or (), id_)
+    return changes
+
+
+def _has_ended_in_outer(rows: CanvasRows, canvas: LockedCanvas) -> bool:
+    """Return whether a canvas was closed with its outer one only after it had failed."""
+    pointer = read_pointer(canvas.tree.outer)
+    if pointer is None or canvas.closed.get("") not in (CANCELLED, WITH_OUTER):
+        return False
+    if (outer := rows.lock([pointer.canvas]).get(pointer.canvas)) is None:
+        return False
+    has_failed = rows.failed_strands(pointer.canvas, pointer.path)
+    return bool(has_failed) or not outer.is_closed_at(pointer.path)
 
 
 def inner_canvases(rows: CanvasRows, id_: CallId) -> dict[CallId, str]:

@@ -23,7 +23,7 @@ from peewee import SQL, fn
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.keyed_inputs import Fingerprints
 from flowctl.model.calls.messages import Message
-from flowctl.model.ids import CallId, alone, derived_id, in_network, is_id
+from flowctl.model.ids import CallId, alone, derived_id, in_network, is_id, with_dropped_steps
 from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.portable.formats.fingerprints import Fingerprint
 from flowctl.portable.tasks.derived_ids import is_keyed_id
@@ -69,7 +69,7 @@ class ReusedKeys(Repository):
         """Return the calls that were cancelled and have no start on record.
 
         Each has the position of its cancellation, which workers may still have to confirm; 0 if it
-        has ended.
+        has ended. The result includes `deleted_with_dropped_steps`.
         """
         runs: dict[CallId, str] = {id_: id_ for id_ in ids}
         ended = set()
@@ -85,11 +85,19 @@ class ReusedKeys(Repository):
         keys = {id_: _cancellation_keys(network, id_, run_id) for id_, run_id in runs.items()}
         looks = sorted({(key,) for call_keys in keys.values() for key in call_keys})
         positions = {row[0]: row[1] for row in look_up(self.database, _DROPPED, looks)}
-        cancelled = {}
+        cancelled = dict.fromkeys(self.deleted_with_dropped_steps(network, ids), 0)
         for id_, call_keys in keys.items():
             if cancellations := [positions[key] for key in call_keys if key in positions]:
                 cancelled[id_] = 0 if id_ in ended else min(cancellations)
         return cancelled
+
+    @reading
+    def deleted_with_dropped_steps(self, network: str, ids: Sequence[CallId]) -> set[CallId]:
+        """Return the deleted calls whose steps were dropped; the same ID would make those again."""
+        keys: dict[str, CallId] = {with_dropped_steps(id_): id_ for id_ in ids}
+        keys |= {in_network(network, key): id_ for key, id_ in keys.items()}
+        found = {keys[row[0]] for row in look_up(self.database, _DROPPED, [(key,) for key in keys])}
+        return found - {row[0] for row in look_up(self.database, _END, [(id_,) for id_ in found])}
 
     @reading
     def sent_after_cancellation(self, network: str, messages: Sequence[Message]) -> list[Message]:

@@ -20,13 +20,15 @@ from flowctl.model.ids import CallId
 from flowctl.model.networks.collectors import Collectors
 from flowctl.model.networks.flow import Plug
 from flowctl.planning.unrun_calls import UnrunCall, outcome
+from flowctl.state.calls import previous_release
 from flowctl.state.calls.call_owners import leased_ids
 from flowctl.state.calls.call_rows import write_omissions
+from flowctl.state.calls.canvas import Canvases
 from flowctl.state.calls.commit import write_commit
 from flowctl.state.calls.join_values import find_answered
 from flowctl.state.calls.joins import Joins, take_expired
 from flowctl.state.calls.outbox import put
-from flowctl.state.calls.run_rows import close_calls, may_have_row
+from flowctl.state.calls.run_rows import close_calls, count_finished, may_have_row
 from flowctl.state.db.bulk_sql import look_up
 from flowctl.state.db.database import Repository, reading, writing
 from flowctl.state.db.rows import load, select
@@ -109,6 +111,23 @@ class UnrunCalls(Repository):
         """Write what follows from failed calls that a user deletes."""
         put(self.database, [(id_, sent) for id_, after in ends.items() for sent in after.outgoing])
         write_omissions(self.database, [call for after in ends.values() for call in after.records])
+
+    @reading
+    def has_previous_daemons(self) -> bool:
+        """Return whether daemons of 0.6.0 run, which can leave `stalled_canvases`."""
+        return previous_release.has_daemons(self.database)
+
+    @reading
+    def stalled_canvases(self) -> list[CallId]:
+        """See `previous_release.stalled_canvases`."""
+        return previous_release.stalled_canvases(self.database)
+
+    @writing
+    def end_stalled(self, canvas: CallId) -> None:
+        """End the parts of a canvas in which no step is left to run."""
+        canvases = Canvases(self.database)
+        canvases.end_stalled(canvas)
+        count_finished(self.database, (), canvases.finished.elements())
 
     def _sort(self, calls: dict[CallId, UnrunCall]) -> tuple[list[CallId], list[CallId]]:
         """Return the calls that end now, and those cancelled unrun for another reason."""

@@ -529,6 +529,10 @@ _IS_CONTINUED = "status IN ('queued', 'received', 'waiting', 'joined', 'cancelle
 _CANVAS_CONTINUES = (
     f"status = 'superseded' AND (right(socket, 9) = '.complete' OR plug = '{RESULT_PLUG}')"
 )
+_ENDS_WITH_CANVAS = (
+    "status IN ('finished', 'failed') AND EXISTS (SELECT 1 FROM canvas WHERE canvas.id = call.id)"
+)
+"""The host that runs the last step of a canvas ends the call that has started it."""
 CALL = Declaration(
     table=traffic_tables.CallRow,
     network=InRecord(),
@@ -548,7 +552,7 @@ CALL = Declaration(
             # A host continues the calls of others, but does not change their outcome.
             "UPDATE": f"{OF_HOST} OR status <> 'finished'",
         },
-        updated=f"{OF_HOST} OR {_IS_CONTINUED} OR {_CANVAS_CONTINUES}",
+        updated=f"{OF_HOST} OR {_IS_CONTINUED} OR {_CANVAS_CONTINUES} OR {_ENDS_WITH_CANVAS}",
         callers=Callers(rows=IS_OWN_CALL),
     ),
     renaming=_RECORDED_NAMES,

@@ -13,7 +13,7 @@ from datetime import datetime
 from typing import Any
 
 from msgspec import structs
-from peewee import SQL, fn
+from peewee import SQL, Expression, fn
 
 from flowctl.model.calls.call_events import AS_NEW_CALL, GATHER
 from flowctl.model.calls.dropped_sends import DROPPED_SENDS
@@ -21,7 +21,7 @@ from flowctl.model.calls.messages import PURGED, REMOVED
 from flowctl.model.cluster.retention import NO_LETTERS, Age, DeadLetterSockets
 from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.state.db import catalogue, table_life
-from flowctl.state.db.canvas_tables import CanvasFailureRow
+from flowctl.state.db.canvas_tables import CanvasFailureRow, CanvasNodeRow, CanvasRow
 from flowctl.state.db.database import Repository, reading, writing
 from flowctl.state.db.rows import count, delete, expire, insert, load, update, within
 from flowctl.state.db.tables import SocketRow
@@ -133,7 +133,7 @@ def expired_calls(before: datetime, network: str, letters: DeadLetterSockets) ->
     # A retried call keeps its `at`, and the events of its run must outlast its outputs.
     where += [CallRow.finished_at.is_null() | (CallRow.finished_at < before)]
     where += [~_has_needed_value(), ~_has_stored_message(), ~_begins_open_run()]
-    where.append(~_may_repeat_purged_key())
+    where += [~_may_repeat_purged_key(), ~awaits_dropped_steps()]
     where.append(CallRow.run_id.not_in(_runs_with_returning_steps()))
     if letters.possible:
         is_unneeded = (CallRow.status != CallStatus.FAILED) & (CallRow.parent != "")
@@ -163,6 +163,21 @@ def _runs_with_dead_letters(letters: DeadLetterSockets) -> Any:
         socket.in_(sorted(letters.possible)),
         has_letter | needs_state,
     )
+
+
+def awaits_dropped_steps() -> Any:
+    """Return the condition that a call is a cancelled canvas whose steps have not all come back.
+
+    The last of them continues what waits for the canvas. This counts as `CanvasRows.strands` does.
+    """
+    node = CanvasNodeRow
+    further = node.select(fn.COALESCE(fn.SUM(node.total - node.arrived - 1), 0))
+    further = further.where(node.canvas == CanvasRow.id, node.arrived < node.total)
+    failed = CanvasFailureRow.select(fn.COUNT(SQL("*")))
+    failed = failed.where(CanvasFailureRow.canvas == CanvasRow.id)
+    is_open = CanvasRow.id == CallRow.id, SQL("closed <> '{}'"), Expression(further, ">=", failed)
+    has_open_canvas = fn.EXISTS(CanvasRow.select(SQL("1")).where(*is_open))
+    return (CallRow.status == CallStatus.CANCELLED) & has_open_canvas
 
 
 def _has_needed_value() -> Any:

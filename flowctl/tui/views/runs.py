@@ -8,7 +8,7 @@ from contextlib import suppress
 from typing import Any, NamedTuple
 
 from flowctl.errors import Denied, NotFound
-from flowctl.model.calls.relays import own_failures
+from flowctl.model.calls.calls import own_failures
 from flowctl.model.calls.tags import Match, selector
 from flowctl.model.summaries import RunRow
 from flowctl.render.basics.lines import EMPTY, Line, Span, cut_off

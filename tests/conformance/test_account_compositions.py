@@ -1,0 +1,148 @@
+"""Compositions on Postgres, when each host and person has only the rights of its account."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import closing
+
+import pytest
+from msgspec import structs
+
+from flowctl.model.calls.call_queries import CallFilter
+from flowctl.model.calls.commits import Finished
+from flowctl.model.calls.messages import Outgoing
+from flowctl.model.cluster.access import Role
+from flowctl.model.ids import CallId, steps_of
+from flowctl.model.networks.flow import PlugKind, PlugSpec
+from flowctl.model.states import CallStatus
+from tests import stores
+from tests.accounts import OWNER, Team
+from tests.canvases import (
+    cancel_commit,
+    failure_commit,
+    parallel,
+    pipeline,
+    rejection_commit,
+    returned_commit,
+    step,
+    success_commit,
+    value_of,
+)
+from tests.servers.postgres import PostgresServer
+
+PLUGS = (
+    PlugSpec(source="parse.rows", target="store.save"),
+    PlugSpec(source="parse.rows", target="parse.tick", kind=PlugKind.ERROR),
+)
+PEOPLE = {
+    "scopes_operator": {},
+    "scopes_limited": {"networks": ("shop",)},
+    "scopes_hidden": {"hides_payloads": True},
+}
+
+
+@pytest.fixture(scope="module")
+def accounts(shared_postgres: PostgresServer) -> Iterator[Team]:
+    with closing(Team(shared_postgres)) as made:
+        stores.apply(made.owner, stores.shop(plugs=PLUGS))
+        for host in ("h1", "h2"):
+            made.add(f"scopes_{host}", Role.AGENT)
+            with made.store(f"scopes_{host}") as store:
+                stores.beat(store, host)
+        made.add("scopes_scheduler", Role.SCHEDULER)
+        made.add("scopes_admin", Role.ADMIN)
+        for name, limits in PEOPLE.items():
+            made.add(name, Role.OPERATOR, **limits)
+        yield made
+
+
+@pytest.fixture
+def team(accounts: Team) -> Team:
+    tables = "call result outbox queued_call dropped canvas canvas_node canvas_slot canvas_failure"
+    accounts.sql(OWNER, "; ".join(f"DELETE FROM {table}" for table in tables.split()))
+    return accounts
+
+
+def commit(team: Team, account: str, outcome: Finished) -> list[Outgoing]:
+    """Commit an outcome with the account of a host, or of one who ends calls without a worker."""
+    values = {"agent": account, "worker": f"{account}.worker"}
+    if account not in ("h1", "h2"):
+        values = {"agent": "", "worker": "", "started_at": None}
+    outcome.call = structs.replace(outcome.call, **values)
+    with team.store(f"scopes_{account}") as store:
+        return list(store.traffic.recorder.commit([outcome]).next_steps[outcome.call.id])
+
+
+def start(team: Team) -> tuple[Outgoing, Outgoing]:
+    """Start a task and an inner composition on h1; return a step of each."""
+    own, outer = commit(team, "h1", returned_commit(parallel(step(), pipeline(step()))))
+    (inner,) = commit(team, "h1", returned_commit(pipeline(step()), outer))
+    return own, inner
+
+
+def statuses(team: Team) -> set[CallStatus]:
+    return {call.status for call in team.owner.traffic.calls.run("run")}
+
+
+def is_dropped(team: Team, inner: Outgoing) -> bool:
+    keys = [steps_of("task"), steps_of(inner.message.parent)]
+    return team.owner.traffic.cancels.are_dropped(keys, network="shop") == set(keys)
+
+
+@pytest.mark.quick
+def test_a_host_finishes_the_composition_of_another(team: Team) -> None:
+    own, inner = start(team)
+    assert commit(team, "h2", success_commit(own)) == []
+    (result,) = commit(team, "h2", success_commit(inner))
+    assert result.queue.endswith("store.save")
+    assert value_of(team.owner, "task") == [["a", 5], ["a", 5]]
+    assert statuses(team) == {CallStatus.FINISHED}
+    task = team.owner.traffic.calls.get("task")
+    assert (task.outputs, task.size) == (3, len(result.message.body))
+
+
+@pytest.mark.parametrize("account", ["h2", "scheduler", "admin"])
+def test_the_failure_of_the_last_step_fails_the_composition_of_another_host(
+    team: Team, account: str
+) -> None:
+    own, inner = start(team)
+    commit(team, "h2", success_commit(own))
+    (report,) = commit(team, account, failure_commit(inner))
+    assert report.queue.endswith("parse.tick")
+    assert team.owner.traffic.calls.get("task").failed_step == inner.message.id
+    with team.store("scopes_operator") as store:
+        store.traffic.retries.reopen([inner.message.id])
+    commit(team, "h2", success_commit(inner))
+    assert statuses(team) == {CallStatus.FINISHED}
+
+
+def test_the_commit_of_a_rejection_ends_the_branches_of_another_host(team: Team) -> None:
+    own, inner = start(team)
+    assert commit(team, "h2", rejection_commit(own)) == []
+    assert is_dropped(team, inner)
+    (report,) = commit(team, "h2", cancel_commit(inner))
+    assert b'"rejected"' in report.message.body
+    assert statuses(team) == {CallStatus.FAILED, CallStatus.CANCELLED}
+
+
+@pytest.mark.parametrize("person", PEOPLE)
+def test_a_person_cancels_a_composition_at_any_depth(team: Team, person: str) -> None:
+    own, inner = start(team)
+    with team.store(person) as store:
+        assert store.traffic.cancels.cancel_canvas(CallId("task"))
+        assert store.traffic.calls.delete(CallFilter(call_id="task")) == 0
+    assert is_dropped(team, inner)
+    for sent in (own, inner):
+        assert commit(team, "h2", cancel_commit(sent)) == []
+    assert statuses(team) == {CallStatus.CANCELLED}
+
+
+@pytest.mark.parametrize("person", PEOPLE)
+def test_a_person_gives_up_a_step_of_a_running_composition(team: Team, person: str) -> None:
+    own, inner = start(team)
+    commit(team, "h2", failure_commit(own))
+    with team.store(person) as store:
+        store.traffic.retries.give_up([own.message.id])
+    assert is_dropped(team, inner)
+    commit(team, "h2", cancel_commit(inner))
+    assert team.owner.traffic.calls.get("task").failure.type == "cancelled"
