@@ -12,7 +12,7 @@ from tests.simulation.descent import Gathered, Position
 from tests.simulation.interpreter import Expected
 from tests.simulation.trial import Observed, Trial
 
-WAITING_WORK = ("slot", "held_call", "timer", "outbox", "queues")
+WAITING_WORK = ("slot", "held_call", "timer", "outbox", "queues", "queued_call", "finished_count")
 """What must be empty when nothing waits. Other tables may remember the end of a gather or join that lost a value."""
 
 

@@ -46,6 +46,14 @@ RECORDS = {
 _MEMORY = Path("/dev/shm")
 _MOST_STEPS = 2000
 _MOST_CALLS = 5000
+_OPEN_ROWS = """SELECT count(*) FROM queued_call WHERE call_id NOT IN (SELECT id FROM call)
+AND run_id NOT IN (SELECT substr(id, -length(run_id)) FROM dropped)"""
+"""The rows of recorded calls and of cancelled runs count for nothing."""
+_UNDERCOUNTED_RUNS = """SELECT count(*) FROM (
+    SELECT run_id, count(*) AS records FROM call
+    WHERE status = 'finished' AND id <> run_id AND plug <> '(result)' GROUP BY run_id
+) AS run WHERE records > (SELECT total(calls) FROM finished_count WHERE run_id = run.run_id)"""
+"""A count may also include records that retention has deleted."""
 
 
 def simulate(flow: Flow) -> Outcome:
@@ -122,6 +130,8 @@ def count_rows(control: Control, ignored: Collection[str] = ()) -> dict[str, int
         # The fingerprint of the input of a call with a key is a part of its record.
         entries = database.execute("SELECT count(*) FROM task_entry WHERE id NOT LIKE 'key-%'")
         (found["task_entry"],) = entries.fetchone()
+        (found["queued_call"],) = database.execute(_OPEN_ROWS).fetchone()
+        (found["finished_count"],) = database.execute(_UNDERCOUNTED_RUNS).fetchone()
     return {name: count for name, count in found.items() if count}
 
 
