@@ -98,6 +98,7 @@ class Closing:
             self._drop_steps(canvas.tree)
             is_waiting = [CallRow.id == id_, CallRow.status == CallStatus.WAITING]
             record_cancelled(self._rows.database, is_waiting, self._reason)
+            self._rows.end_patterns(id_, (), CallStatus.CANCELLED, self._rows.database.clock.now())
             canvases += self._rows.lock(_inner_canvases(self._rows, id_, ())).values()
 
     def _mark(self, canvas: LockedCanvas, part: Path, cause: str) -> None:
