@@ -18,7 +18,7 @@ from flowctl.services.calls.replies import PendingCall, Requester
 from flowctl.services.calls.results import RecordedCall, recorded_outcome
 from flowctl.services.control import Control
 from flowctl.services.networks import recipes, sockets
-from tests.stores import finished_commit
+from tests.stores import finished_commit, outgoing
 
 CODE = "source: {code: 'def f(n): return n'}"
 TAX = f"""\
@@ -65,8 +65,10 @@ def end(
     """Record a call of the run, as a worker would: the first one by `vat-rate.find`."""
     first = pending.ids[0]
     is_first = socket == "vat-rate.find"
+    sent = outgoing(f"{first[:-1]}-vat-sum.add", "kiosk.vat-sum.add", run_id=first, parent=first)
     done = finished_commit(
         first if is_first else f"{first[:-1]}-{socket}",
+        *[sent] * outputs,
         network="kiosk",
         socket=socket,
         run_id=RunId(first),
@@ -75,7 +77,8 @@ def end(
         status=status,
         failure=Failure(type=failure, message="as the test wants") if failure else None,
     )
-    done.call = structs.replace(done.call, outputs=outputs)
+    if status is CallStatus.WAITING:  # a value in a join
+        done.call = structs.replace(done.call, started_at=None)
     control.store.traffic.recorder.commit([done])
     return done.call
 

@@ -40,8 +40,8 @@ def test_sockets_are_distinguished_on_request():
 
 
 def test_a_waiting_hop_names_what_it_waits_for():
-    composition, ask, join = (call(0, f"{name}.do", "", CallStatus.WAITING) for name in "abc")
-    made = [composition, replace(ask, started_at=None), replace(join, started_at=None)]
+    composition, review, join = (call(0, f"{name}.do", "", CallStatus.WAITING) for name in "abc")
+    made = [composition, replace(review, started_at=None), replace(join, started_at=None)]
     found = hops(made, sockets=False, approvals=["shop.b.do"])
     assert {hop.name: hop.brief.text for hop in found} == {
         "a": "◇ waiting for its steps",
