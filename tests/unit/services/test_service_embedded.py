@@ -34,7 +34,7 @@ from flowctl.services.networks import (
     undo,
     versions,
 )
-from tests.stores import finished_commit
+from tests.stores import finished_commit, outgoing
 
 CODE = "{source: {code: 'def f(n): return n'}, sockets: {%s}}"
 BILLING = f"""\
@@ -157,20 +157,18 @@ def test_a_call_returns_the_first_result_that_leaves(control: Control) -> None:
     assert isinstance(found, EntrySocket)
     traffic = control.store.traffic
 
-    def end(id_: str, socket: str, result: bytes) -> None:
-        done = finished_commit(
-            id_, socket=socket, network="shop", run_id=RunId("one"), result=result
-        )
-        done.call = structs.replace(done.call, outputs=1)
+    def end(id_: str, socket: str, result: bytes, output: str) -> None:
+        sent = outgoing(output, run_id="one")
+        done = finished_commit(id_, sent, socket=socket, run_id=RunId("one"), result=result)
         traffic.recorder.commit([done])
 
     def outcome() -> Answer | None:
         return embedded.outcome(control, found, [CallId("one")])
 
     assert outcome() is None
-    end("one", "pay-till.charge", b"1")
+    end("one", "pay-till.charge", b"1", "two")
     assert outcome() is None
-    end("two", "pay-book.write", b"2")
+    end("two", "pay-book.write", b"2", "three")
     answer = outcome()
     assert answer
     assert (answer.id, answer.status, answer.result.body) == ("two", CallStatus.FINISHED, b"2")
@@ -184,9 +182,9 @@ def test_a_superseded_call_gets_the_outcome_that_follows_from_its_successor(
     entry = sockets.find(control, "shop/pay.charge")
     assert isinstance(entry, EntrySocket)
 
-    def end(id_: str, socket: str, run: str, outputs: int = 0, **fields: Any) -> None:
-        done = finished_commit(id_, socket=socket, run_id=RunId(run), **fields)
-        done.call = structs.replace(done.call, outputs=outputs)
+    def end(id_: str, socket: str, run: str, *outputs: str, **fields: Any) -> None:
+        sent = [outgoing(output, run_id=run, parent=id_) for output in outputs]
+        done = finished_commit(id_, *sent, socket=socket, run_id=RunId(run), **fields)
         control.store.traffic.recorder.commit([done])
 
     def outcome() -> Answer | None:
@@ -196,9 +194,9 @@ def test_a_superseded_call_gets_the_outcome_that_follows_from_its_successor(
     end("old", "pay-till.charge", "old", **superseded)
     assert outcome() is None
     # The run of the successor has another value, too.
-    end("many", "mail.order", "many", outputs=2)
+    end("many", "mail.order", "many", "other", "new")
     end("other", "pay-book.write", "many", parent="many", result=b"7")
-    end("new", "pay-till.charge", "many", outputs=1, parent="many")
+    end("new", "pay-till.charge", "many", "last", parent="many")
     assert outcome() is None
     failed = {"status": CallStatus.FAILED, "failure": Failure(type="E", message=""), "result": None}
     end("last", "pay-book.write", "many", parent="new", **(failed if has_failed else {}))
