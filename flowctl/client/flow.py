@@ -237,7 +237,7 @@ class Flow:
     ) -> ReplayPlan:
         """Repeat what a version ran, or the runs with these tags; return the plan.
 
-        This is what `flowctl replay` does.
+        This is what `flowctl replay` does. Without `dry_run`, it logs the warnings of the plan.
 
         Raises:
             NotFound: no call matches.
@@ -247,6 +247,7 @@ class Flow:
         planned = replay_plans.plan(control, chosen)
         if not dry_run:
             database.require_own_schema(control)
+            _warn(planned.warnings)
             replay_plans.carry_out(control, planned)
         return planned
 

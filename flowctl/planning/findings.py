@@ -295,6 +295,28 @@ def incomplete_joins(joins: IncompleteJoins, now: datetime, runs: str) -> Findin
     )
 
 
+def failed_runs(last: Call, count: int) -> Finding:
+    """Return the finding about `count` runs that have failed without a dead letter.
+
+    `last` is the newest of their failures.
+    """
+    place = address_of(last.network, last.socket)
+    text = f"{plural(count, 'run')} failed without a dead letter, the last at {place}"
+    call_id = last.id[:12]
+    return Finding(
+        "failed runs",
+        Severity.WARNING,
+        f"{text} with {last.failure.type}" if last.failure else text,
+        f"flowctl errors retry {call_id} continues it or names the remedy, "
+        f"and flowctl errors rm {call_id} gives it up",
+        f": {last.failure.message}" if last.failure else "",
+        kind="call",
+        name=last.id,
+        network=last.network,
+        processor=processor_of(last.socket),
+    )
+
+
 def failed_calls(
     last: Call, count: int, period: str = "", sockets: Sequence[SocketName] = ()
 ) -> Finding:

@@ -39,6 +39,7 @@ if TYPE_CHECKING:
     from flowctl.state.calls.retried_calls import RetriedCalls
     from flowctl.state.calls.reused_keys import ReusedKeys
     from flowctl.state.calls.runs import Runs
+    from flowctl.state.calls.silent_failures import SilentFailures
     from flowctl.state.calls.streams import Streams
     from flowctl.state.calls.task_entries import TaskEntries
     from flowctl.state.calls.timers import Timers
@@ -142,6 +143,8 @@ class Traffic:
     """Keys that are used again after a cancellation."""
     retries: RetriedCalls = _repository("state.calls.retried_calls", "RetriedCalls")
     """Reopens calls whose messages are sent again."""
+    silent_failures: SilentFailures = _repository("state.calls.silent_failures", "SilentFailures")
+    """Finds failed calls without a dead letter."""
     unrun_calls: UnrunCalls = _repository("state.calls.unrun_calls", "UnrunCalls")
     """Ends calls that no worker records."""
 

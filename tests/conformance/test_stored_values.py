@@ -340,11 +340,12 @@ def test_a_large_list_of_results_is_stored_and_kept_while_it_is_needed(
     program = funnel(*[step()] * len(pages), final=step("d.size"))
     recorder = control.store.traffic.recorder
     steps = recorder.commit([launch_commit(program, 0)]).next_steps["root"]
-    commits = [success_commit(sent) for sent in steps]
-    for commit, page in zip(commits, pages, strict=True):
+    following = []
+    for sent, page in zip(steps, pages, strict=True):
+        commit = success_commit(sent)
         commit.result = Value(f'"{page}"'.encode())
-    following = recorder.commit(commits).next_steps
-    (final,) = (sent for messages in following.values() for sent in messages)
+        following += recorder.commit([commit]).next_steps[commit.call.id]
+    (final,) = following
     assert len(final.message.body) < 200
     assert collection.collect_now(control) == 0
     assert read(control, final.message) == pages

@@ -4,6 +4,7 @@ import shlex
 from datetime import timedelta
 
 import pytest
+from msgspec.structs import replace
 
 from flowctl.model.calls.inputs import keep
 from flowctl.model.calls.messages import Failure
@@ -13,7 +14,7 @@ from flowctl.services.calls import replays
 from flowctl.services.queues import queues
 from tests import stores
 from tests.command import Command
-from tests.screen import Home, Screen
+from tests.screen import Home, Screen, shop
 
 RUN = f"{7:032x}"
 FIRST, SECOND, THIRD = (f"{n:032x}" for n in (0xA1, 0xB2, 0xC3))
@@ -46,6 +47,29 @@ def ran(home: Home) -> Home:
     flows = home.control.store.flows
     queues.declare(home.control, queues.specs_of(flows.sockets(), flows.plugs()))
     return home
+
+
+def test_a_retry_behind_an_error_plug_needs_a_confirmation(ran: Home) -> None:
+    recipe = shop(("parse", "store", "mail", "undo"))
+    ran.apply(recipe | {"plugs": [*shop()["plugs"], "mail.do !> undo.do"]})
+    handled = stores.finished_commit(
+        "d" * 32, network="shop", socket="mail.do", status=CallStatus.FAILED,
+        failure=Failure(type="OSError", message="down"), finished_at=ran.clock.now(),
+    )  # fmt: skip
+    handled.call = replace(handled.call, outputs=1)
+    handled.given = keep(Value(b"1"))
+    ran.control.store.traffic.recorder.commit([handled])
+
+    async def play(screen: Screen) -> None:
+        screen.main_screen.run_command(f"call call/{handled.call.id}")
+        await screen.until_shows("Input")
+        await screen.press("Q")
+        await screen.until_shows("an error plug has already passed")
+        assert queues.peek(ran.control, "shop.mail.do") == []
+        await screen.press("y")
+        await screen.until_shows("retried in its run")
+
+    ran.play(play, size=(80, 24))
 
 
 def test_failure_traceback_and_input_are_on_the_first_page_of_a_call(ran: Home) -> None:

@@ -181,14 +181,21 @@ def trash(
 
 
 @app.command(name="retry", epilog="flowctl queue retry price.total --limit 100")
-def retry(ctx: typer.Context, queue: Queue, ids: Ids = None, limit: Limit = 0) -> None:
+def retry(
+    ctx: typer.Context, queue: Queue, ids: Ids = None, limit: Limit = 0, yes: Yes = False
+) -> None:
     """Move dead letters of a socket back to their original queues.
 
-    Those of cancelled calls and runs stay: use `flowctl replay` to run them again.
+    Those of cancelled calls and runs stay: use `flowctl replay` to run them again. If an error plug
+    has handled a failure, it warns of that, and asks on a terminal.
     """
+    from flowctl.services.calls import handled_failures  # other commands here do not need it
+
     session = session_of(ctx)
     with session.control() as control:
         name = queues.find(control, queue, dead=True)
+        warning = handled_failures.letters_warning(control, name, ids or [], limit)
+        session.confirm_despite(warning, "Retry the dead letters?", yes=yes)
         moved = queues.retry(control, name, ids or [], limit=limit)
         for home, count in moved.items():
             print_message(session.flags, f"{plural(count, 'message')} moved back to {home}")

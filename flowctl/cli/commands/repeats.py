@@ -49,7 +49,7 @@ from flowctl.presenters.selection import Selection
 from flowctl.recipe.syntax.times import moment
 from flowctl.render.basics.table import tables
 from flowctl.render.calls.call_tables import errors as errors_view
-from flowctl.services.calls import calls, replays
+from flowctl.services.calls import calls, handled_failures, replays
 from flowctl.services.calls.replays import Choice, Repeat
 from flowctl.services.control import Control
 from flowctl.services.editing.editor import edit_text as in_editor
@@ -247,8 +247,12 @@ def retry(
     input_: Input = None,
     text: Text = False,
     edit: Edit = False,
+    yes: Yes = False,
 ) -> None:
-    """Retry failed calls within their run, from their dead letters or recorded inputs."""
+    """Retry failed calls within their run, from their dead letters or recorded inputs.
+
+    If an error plug has handled a failure, it warns of that, and asks on a terminal.
+    """
     session = session_of(ctx)
     warn_ignored(session.flags, {"--text": text and input_ is None}, "without --input")
     with session.control() as control:
@@ -264,6 +268,8 @@ def retry(
                 print_message(session.flags, note)
         if edit and len(chosen) != 1:
             raise InvalidInput(f"--edit needs exactly one call, got {len(chosen)}")
+        warning = handled_failures.retry_warning(control, chosen)
+        session.confirm_despite(warning, f"Retry {plural(len(chosen), 'call')}?", yes=yes)
         given = _input(control, chosen[0], edit, input_, text=text) if chosen else None
         repeats = replays.retry(control, chosen, given, named=bool(names))
         _show_repeats(session, control, repeats, "sent again")

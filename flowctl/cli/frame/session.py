@@ -118,6 +118,18 @@ class Session:
         if not is_accepted:
             raise Refused("nothing was changed")
 
+    def confirm_despite(self, warning: str, question: str, *, yes: bool) -> None:
+        """Print a warning, if there is one, and on a terminal ask whether to continue.
+
+        Raises:
+            Refused: the user declined.
+        """
+        asks = self.flags.is_interactive and sys.stdin.isatty() and not yes
+        if warning and (asks or not self.flags.quiet):
+            write_stderr(f"warning: {warning}\n")
+        if warning and asks:
+            self.confirm(question, yes=False)
+
 
 def session_of(ctx: typer.Context) -> Session:
     """Return the session of the command line."""

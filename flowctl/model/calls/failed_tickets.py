@@ -46,6 +46,8 @@ from flowctl.model.networks.flow import OnFailure
 from flowctl.model.states import CallStatus
 
 LOST_WAY = "a change of the network has removed its way to the gather"
+MISSING_VALUE_OF_CALL = "a value is missing: call "
+"""How the failure of a gather begins if the call of a value has failed or was cancelled."""
 
 
 class Aftermath(NamedTuple):
@@ -285,7 +287,7 @@ class _Decision:
         """Return the record that makes the run partial."""
         call_id = child_call_id(self._message.id, f"{OMITTED} {gather.name}", 0)
         message = self._message.child(call_id, Value(b"", ABSENT), plug=gather.name)
-        failure = Failure(type=OMITTED, message=f"the gather omits a value: {self._cause()}")
+        failure = Failure(type=OMITTED, message=f"the gather omits a value: call {self._cause()}")
         record = self._record(message, gather, CallStatus.CANCELLED)
         return structs.replace(
             record,
@@ -308,7 +310,7 @@ class _Decision:
         )
         message = self._message.child(
             call_id,
-            notice_value(f"a value is missing: {self._cause()}{remedy}"),
+            notice_value(f"{MISSING_VALUE_OF_CALL}{self._cause()}{remedy}"),
             plug=gather.name,
             hops=self._message.hops,
             gathers=tuple(late_ticket(collector, call_id) for collector in behind),
@@ -317,7 +319,7 @@ class _Decision:
 
     def _cause(self) -> str:
         outcome = "failed" if self._call.status is CallStatus.FAILED else "was cancelled"
-        return f"call {self._call.id} of {self._call.socket} {outcome}"
+        return f"{self._call.id} of {self._call.socket} {outcome}"
 
     def _record(self, message: Message, gather: Collector, status: CallStatus) -> Call:
         return call_of(

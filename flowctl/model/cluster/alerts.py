@@ -18,6 +18,7 @@ METRICS: dict[str, dict[str, str]] = {
         "failures": "calls that failed in the last minute",
         "stalled": "seconds for which its work has not moved, once that is unusually long",
     },
+    "network": {"unhandled": "runs that failed without a dead letter or an error plug"},
     "agent": {
         "cpu": "percent",
         "memory": "percent",

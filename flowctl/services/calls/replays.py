@@ -446,9 +446,11 @@ def retriable(
         (ended, "of cancelled runs"),
         (gone, "of removed sockets"),
         (stranded, "of waiting gathers or joins, whose dead letters are gone,"),
-        (reports, "of gathers, joins or canvases that cannot run"),
     )
     notes = [f"{plural(len(group), 'call')} {kind} skipped" for group, kind in kinds if group]
+    if reports:
+        skipped = f"{plural(len(reports), 'call')} of gathers, joins or canvases that cannot run"
+        notes.append(f"{skipped} skipped: flowctl errors retry {reports[0].id[:12]} names a remedy")
     chosen, lost = _by_missing_input(control, chosen) if needs_input else (chosen, [])
     if lost:
         remedy = f"flowctl errors retry {lost[0].id[:12]} --input JSON"

@@ -70,7 +70,8 @@ def refuse_reports(control: Control, calls: Sequence[Call], *, is_edited: bool) 
         if _is_incomplete(call):
             raise Refused(
                 f"call {call.id} of {call.socket} did not run, because a value is missing",
-                remedy=f"retry the failed value instead, which flowctl trace {call.id} shows",
+                remedy=f"retry the failed value instead, which flowctl trace {call.id} shows; "
+                f"if none has failed: {_give_up_first(call)}",
             )
         if _is_decided(call):
             raise Refused(

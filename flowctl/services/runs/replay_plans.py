@@ -38,7 +38,13 @@ from flowctl.model.networks.flow import Socket, Track
 from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.planning.lineage import Lineage
 from flowctl.planning.replay_joins import Lack, join_sockets
-from flowctl.services.calls import publishing, replays, reported_failures, schedules
+from flowctl.services.calls import (
+    handled_failures,
+    publishing,
+    replays,
+    reported_failures,
+    schedules,
+)
 from flowctl.services.calls.replays import Repeat
 from flowctl.services.control import Control
 from flowctl.services.networks import renamed_queues
@@ -162,6 +168,8 @@ class _Planner:
                 f"successful calls of {first_of(self._untracked)} are not recorded (track), "
                 "and cannot be repeated"
             )
+        if handled := handled_failures.retry_warning(self._control, self._plan.calls):
+            yield handled
         chosen = {call.id for call in self._plan.calls}
         keyed = (
             "sent with a key, so not run again unless that changes; `flowctl replay ID` repeats one"

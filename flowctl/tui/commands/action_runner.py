@@ -90,19 +90,49 @@ class ActionRunner:
             self._screen.show_message("nothing was changed")
             return
         orders = [(action, target, argument) for target in targets]
-        if not (hidden or confirmation.needs_confirmation(action, targets, argument)):
+        preview = action.effect.preview if action.effect else None
+        if hidden or confirmation.needs_confirmation(action, targets, argument):
+            question = self._ask(orders, hidden)
+            if preview:
+                self._add_preview(question, preview, targets)
+        elif preview:
+            self._ask_if_previewed(orders, preview)
+        else:
             self.do(orders)
-            return
+
+    def _ask(
+        self, orders: Sequence[Order], hidden: Sequence[Target], preview: Sequence[Line] = ()
+    ) -> list[Line]:
+        """Open the confirmation of the orders of one action, and return its lines."""
         screen = self._screen
+        action, _, argument = orders[0]
+        targets = [target for _, target, _ in orders]
         question = confirmation.question(action, targets, hidden, screen.cockpit.cluster)
+        question += preview
         screen.confirm(
             question,
             lambda: self.do(orders),
             confirmation.required_text(action, targets, screen.cockpit.guard),
             commands=[*map(screen.in_shell, confirmation.commands(action, targets, argument))],
         )
-        if action.effect and action.effect.preview:
-            self._add_preview(question, action.effect.preview, targets)
+        return question
+
+    def _ask_if_previewed(
+        self, orders: Sequence[Order], preview: Callable[[Control, Target], Sequence[Line]]
+    ) -> None:
+        """Run orders without a confirmation, unless their preview has something to show."""
+
+        def decide(lines: Sequence[Line]) -> None:
+            if lines:
+                self._ask(orders, (), [line(""), *lines])
+            else:
+                self.do(orders)
+
+        def read(control: Control) -> None:
+            lines = [row for _, target, _ in orders for row in preview(control, target)]
+            self._screen.call_later(decide, lines)
+
+        self._screen.threads.submit(read, self._unable)
 
     def _add_preview(
         self,
@@ -115,7 +145,8 @@ class ActionRunner:
         panel = self._screen.panel
 
         def show(lines: Sequence[Line]) -> None:
-            question.extend([line(""), *lines])
+            if lines:
+                question.extend([line(""), *lines])
             if panel and panel.open:
                 panel.draw()
 

@@ -18,15 +18,18 @@ from flowctl.render.basics.lines import Line, line
 from flowctl.render.basics.tones import Tone
 from flowctl.render.calls.call_tables import cancelled_call
 from flowctl.services import deletions, operations
+from flowctl.services.calls import handled_failures
 from flowctl.services.cluster import drains, fleet, health, socket_pauses
 from flowctl.services.control import Control
 from flowctl.services.editing.copies import Copied
 from flowctl.services.networks import versions
 from flowctl.services.networks.recipes import Plan
+from flowctl.services.queues import queues
 from flowctl.services.queues.cancelled_runs import describe_left_out
 from flowctl.text.formatting import plural
 from flowctl.tui.commands.action_runner import ActionRunner
 from flowctl.tui.core.actions import Action, Effect, Group, change, command, on
+from flowctl.tui.core.confirmation import warning_lines
 from flowctl.tui.core.plan_lines import plan_lines
 from flowctl.tui.core.scale_staging import is_scalable
 from flowctl.tui.core.targets import Target
@@ -125,6 +128,11 @@ def _requeued_message(control: Control, _target: Target, sent: tuple[QueueName, 
     queue, count = sent
     message = f"{queue}: {plural(count, 'message')} sent back"
     return "; ".join(filter(None, [message, describe_left_out(control, queue)]))
+
+
+def _requeue_preview(control: Control, target: Target) -> list[Line]:
+    dead = queues.find(control, target.address, dead=True)
+    return warning_lines(handled_failures.letters_warning(control, dead))
 
 
 def _moved_message(control: Control, target: Target, sent: tuple[QueueName, int]) -> str:
@@ -323,6 +331,7 @@ CHANGES = (
         "retry: send dead letters back to their socket",
         _requeued_message,
         warning=_waiting_warning,
+        preview=_requeue_preview,
     ),
     _change(
         "queue.move",

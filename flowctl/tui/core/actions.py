@@ -59,7 +59,7 @@ class Effect:
     warning: Callable[[Target], str] = lambda _target: ""
     """Returns a warning about a target for the confirmation."""
     preview: Callable[[Control, Target], Sequence[Line]] | None = None
-    """Returns what it would change, for the confirmation."""
+    """Returns what it would change, for the confirmation; if there are lines, one is needed."""
 
     @property
     def label(self) -> str:

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from datetime import datetime
 
 from flowctl.errors import FlowError, OutcomeUnknown, Unavailable
-from flowctl.render.basics.lines import Line, line
+from flowctl.render.basics.lines import Line, line, wrap_words
 from flowctl.render.basics.tones import Tone
 from flowctl.services.networks.undo import Due
 from flowctl.services.operations import Danger
@@ -18,6 +18,7 @@ from flowctl.tui.core.targets import Target
 
 SHOWN = 8
 """Maximum number of names in a confirmation; the others are counted."""
+_WARNING_WIDTH = 70
 _IN_RECIPES = frozenset({"scale", "rename", "copy", "delete"})
 """The operations that change what a recipe contains."""
 
@@ -95,6 +96,11 @@ def place_of(targets: Sequence[Target], cluster: str) -> str:
     elif names:
         network = plural(len(names), "network")
     return " of ".join(filter(None, (network, cluster)))
+
+
+def warning_lines(warning: str) -> list[Line]:
+    """Return a long warning for the preview of an action; no lines if it is empty."""
+    return wrap_words(line((warning, Tone.WARN)), _WARNING_WIDTH) if warning else []
 
 
 def question(

@@ -25,7 +25,7 @@ from flowctl.render.basics.table import MOST_COUNTED, builtin
 from flowctl.render.basics.tones import Tone
 from flowctl.render.calls.callpage import call_lines
 from flowctl.render.calls.replay_plans import plan_text
-from flowctl.services.calls import calls, queued, replays
+from flowctl.services.calls import calls, handled_failures, queued, replays
 from flowctl.services.control import Control
 from flowctl.services.operations import Danger
 from flowctl.services.records.call_selectors import selecting
@@ -34,6 +34,7 @@ from flowctl.services.values.edited_inputs import with_marks
 from flowctl.text.formatting import plural
 from flowctl.tui.core.actions import Action, Effect, Group, change, command, on
 from flowctl.tui.core.background_reads import Read
+from flowctl.tui.core.confirmation import warning_lines
 from flowctl.tui.core.listview import ListView
 from flowctl.tui.core.targets import Target, line
 from flowctl.tui.core.textview import TextView
@@ -83,6 +84,11 @@ def _retry(control: Control, target: Target, _argument: str) -> str:
     return f"{target.name[:12]} retried in its run"
 
 
+def _retry_preview(control: Control, target: Target) -> list[Line]:
+    call = calls.find(control, target.name)
+    return warning_lines(handled_failures.retry_warning(control, [call]))
+
+
 def _forget(control: Control, target: Target, _argument: str) -> str:
     removed_failures.remove(control, [calls.find(control, target.name)])
     return f"failure {target.name[:12]} deleted"
@@ -120,7 +126,7 @@ CHANGES = (
         "Q",
         "retry the failed call in its run",
         Danger.MILD,
-        Effect(command("errors retry"), _retry, "retry"),
+        Effect(command("errors retry"), _retry, "retry", preview=_retry_preview),
         _FAILED,
     ),
     change(
@@ -128,7 +134,7 @@ CHANGES = (
         "A",
         "run the call again with a new input",
         Danger.MILD,
-        Effect(_again_line, _again, "again", argument="input as JSON"),
+        Effect(_again_line, _again, "again", argument="input as JSON", preview=_retry_preview),
         _ENDED,
     ),
     change(

@@ -18,7 +18,7 @@ from flowctl.render.basics.listing import Board, Row, board
 from flowctl.render.basics.tones import Tone
 from flowctl.render.calls.failures import cause_lines
 from flowctl.render.calls.failures import failures as table
-from flowctl.services.calls import failures, replays
+from flowctl.services.calls import failures, handled_failures, replays
 from flowctl.services.control import Control
 from flowctl.services.operations import Danger
 from flowctl.services.queues import queues
@@ -27,6 +27,7 @@ from flowctl.services.runs import removed_failures
 from flowctl.text.formatting import plural, printable
 from flowctl.tui.core.actions import Action, Effect, change
 from flowctl.tui.core.background_reads import Read
+from flowctl.tui.core.confirmation import warning_lines
 from flowctl.tui.core.explanations import Explanations, ShownError
 from flowctl.tui.core.listview import ListView
 from flowctl.tui.core.selector_terms import Selectors, split_selectors
@@ -62,6 +63,14 @@ def _retry_group(control: Control, target: Target, _argument: str) -> str:
     failed, notes = replays.retriable(control, _calls_of(control, target))
     count = len(replays.retry(control, failed))
     return "; ".join([f"{target.name}: {plural(count, 'call')} retried", *notes])
+
+
+def _retry_preview(control: Control, target: Target) -> list[Line]:
+    socket, kind = _socket_and_exception(target)
+    if kind:
+        return warning_lines(handled_failures.retry_warning(control, _calls_of(control, target)))
+    dead = queues.find(control, address_of(target.network, socket), dead=True)
+    return warning_lines(handled_failures.letters_warning(control, dead))
 
 
 def _delete_group(control: Control, target: Target, _argument: str) -> str:
@@ -104,7 +113,13 @@ CHANGES = (
         "Q",
         "retry all calls of this group",
         Danger.MODERATE,
-        Effect(_command_line("retry", "retry"), _retry_group, "retry", warning=_number_of_calls),
+        Effect(
+            _command_line("retry", "retry"),
+            _retry_group,
+            "retry",
+            warning=_number_of_calls,
+            preview=_retry_preview,
+        ),
     ),
     change(
         "failure.forget",

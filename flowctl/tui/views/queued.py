@@ -18,13 +18,14 @@ from flowctl.render.basics.listing import Board, Row, board, in_order
 from flowctl.render.basics.tones import Tone
 from flowctl.render.calls.call_tables import messages
 from flowctl.render.calls.messagepage import message_lines
-from flowctl.services.calls import failures
+from flowctl.services.calls import failures, handled_failures
 from flowctl.services.control import Control
 from flowctl.services.operations import Danger
 from flowctl.services.queues import backlog, queues
 from flowctl.text.formatting import plural
 from flowctl.tui.core.actions import Action, Effect, Group, change, command
 from flowctl.tui.core.background_reads import Read
+from flowctl.tui.core.confirmation import warning_lines
 from flowctl.tui.core.listview import ListView
 from flowctl.tui.core.targets import Target, line
 from flowctl.tui.core.textview import TextView
@@ -63,6 +64,10 @@ def _requeue(control: Control, target: Target, _argument: str) -> str:
     return f"message {target.name[:12]} moved back to {', '.join(homes)}"
 
 
+def _requeue_preview(control: Control, target: Target) -> list[Line]:
+    return warning_lines(handled_failures.letters_warning(control, _queue(target), [target.name]))
+
+
 def _is_dead(target: Target) -> bool:
     return is_dead(QueueName(target.document.get("queue", "")))
 
@@ -98,6 +103,7 @@ CHANGES = (
             command("queue retry", lambda target, _: [_queue(target), target.name]),
             _requeue,
             "requeue",
+            preview=_requeue_preview,
         ),
         _is_dead,
     ),

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 from flowctl.model.calls.call_queries import CallFilter
+from flowctl.model.calls.calls import Call
 from flowctl.model.cluster.rollouts import RolloutState
 from flowctl.planning.rollout_reports import sentence
-from flowctl.services.calls import replays
+from flowctl.render.basics.lines import Line
+from flowctl.services.calls import handled_failures, replays
 from flowctl.services.calls.replays import Choice
 from flowctl.services.control import Control
 from flowctl.services.networks import rollouts
@@ -13,6 +15,7 @@ from flowctl.services.operations import Danger
 from flowctl.services.records.call_selectors import selecting
 from flowctl.text.formatting import plural
 from flowctl.tui.core.actions import Action, Effect, Group, change, command
+from flowctl.tui.core.confirmation import warning_lines
 from flowctl.tui.core.listview import ListView
 from flowctl.tui.core.targets import Target, line
 from flowctl.tui.core.view import opens
@@ -60,9 +63,17 @@ def _decision(verb: str, key: str, words: str, state: RolloutState) -> Action:
     return change(f"rollout.{verb}", key, words, Danger.MODERATE, effect, _is_active)
 
 
-def _retry(control: Control, target: Target, _argument: str) -> str:
+def _failures(control: Control, target: Target) -> list[Call]:
     ran_by = selecting(control, CallFilter(limit=_MOST_RETRIED), ran_by=target.name)
-    failed, notes = replays.retriable(control, replays.failures(control, Choice(filter=ran_by)))
+    return replays.failures(control, Choice(filter=ran_by))
+
+
+def _retry_preview(control: Control, target: Target) -> list[Line]:
+    return warning_lines(handled_failures.retry_warning(control, _failures(control, target)))
+
+
+def _retry(control: Control, target: Target, _argument: str) -> str:
+    failed, notes = replays.retriable(control, _failures(control, target))
     count = len(replays.retry(control, failed))
     return "; ".join([f"{target.name}: {plural(count, 'call')} retried", *notes])
 
@@ -97,7 +108,7 @@ class Rollouts(ListView):
                 "Q",
                 "retry the calls that failed on the withdrawn version",
                 Danger.MODERATE,
-                Effect(command("errors retry --ran-by"), _retry, "retry"),
+                Effect(command("errors retry --ran-by"), _retry, "retry", preview=_retry_preview),
                 _is_withdrawn,
             ),
         )

@@ -1,6 +1,6 @@
 """Decides when channels are reminded of an active alert. Pure.
 
-They are reminded when dead letters were added, and once a day.
+They are reminded when dead letters or failed runs were added, and once a day.
 
 A *channel* receives the messages about alerts, for example by e-mail. The `value` of an alert about
 dead letters is the number that channels last received, or a lower one since. A higher reading
@@ -46,16 +46,16 @@ class Reminders:
         times = {}
         for alert in active:
             key = alert.network, alert.name, alert.at
-            letters = _dead_letters(rules[alert.rule], alert, readings)
+            failures = _failures(rules[alert.rule], alert, readings)
             times[key] = self._reminded_at.get(key, alert.at)
             pause = min(times[key] - alert.at, LONGEST_PAUSE)
-            has_grown = letters > alert.value and now >= times[key] + pause
+            has_grown = failures > alert.value and now >= times[key] + pause
             if has_grown or self._is_next_day(alert, now):
                 times[key] = now
-                due.append(replace(alert, value=letters))
+                due.append(replace(alert, value=failures))
                 present.append(due[-1])
             else:  # a higher number is stored with its reminder, so that a new leader sends it
-                present.append(replace(alert, value=min(letters, alert.value)))
+                present.append(replace(alert, value=min(failures, alert.value)))
         self._reminded_at = times
         self._checked_at = now
         return present, due
@@ -66,7 +66,7 @@ class Reminders:
         return (now - alert.at) // DAILY > (before - alert.at) // DAILY
 
 
-def _dead_letters(rule: Rule, alert: Alert, readings: Mapping[Subject, float | None]) -> float:
-    """Return the present number of an alert about dead letters if known, else the alert's value."""
-    number = readings.get((alert.kind, alert.network, alert.object, "dead"))
-    return number if rule.metric == "dead" and number is not None else alert.value
+def _failures(rule: Rule, alert: Alert, readings: Mapping[Subject, float | None]) -> float:
+    """Return the present number of an alert about failures if known, else the alert's value."""
+    number = readings.get((alert.kind, alert.network, alert.object, rule.metric))
+    return number if rule.metric in ("dead", "unhandled") and number is not None else alert.value

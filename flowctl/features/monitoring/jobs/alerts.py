@@ -26,6 +26,7 @@ from flowctl.features.alerts.rules.alerts import (
 from flowctl.features.alerts.rules.reminders import Reminders
 from flowctl.features.alerts.services import alerts
 from flowctl.features.monitoring.jobs.event_adaptors import Adaptors
+from flowctl.features.monitoring.jobs.failed_runs import FailedRunMeter
 from flowctl.features.monitoring.jobs.stalls import StallMeter
 from flowctl.features.monitoring.jobs.stats import agent_values
 from flowctl.features.monitoring.services import certificates, checks
@@ -79,6 +80,7 @@ class AlertMonitor:
         self._certificates_read_at = -inf
         self._began = inf
         self._stalls = StallMeter(control)
+        self._failed_runs = FailedRunMeter(control)
         self._reminders = Reminders()
 
     def run(self, now: datetime) -> int:
@@ -93,6 +95,7 @@ class AlertMonitor:
             **dict(self._canaries(snapshot, now)),
             **extension_readings(report, snapshot.fleet.agents),
             **self._stalls.read(snapshot, active.values(), now),
+            **self._failed_runs.read(),
         }
         readings = self._readings(snapshot, failures, now, moment)
         readings |= {subject: value for subject, (value, _) in described.items()}

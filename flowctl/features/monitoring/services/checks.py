@@ -30,7 +30,7 @@ from flowctl.model.networks.webhooks import REFUSED
 from flowctl.model.states import CallStatus, DeploymentStatus
 from flowctl.model.summaries import QueueRow
 from flowctl.planning import findings, rollout_reports, socket_state
-from flowctl.services.calls import run_states
+from flowctl.services.calls import run_states, unhandled_failures
 from flowctl.services.cluster import ended_agents, extensions, fleet, health, obstacles
 from flowctl.services.control import Control
 from flowctl.services.object_names import scope, unknown_network_error
@@ -352,6 +352,22 @@ def _failed_calls(control: Control, calls: Sequence[Call]) -> Finding:
     return findings.failed_calls(last, len(calls), "in the last minute", sockets)
 
 
+def _runs(observation: Observation) -> Iterator[Finding]:
+    return (finding for finding, _ in failed_runs(observation.control, observation.network))
+
+
+def failed_runs(control: Control, network: str = "") -> list[tuple[Finding, int]]:
+    """Return a finding and a count for each network whose runs failed without a dead letter."""
+    by_network: dict[str, list[Call]] = {}
+    for call in unhandled_failures.find(control, network):
+        by_network.setdefault(call.network, []).append(call)
+    counts = {name: len({call.run_id for call in calls}) for name, calls in by_network.items()}
+    return [
+        (findings.failed_runs(by_network[name][0], count), count)
+        for name, count in sorted(counts.items())
+    ]
+
+
 def _library(observation: Observation) -> Iterator[Finding]:
     processors: dict[str, Processor] = {
         processor.address: processor
@@ -443,6 +459,7 @@ CHECKS: tuple[Callable[[Observation], Iterable[Finding]], ...] = (
     _queues,
     _queue_limits,
     _calls,
+    _runs,
     _joins,
     _webhooks,
     _schedules,

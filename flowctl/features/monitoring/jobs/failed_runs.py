@@ -1,0 +1,33 @@
+"""Measures the runs that have failed without a dead letter, for the rule `failed-runs`."""
+
+from __future__ import annotations
+
+from math import inf
+
+from flowctl.features.alerts.rules.alerts import Subject
+from flowctl.features.monitoring.services import checks
+from flowctl.services.control import Control
+
+_REST_FACTOR = 20
+"""A search reads all failed calls, so the next one follows only after so many times as long."""
+
+
+class FailedRunMeter:
+    """Keeps the result of the last search."""
+
+    def __init__(self, control: Control) -> None:
+        self._control = control
+        self._due = -inf
+        self._readings: dict[Subject, tuple[float, str]] = {}
+
+    def read(self) -> dict[Subject, tuple[float, str]]:
+        """Return the number of such runs in each network that has any, with its text."""
+        began = self._control.clock.monotonic()
+        if began >= self._due:
+            self._readings = {
+                ("network", found.network, found.network, "unhandled"): (runs, found.sentence)
+                for found, runs in checks.failed_runs(self._control)
+            }
+            ended = self._control.clock.monotonic()
+            self._due = ended + _REST_FACTOR * (ended - began)
+        return self._readings

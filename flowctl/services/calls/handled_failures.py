@@ -1,0 +1,84 @@
+"""Finds the failures that an error plug has passed on, and warns of a retry behind them.
+
+The target of such a plug may have cleaned up. A retry then continues a run whose earlier steps are
+undone. The failure of a step goes over the plugs of the outermost task or canvas around it.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Sequence
+from contextlib import suppress
+
+from flowctl.errors import Denied
+from flowctl.model.addresses import QueueName, network_of
+from flowctl.model.calls.calls import Call
+from flowctl.model.networks.flow import Plug, PlugKind
+from flowctl.model.states import CallStatus
+from flowctl.services.control import Control
+from flowctl.services.networks import renamed_queues
+from flowctl.services.queues import queues
+from flowctl.text.formatting import first_of, plural
+
+
+def handlers(control: Control, calls: Sequence[Call]) -> list[tuple[Call, Plug]]:
+    """Return the error plugs that these failures have gone over, each with the call that sent one.
+
+    A plug of another network only reports a failure, so it does not count.
+    """
+    failed = [call for call in calls if call.status is CallStatus.FAILED]
+    if not (failed and (plugs := _error_plugs(control))):
+        return []
+    ids = [call.id for call in failed]
+    carriers = control.store.traffic.retries.find_reports(ids, ids).keys() - set(ids)
+    failed += control.store.traffic.calls.ended_calls(sorted(carriers))
+    senders = [call for call in failed if _may_have_used_plugs(call)]
+    places = renamed_queues.present_sockets(control, senders)
+    return [
+        (call, plug)
+        for call in senders
+        for plug in plugs.get(places[call.id], ())
+        if call.finished_at and plug.created_at <= call.finished_at
+    ]
+
+
+def _may_have_used_plugs(call: Call) -> bool:
+    return call.status is CallStatus.FAILED and call.outputs > 0 and not call.canvas
+
+
+def _error_plugs(control: Control, network: str = "") -> dict[tuple[str, str], list[Plug]]:
+    """Return the error plugs by their network and source."""
+    by_source = defaultdict[tuple[str, str], list[Plug]](list)
+    for plug in control.store.flows.plugs(network):
+        if plug.spec.kind is PlugKind.ERROR:
+            by_source[plug.network, plug.spec.source].append(plug)
+    return by_source
+
+
+def retry_warning(control: Control, calls: Sequence[Call]) -> str:
+    """Return the warning before a retry of these calls; empty if no plug has handled any."""
+    handled: list[tuple[Call, Plug]] = []
+    with suppress(Denied):  # an account may be allowed to retry, but not to read canvases
+        handled = handlers(control, calls)
+    if not handled:
+        return ""
+    runs = sorted({call.run_id for call, _ in handled})
+    sources = first_of(sorted({plug.spec.source for _, plug in handled}))
+    targets = first_of(sorted({plug.spec.target for _, plug in handled}))
+    place = f"run {runs[0][:12]}" if len(runs) == 1 else plural(len(runs), "run")
+    return (
+        f"an error plug has already passed the failure of {sources} to {targets}, in {place}; "
+        "a retry does not repeat the earlier steps, even if that has undone them; "
+        f"to start from the beginning: flowctl replay {runs[0] if len(runs) == 1 else 'RUN'}"
+    )
+
+
+def letters_warning(
+    control: Control, dead: QueueName, ids: Sequence[str] = (), limit: int = 0
+) -> str:
+    """Return the same for dead letters: those whose IDs begin so, the first `limit`, or all."""
+    if not _error_plugs(control, network_of(dead)):
+        return ""
+    letters = queues.all_messages(control, dead, 0 if ids else limit)
+    chosen = [letter.id for letter in letters if not ids or letter.id.startswith(tuple(ids))]
+    return retry_warning(control, control.store.traffic.calls.ended_calls(chosen))

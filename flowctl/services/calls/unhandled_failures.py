@@ -1,0 +1,54 @@
+"""Finds the failures that have left neither a dead letter nor a message on an error plug.
+
+Nothing else would tell a person of them. They are those of a composition or canvas that cannot use
+a value, or whose step was removed or purged; of a gather or join that cannot get its values; and of
+a call whose outcome could not be recorded. One counts until it is retried, or given up.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Sequence
+
+from flowctl.model.calls.calls import Call
+from flowctl.model.calls.canvas import read_pointer
+from flowctl.model.calls.messages import REMOVED
+from flowctl.services.calls import handled_failures, replays, reported_failures
+from flowctl.services.control import Control
+
+_MOST = 1000
+"""The newest failures without a dead letter that are examined."""
+
+
+def find(control: Control, network: str = "") -> list[Call]:
+    """Return those of a network, or of all, newest first."""
+    traffic = control.store.traffic
+    ids = traffic.silent_failures.newest(network, _MOST)
+    if not ids:
+        return []
+    networks = {present.name for present in control.store.flows.networks()}
+    by_id = {call.id: call for call in traffic.calls.ended_calls(ids) if call.network in networks}
+    calls = [by_id[id_] for id_ in ids if id_ in by_id and not _is_tolerated(by_id[id_])]
+    calls, _ = replays.by_cancelled_run(control, replays.not_replayed(control, calls))
+    steps = reported_failures.failed_steps(control, calls)
+    own = [call for call in calls if all(step.id == call.id for step in steps.get(call.id, ()))]
+    return _without_handled(control, own)
+
+
+def _is_tolerated(call: Call) -> bool:
+    """Return whether an outer composition omits or keeps the failure of a call."""
+    pointer = read_pointer(call.canvas)
+    is_removed = call.failure is not None and call.failure.type == REMOVED
+    return pointer is not None and pointer.keep and not is_removed
+
+
+def _without_handled(control: Control, calls: Sequence[Call]) -> list[Call]:
+    handled_runs = {sender.run_id for sender, _ in handled_failures.handlers(control, calls)}
+    counts = Counter(call.run_id for call in calls)
+
+    def is_handled(call: Call) -> bool:
+        if call.run_id not in handled_runs:
+            return False
+        return counts[call.run_id] == 1 or bool(handled_failures.handlers(control, [call]))
+
+    return [call for call in calls if not is_handled(call)]

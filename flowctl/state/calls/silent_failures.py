@@ -1,0 +1,48 @@
+"""Finds *silent* failures, which get no dead letter, by their types."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from peewee import SQL, fn
+
+from flowctl.model.calls.failed_tickets import MISSING_VALUE_OF_CALL
+from flowctl.model.calls.messages import INCOMPLETE, PURGED, REMOVED
+from flowctl.model.ids import CallId
+from flowctl.state.db.canvas_tables import CanvasRow
+from flowctl.state.db.database import Repository, reading
+from flowctl.state.db.rows import select
+from flowctl.state.db.traffic_tables import CallRow
+
+_OF_CANVASES = ("TooLarge", "segment", REMOVED, PURGED)
+"""A canvas cannot use a value, or the message of its step has reached no worker."""
+
+
+class SilentFailures(Repository):
+    """Failed calls without a dead letter."""
+
+    @reading
+    def newest(self, network: str, limit: int) -> list[CallId]:
+        """Return the newest ones of a network, or of all; this reads all failed calls.
+
+        A canvas of a recipe is also returned if a step has failed with one of these types. A gather
+        that lacks the value of a call is left out: that call was cancelled, or has a dead letter.
+        """
+        is_canvas = fn.EXISTS(CanvasRow.select(SQL("1")).where(CanvasRow.id == CallRow.id))
+        is_incomplete = _begins(f"{INCOMPLETE}:")
+        lacks_call = _begins(f"{INCOMPLETE}: {MISSING_VALUE_OF_CALL}")
+        is_silent = _begins("record:") | (is_incomplete & ~lacks_call)
+        for failure_type in _OF_CANVASES:
+            is_silent |= _begins(f"{failure_type}:") & is_canvas
+        # The first is the condition of the index of failures, and the last keeps SQLite from
+        # reading all calls of the network by their index.
+        where = [SQL("status = 'failed'"), is_silent]
+        if network:
+            where.append(CallRow.network.concat("") == network)
+        order = (CallRow.finished_at.desc(),)
+        rows = select(self.database, [CallRow.id], *where, order=order, limit=limit)
+        return [id_ for (id_,) in rows]
+
+
+def _begins(text: str) -> Any:
+    return fn.substr(CallRow.error, 1, len(text)) == text
