@@ -24,7 +24,7 @@ from flowctl.state.db.drivers import Mode
 from flowctl.state.db.postgres_commit import MANY_CALLS
 from flowctl.state.requests.message_spool import MessageSpool
 from flowctl.state.store import Store, open_store
-from tests import stores
+from tests import approvals, stores
 from tests.stores import NOON, finished_commit
 from tests.transactions import recorded_transactions
 
@@ -178,6 +178,17 @@ def test_an_awaited_failure_keeps_its_run_open_but_holds_no_schedule(store: Stor
     assert run.reason == "a gather or join waits for call a"
     store.traffic.cancels.cancel_run("run")
     assert state(store).has_ended
+
+
+def test_an_approval_holds_the_schedule_until_its_call_has_ended(store: Store) -> None:
+    store.traffic.approvals.arrive([approvals.request("run")])
+    assert state(store).reason == "1 call waiting for a decision at review.order"
+    assert (state(store).is_at_rest, state(store).holds_schedule) == (True, True)
+    store.traffic.approvals.expire(["run"])
+    store.traffic.approvals.release(["run"])
+    assert (state(store).status, state(store).holds_schedule) == (RunStatus.QUEUED, True)
+    commit(store, finished_commit("run"))
+    assert (state(store).status, state(store).holds_schedule) == (RunStatus.DONE, False)
 
 
 def test_only_delayed_sends_of_tasks_are_exempt_from_overlap(store: Store) -> None:

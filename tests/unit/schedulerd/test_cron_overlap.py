@@ -20,7 +20,7 @@ from flowctl.services.leader.flow_cache import FlowCache
 from flowctl.services.queues import queues
 from schedulerd.fleet.fleet_health import write_health
 from schedulerd.schedules.cron import LONGEST, Cron
-from tests import stores
+from tests import approvals, stores
 
 QUEUE, SOCKET = "shop.parse.tick", "shop/parse.tick"
 EXCLUSIVE = [Overlap.SKIP, Overlap.QUEUE_ONE]
@@ -164,6 +164,16 @@ def test_an_earlier_run_that_is_reopened_holds_the_schedule(floor, monkeypatch, 
     assert f"run {first.id} has not ended" in str(floor.notes())
     floor.record("retry", first.id)
     assert floor.after(60) == 1
+
+
+def test_status_names_a_schedule_that_an_approval_holds(plain):
+    plain.schedule(every=10, overlap=Overlap.SKIP)
+    plain.after(10)
+    (first,) = plain.control.broker.peek(QUEUE)
+    plain.control.store.traffic.approvals.arrive([approvals.request(first.id)])
+    assert plain.notices() == []
+    assert plain.after(10) == 0
+    assert plain.notices() == [f"schedule parse.tick is held by run {first.id}"]
 
 
 def test_status_names_a_schedule_that_a_run_has_held_for_long(plain):
