@@ -348,24 +348,36 @@ class Canvases:
             ends.finish(tree, result, owner)
         ended = {tree.id for tree, _, _ in changes.ended}
         for id_, canvas in self._rows.lock(changes.touched.keys() - ended).items():
-            if not canvas.has_failures:
+            if canvas.has_failures:
+                self._end_parts(ends, following, canvas, changes.touched[id_])
+
+    def _end_parts(
+        self,
+        ends: CanvasEnds,
+        following: CanvasChanges,
+        canvas: LockedCanvas,
+        touched: dict[Path, CallId],
+    ) -> None:
+        """End those parts around some positions in which all strands have failed."""
+        tree = canvas.tree
+        owners = {
+            part: owner
+            for path, owner in touched.items()
+            for part in parts_around(tree.program, path)
+            # Inside a closed part, failures are not omitted but count for that part.
+            if not (part and canvas.is_closed_at(part[:-1]))
+        }
+        for part in sorted(owners, key=len, reverse=True):
+            failed = self._rows.failed_strands(tree.id, part)
+            if not failed or failed < self._rows.strands(tree.id, part):
                 continue
-            owners = {
-                part: owner
-                for path, owner in changes.touched[id_].items()
-                for part in parts_around(canvas.tree.program, path)
-            }
-            for part in sorted(owners, key=len, reverse=True):
-                failed = self._rows.failed_strands(id_, part)
-                if not failed or failed < self._rows.strands(id_, part):
-                    continue
-                if part:
-                    self._tolerate(following, canvas, part, owners[part])
-                elif canvas.closed.get("") in (CANCELLED, WITH_OUTER):
-                    ends.end_cancelled(canvas.tree, owners[part])
-                else:
-                    cause, failure = self._failure_of(canvas, part)
-                    ends.fail(canvas.tree, failure, cause, owners[part])
+            if part:
+                self._tolerate(following, canvas, part, owners[part])
+            elif canvas.closed.get("") in (CANCELLED, WITH_OUTER):
+                ends.end_cancelled(tree, owners[part])
+            else:
+                cause, failure = self._failure_of(canvas, part)
+                ends.fail(tree, failure, cause, owners[part])
 
     def _failure_of(self, canvas: LockedCanvas, part: Path) -> tuple[CallId, Failure]:
         """Return the failure that has closed a part, or else its first, with its cause."""
@@ -390,14 +402,13 @@ class Canvases:
         self._rows.end_patterns(tree.id, part, status, following.now)
         for table in (CanvasFailureRow, CanvasNodeRow, CanvasSlotRow):
             delete(self._database, table, *inside(table, tree.id, part))
-        canvas.closed = {text: at for text, at in canvas.closed.items() if text != path_text(part)}
+        prefix = f"{path_text(part)}."
+        closed = canvas.closed.items()
+        canvas.closed = {text: why for text, why in closed if not f"{text}.".startswith(prefix)}
         canvas.has_failures = bool(canvas.closed or self._rows.failed_strands(tree.id, ()))
         self._rows.save(canvas)
         following.touch(tree, part, owner)
-        if canvas.is_closed_at(part):
-            following.follow(tree, [Break(part, ENDED_BY_BRANCH)], cause, owner)
-        else:
-            following.follow(tree, [move], cause, owner)
+        following.follow(tree, [move], cause, owner)
 
 
 def _starts_in_closed_part(canvas: Canvas, outer: dict[CallId, LockedCanvas]) -> bool:
