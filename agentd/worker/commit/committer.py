@@ -304,7 +304,7 @@ class Committer:
 
     def _divert_cyclic(self, waits: list[QueueWait]) -> None:
         network = self._callbacks.assignment().processor.network
-        self._outputs.divert(find_cyclic(self._control.store, network, waits))
+        self._outputs.divert(find_cyclic(self._control, network, waits))
 
     def _on_diverted(self, outputs: list[Output]) -> None:
         self._queue.add(self._store_diverted, outputs)

@@ -13,7 +13,7 @@ from functools import cache
 from flowctl.model.addresses import QueueName, SocketName, processor_of, queue_of, split_queue
 from flowctl.model.cluster.fleet import QueueWait
 from flowctl.model.networks.naming import target_place
-from flowctl.state.store import Store
+from flowctl.services.control import Control
 
 CHECK_INTERVAL = 2.0
 """Seconds between the searches of a worker whose outputs have long been waiting."""
@@ -21,9 +21,9 @@ SenderWait = tuple[str, QueueName]
 """A socket of this worker, and a queue that it waits for."""
 
 
-def find_cyclic(store: Store, network: str, own: Sequence[QueueWait]) -> set[SenderWait]:
+def find_cyclic(control: Control, network: str, own: Sequence[QueueWait]) -> set[SenderWait]:
     """Return those waits of a worker whose queue gets no room until their sender moves."""
-    graph = _WaitGraph(store, network, own)
+    graph = _WaitGraph(control, network, own)
     return {
         (socket, wait.queue)
         for wait in own
@@ -35,11 +35,11 @@ def find_cyclic(store: Store, network: str, own: Sequence[QueueWait]) -> set[Sen
 class _WaitGraph:
     """Which queues wait for which; the queue of a socket also stands for that socket."""
 
-    def __init__(self, store: Store, network: str, own: Sequence[QueueWait]) -> None:
+    def __init__(self, control: Control, network: str, own: Sequence[QueueWait]) -> None:
         self._network = network
         self._own = own
-        self._plugs = cache(store.flows.plugs)
-        self._workers = cache(store.fleet.workers)
+        self._plugs = cache(control.store.flows.plugs)
+        self._workers = cache(control.store.fleet.workers)
 
     def awaited_from(self, start: QueueName) -> set[QueueName]:
         """Return a queue, and all those that must move before it gets room."""

@@ -25,10 +25,11 @@ def cyclic(own: list[QueueWait], *others: QueueWait, stream: str = "") -> set[tu
         reports = (None, CallReport(queue_waits=waits, long_calls=streams))
         return [SimpleNamespace(call_report=report) for report in reports]
 
-    store: Any = SimpleNamespace(
+    store = SimpleNamespace(
         fleet=SimpleNamespace(workers=workers), flows=SimpleNamespace(plugs=lambda _: [BACK])
     )
-    return find_cyclic(store, "shop", own)
+    control: Any = SimpleNamespace(store=store)
+    return find_cyclic(control, "shop", own)
 
 
 def test_a_line_of_waits_is_no_cycle() -> None:
