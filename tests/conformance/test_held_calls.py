@@ -7,7 +7,7 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 from flowctl.model.calls.held_calls import HeldCall, HeldQuery, HoldReason
-from flowctl.model.calls.messages import Message, SendOptions
+from flowctl.model.calls.messages import Message, Outgoing, SendOptions
 from flowctl.model.calls.values import Value
 from flowctl.model.ids import CallId
 from flowctl.state.store import Store
@@ -61,6 +61,19 @@ def test_a_call_is_removed_or_released_once(store: Store) -> None:
     assert (outgoing.queue, outgoing.message) == (SOCKET, held("two").message)
     assert store.traffic.outbox.unsent_message("two") == outgoing
     assert calls.calls(HeldQuery()) == []
+
+
+@pytest.mark.quick
+def test_a_released_call_is_not_deleted_by_the_sender_of_its_first_message(store: Store) -> None:
+    outbox = store.traffic.outbox
+    early, late = (Outgoing(queue=SOCKET, message=held(name).message) for name in ("early", "late"))
+    store.traffic.recorder.commit([stores.finished_commit("sender", early, late)])
+    outbox.mark_sent([early])
+    stores.hold(store, [held("early"), held("late")])
+    assert store.traffic.waits.take_out(["early", "late"]) == [early]
+    outbox.mark_sent([late])
+    assert outbox.unsent_message("early") == early
+    assert [message.id for message in store.timers.messages(SOCKET, 10)] == ["late"]
 
 
 @pytest.mark.quick

@@ -25,7 +25,7 @@ from flowctl.model.calls.messages import Message, Outgoing, SendOptions, rank_of
 from flowctl.model.calls.values import Value
 from flowctl.model.states import CallStatus
 from flowctl.state.calls.call_owners import leased_ids
-from flowctl.state.calls.outbox import is_confirmed, put
+from flowctl.state.calls.outbox import is_confirmed, put, put_back
 from flowctl.state.db.bulk_sql import Row, chunks, insert_new, look_up
 from flowctl.state.db.database import Database, Repository, reading, writing
 from flowctl.state.db.fields import encode, micros, moment
@@ -289,7 +289,7 @@ def release_held(
 
     With the target None they are deleted. Of two transactions that release a call, only one gets
     it. `is_decided` means that they are calls of approvals, whose workers are to carry out the
-    decision.
+    decision. The result lacks the messages that `put_back` has delayed.
     """
     calls = _remove(database, ids)
     back = [Outgoing(queue=target or call.queue, message=call.message) for call in calls]
@@ -297,6 +297,8 @@ def release_held(
         back = [outgoing.as_repeat() for outgoing in back]
     else:
         _withdraw_approvals(database, calls)
+    if target == NO_QUEUE:
+        return put_back(database, back)
     if target is not None:
         put(database, [(outgoing.message.id, outgoing) for outgoing in back])
     return back

@@ -34,6 +34,9 @@ from flowctl.state.db.traffic_tables import CallOwnerRow, OutboxRow
 _COLUMNS = ("message_id", "attempt", "owner", "queue", "created_at", "outgoing")
 _MESSAGE = (OutboxRow.queue, OutboxRow.outgoing)
 _PARENT = "SELECT id, parent FROM call WHERE id = {0}"
+_KEYS_OF_MESSAGE = "SELECT message_id, attempt, queue FROM outbox WHERE message_id = {0}"
+_SENDER_LAG = 1.0
+"""Seconds within which a worker usually deletes the messages that it has published."""
 KEY = ("message_id", "attempt", "queue")
 """The key of a message, in the outbox and among the timers."""
 _TIMER_COLUMNS = (*KEY, "due_at", "place", "in_trash", "run_id", "canvas", "message")
@@ -166,6 +169,22 @@ def put(
     insert_new(database, "outbox", *outbox_rows(database, messages))
 
 
+def put_back(database: Database, messages: Sequence[Outgoing]) -> list[Outgoing]:
+    """Write messages that return to the queues they came from; return those to publish now.
+
+    One whose first row is still here becomes a timer. Its sender is about to delete that row, also
+    if the queue refuses the message this time.
+    """
+    ids = [(sent.message.id,) for sent in messages]
+    unconfirmed = set(look_up(database, _KEYS_OF_MESSAGE, ids))
+    back = [
+        structs.replace(sent, delay=_SENDER_LAG) if _key(sent) in unconfirmed else sent
+        for sent in messages
+    ]
+    put(database, [(sent.message.id, sent) for sent in back])
+    return [sent for sent in back if not sent.delay]
+
+
 def timers_of(messages: Sequence[Outgoing], since: datetime) -> list[Timer]:
     """Return the timers of messages whose delays count from a moment."""
     return [
@@ -223,4 +242,8 @@ def outbox_rows(database: Database, messages: Sequence[tuple[str, Outgoing]]) ->
 
 def keys(messages: Sequence[Outgoing]) -> Rows:
     """Return the keys of messages in the outbox."""
-    return Rows(KEY, [(sent.message.id, sent.message.attempt, sent.queue) for sent in messages])
+    return Rows(KEY, list(map(_key, messages)))
+
+
+def _key(sent: Outgoing) -> tuple[str, int, str]:
+    return sent.message.id, sent.message.attempt, sent.queue
