@@ -127,6 +127,14 @@ def test_untracked_calls_keep_their_run_open(store: Store) -> None:
     assert (numbers(store), rows(store)) == ((RunStatus.DONE, 1, 0, 0), (0, 0))
 
 
+def test_an_untracked_call_with_a_record_counts_as_finished(store: Store) -> None:
+    commit(store, finished_commit("run", output("long"), output("short")))
+    store.traffic.recorder.begin([ended("long", status=CallStatus.RUNNING).call])
+    for _ in range(2):  # as after a lost answer
+        commit(store, replace(ended("long"), record=False), replace(ended("short"), record=False))
+        assert numbers(store) == (RunStatus.DONE, 2, 0, 0)
+
+
 def test_a_dead_letter_is_no_open_call(store: Store) -> None:
     commit(store, finished_commit("run", output("a")))
     commit(store, failed("a", output("a", queue=f"{SAVE}.dead")))

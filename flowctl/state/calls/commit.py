@@ -17,6 +17,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Collection, Mapping, Sequence
 from functools import partial
+from itertools import chain
 from operator import attrgetter, itemgetter
 
 from peewee import SQL
@@ -171,15 +172,15 @@ def write_commit(
     if reports := [outcome for outcome in batch if outcome.failed_canvas]:
         Canvases(database, cache).supersede_outdated(reports)
     if not any(outcome.pointer or outcome.launch for outcome in batch):
-        new, won = _write_outcomes(database, batch)
+        new, won, closed = _write_outcomes(database, batch)
         committed = Committed(won)
-        count_finished(database, map(_call, new))
+        count_finished(database, chain(map(_call, new), closed))
     else:
         canvases = Canvases(database, cache)
         accepted, repeated = canvases.create(batch)
-        new, won = _write_outcomes(database, accepted)
+        new, won, closed = _write_outcomes(database, accepted)
         committed = canvases.advance(batch, new, won | repeated)
-        count_finished(database, map(_call, new), canvases.finished.elements())
+        count_finished(database, chain(map(_call, new), closed), canvases.finished.elements())
     if storing := list(filter(_entries, batch)):
         recorded = set(map(id, new))
         storing = [outcome for outcome in storing if id(outcome) in recorded or not outcome.record]
@@ -201,8 +202,11 @@ def _queued_calls(batch: Sequence[Finished]) -> list[tuple[str, str]]:
 
 def _write_outcomes(
     database: Database, batch: Sequence[Finished]
-) -> tuple[list[Finished], set[CallId]]:
-    """Return the newly recorded outcomes, and the calls that won now or in a repeated commit."""
+) -> tuple[list[Finished], set[CallId], list[Call]]:
+    """Return the newly recorded outcomes, and the calls that won now or in a repeated commit.
+
+    The third result has the records that untracked outcomes have closed.
+    """
     tracked: dict[CallId, Finished] = {}
     untracked = []
     for outcome in batch:
@@ -243,9 +247,8 @@ def _write_outcomes(
     if outgoing:
         put(database, outgoing, recorded={call.id for sender in senders for call in sender.sent})
     _delete_dependents(database, winners, untracked)
-    if untracked:
-        _close_untracked(database, {outcome.call.id: outcome.call for outcome in untracked})
-    return new, set(tracked)
+    closed = _close_untracked(database, untracked) if untracked else []
+    return new, set(tracked), closed
 
 
 def _recorded_earlier(
@@ -297,11 +300,13 @@ def _delete_dependents(
         delete_keys(database, "firing", "call_id", [id_ for id_ in ended if id_ not in may_return])
 
 
-def _close_untracked(database: Database, calls: Mapping[CallId, Call]) -> None:
-    """Close the records of joins and long calls, which exist even if `track` excludes the calls."""
+def _close_untracked(database: Database, outcomes: Sequence[Finished]) -> list[Call]:
+    """Close and return the records that exist despite `track`: of joins, long and unrun calls."""
+    calls = {outcome.call.id: outcome.call for outcome in outcomes}
     is_open = CallRow.status.not_in(sorted(TERMINAL)) | SQL(IS_UNRUN)
     rows = select(database, [CallRow.id], CallRow.id.in_(list(calls)), is_open)
-    write_calls(database, [calls[id_] for (id_,) in rows], OUTCOME_WITHOUT_INPUT)
+    written = write_calls(database, [calls[id_] for (id_,) in rows], OUTCOME_WITHOUT_INPUT)
+    return [call for call in calls.values() if call.id in written]
 
 
 def _events(
