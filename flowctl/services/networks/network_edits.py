@@ -21,6 +21,7 @@ from flowctl.model.networks.flow import (
     SocketSpec,
 )
 from flowctl.model.networks.naming import nearest, plug_name
+from flowctl.model.networks.nodes import CANVASES
 from flowctl.services.control import Control
 from flowctl.services.networks import affected, recipes
 from flowctl.services.networks.networks import waiting_text
@@ -254,6 +255,11 @@ def without_socket(name: str) -> Edit:
 
     def change(network: NetworkSpec) -> NetworkSpec:
         owner = _processor(network, processor)
+        if owner.type in CANVASES:
+            raise Refused(
+                f"socket {name} cannot be deleted: each {owner.type} has it",
+                remedy=f"delete its plugs, or the processor {processor}",
+            )
         rest = tuple(part for part in owner.sockets if part.name != short_name)
         others = [part for part in network.processors if part.name != processor]
         return replace(

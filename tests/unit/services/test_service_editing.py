@@ -11,10 +11,11 @@ from msgspec import structs
 from flowctl.errors import Conflict, InvalidInput, RecipeError, Refused
 from flowctl.model.networks.flow import NetworkSpec
 from flowctl.model.networks.schedule import Schedule
+from flowctl.services import deletions
 from flowctl.services.cluster import processors
 from flowctl.services.control import Control
 from flowctl.services.editing import editing
-from flowctl.services.networks import network_edits, undo
+from flowctl.services.networks import network_edits, recipes, undo
 from flowctl.services.queues import queues
 from tests import screen, stores
 
@@ -53,6 +54,16 @@ def test_a_plug_is_edited_within_its_network_and_messages_are_counted(control: C
     control.broker.publish([waits])
     planned = editing.plan_edit(control, edit(draft, "- parse.do -> store.do\n", ""))
     assert planned.waiting == {"shop.parse.do-store.do": 1}
+
+
+@pytest.mark.parametrize("socket", ["both.start", "both.complete"])
+def test_a_socket_of_a_canvas_cannot_be_deleted(control: Control, socket: str) -> None:
+    named = {"work": {"source": {"code": "def do(x): ..."}, "sockets": {"do": {}}}}
+    named["both"] = {"type": "pipeline", "steps": ["work.do", "work.do"]}
+    recipe = recipes.from_values({"network": "mill", "processors": named}, "mill")
+    recipes.apply(control, recipes.plan(control, recipe))
+    with pytest.raises(Refused, match=f"socket {socket} cannot be deleted: each pipeline has it"):
+        deletions.prepare(control, "socket", f"mill/{socket}")
 
 
 def test_errors_name_the_lines_of_the_edited_text(control: Control) -> None:
