@@ -78,10 +78,13 @@ SUBJECTS = {
     ),
     "retries": (
         "agentd/worker/call/retries.py",
+        "flowctl/services/calls/handled_failures.py",
         "flowctl/services/calls/replays.py",
         "flowctl/services/calls/reported_failures.py",
+        "flowctl/services/calls/unhandled_failures.py",
         "flowctl/services/queues/timers.py",
         "flowctl/state/calls/retried_calls.py",
+        "flowctl/state/calls/silent_failures.py",
         "flowctl/state/calls/timers.py",
     ),
     "keys": (
@@ -105,6 +108,7 @@ SUBJECTS = {
         "flowctl/services/queues/cancelled_runs.py",
         "flowctl/services/queues/unrun_calls.py",
         "flowctl/state/calls/cancels.py",
+        "flowctl/state/calls/dropped.py",
         "flowctl/state/calls/unrun_calls.py",
     ),
     "progress of runs": (
@@ -122,6 +126,7 @@ SUBJECTS = {
         "flowctl/services/records/retention.py",
         "flowctl/state/records/retention.py",
     ),
+    "previous release": ("flowctl/state/calls/previous_release.py",),
     "renaming of held work": (
         "flowctl/services/networks/renamed_queues.py",
         "flowctl/state/renames/renamed_links.py",
