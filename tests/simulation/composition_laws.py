@@ -25,6 +25,7 @@ class CompositionLaws:
 
     def violations(self) -> Iterator[Violation]:
         yield from self._results()
+        yield from self._descriptions()
         yield from self._final_failures()
         if not self._trial.is_repaired:
             yield from self._error_plugs()
@@ -41,6 +42,17 @@ class CompositionLaws:
             required = "failed" if isinstance(outcome, Failed) else values.ordered_text(outcome)
             if found != required:
                 yield Violation("result of a sent composition", f"{found} instead of {required}")
+
+    def _descriptions(self) -> Iterator[Violation]:
+        """That of a task whose composition has failed has the input of a failed step, and that of the task."""
+        expected = self._expected
+        for attempt in (attempt for attempt in self._observed.attempts if attempt.failure):
+            socket, *fields = attempt.failure
+            found = values.Described(*fields)
+            node = self._trial.layout.node(self._trial.flow, socket)
+            is_of_step = node and node.composes and (node.name, found.type) not in expected.failures
+            if (is_of_step or found.task_input is not None) and found not in expected.descriptions:
+                yield Violation("wrong description of a failed composition", f"{socket}: {found}")
 
     def _final_failures(self) -> Iterator[Violation]:
         """A failure that no retry can repair ends the other branches."""

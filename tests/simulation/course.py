@@ -21,7 +21,6 @@ from tests.simulation.interpreter import Interpreter
 from tests.simulation.key_laws import KeyLaws
 from tests.simulation.laws import Violation
 from tests.simulation.limit_laws import LimitLaws
-from tests.simulation.long_loops import has_long_loop
 from tests.simulation.recipes import Layout, documents
 from tests.simulation.scope_laws import ScopeLaws
 from tests.simulation.state_laws import StateLaws
@@ -122,8 +121,7 @@ class _Course:
         self._runtime = runtime
         self._state_laws = StateLaws(runtime, self.trial)
         self._limit_laws = LimitLaws(runtime, self.trial)
-        if not has_long_loop(flow):  # each look reads all its rounds
-            self.trial.watchers += [self._state_laws.after_step, self._limit_laws.after_step]
+        self.trial.watchers += [self._state_laws.after_step, self._limit_laws.after_step]
 
     @contextmanager
     def noting_errors(self) -> Iterator[None]:

@@ -56,6 +56,8 @@ class Attempt:
     start: float
     end: float
     batch: int
+    failure: list[str | None]
+    """If the input is the description of a failure: its socket, and the fields of `values.Described`."""
 
 
 class Ledger:
@@ -192,12 +194,17 @@ class Function:
             start=start,
             end=surroundings.now(),
             batch=batch,
+            failure=_failure_in(arguments.get("x")),
         )
         self._ledger.append(attempt)
         if self._node.stalls and not self._ledger.repair_mark.exists():
             surroundings.stall()
         if fails:
             raise (StepError if self._node.is_step else DrawnError)(attempt.input)
+
+
+def _failure_in(value: Any) -> list[str | None]:
+    return [value["socket"], *values.described(value)] if values.is_description(value) else []
 
 
 def _on_commit(callback: Callable[[], object]) -> None:

@@ -98,6 +98,15 @@ class Node:
         return bool(self.steps)
 
     @property
+    def records_all(self) -> bool:
+        """Whether the `track` of its processor omits no records."""
+        return self.processor not in ("errors", "none")
+
+    @property
+    def records_failures(self) -> bool:
+        return self.processor != "none"
+
+    @property
     def is_stream(self) -> bool:
         return bool(self.keys.get("stream"))
 
@@ -210,7 +219,7 @@ class Flow:
     @property
     def records_all(self) -> bool:
         """Whether no processor omits records by `track`."""
-        return all(node.processor not in ("errors", "none") for node in self.nodes.values())
+        return all(node.records_all for node in self.nodes.values())
 
     @property
     def scheduled(self) -> Node | None:

@@ -141,6 +141,10 @@ class _InterruptedRuntime(local.LocalRuntime):
             queue._end = float("inf")
         return was_stopped
 
+    def rows(self) -> dict[str, int]:
+        has_forgotten = self._trial.has_forgotten_records
+        return local.count_rows(self.control, has_forgotten_records=has_forgotten)
+
     def recipe(self) -> Document:
         flow = self._trial.flow
         present = course.repaired(flow) if self._trial.is_repaired else flow

@@ -63,7 +63,9 @@ class Expected:
     possible_failures: Counter[tuple[str, str]] = field(default_factory=Counter)
     """The socket and type of each of those that fails if it runs."""
     reported_failures: set[tuple[str, str]] = field(default_factory=set)
-    """The canvases and tasks that may be on record with the type of a failed step."""
+    """The calls that may be on record with the type of a step: canvases, and tasks if that step was cancelled."""
+    descriptions: set[values.Described] = field(default_factory=set)
+    """Those that the error plugs of a task may get when its composition has failed."""
     compositions: list[Composition] = field(default_factory=list)
     sent: dict[int, Composition] = field(default_factory=dict)
     """Those that a program has sent, by run."""
@@ -345,9 +347,10 @@ class Interpreter:
             failures = expected.failures if step.is_certain else expected.possible_failures
             if step.failure != "cancelled":
                 failures[node.name, step.failure] += 1
-            steps = self._compositions[call].steps.values()
-            around = [call.node, *(other.node for other in steps if other.node.composes)]
-            expected.reported_failures |= {(other.name, step.failure) for other in around}
+            if call.node.is_canvas_processor or step.failure == "cancelled":
+                steps = self._compositions[call].steps.values()
+                around = [call.node, *(other.node for other in steps if other.node.composes)]
+                expected.reported_failures |= {(other.name, step.failure) for other in around}
         elif node.kind != "approval":
             if step.is_certain:
                 expected.ledger[step.entry] += 1
@@ -360,6 +363,9 @@ class Interpreter:
     def _fail_composition(self, call: Call, failed: Failed) -> None:
         self._failed.append(call)
         self._lose(call, "final" if failed.is_final else "failed")
+        for step in failed.steps:
+            own = values.description(step.failure, step.arguments) | {"task_input": call.arguments}
+            self._expected.descriptions.add(values.described(own))
         if self._flow.leaving(call.node.name, "error"):
             self._send(call, "error", failed.description(), FAILED)
 

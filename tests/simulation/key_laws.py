@@ -9,8 +9,9 @@ from collections import defaultdict
 from collections.abc import Container, Iterable, Iterator
 from itertools import combinations, pairwise
 
+from tests.simulation import values
 from tests.simulation.functions import Attempt
-from tests.simulation.graph import FAR, Node
+from tests.simulation.graph import Node
 from tests.simulation.laws import Violation
 from tests.simulation.trial import Observed, Trial
 
@@ -43,6 +44,7 @@ class KeyLaws:
         for node in self._flow.nodes.values():
             yield from self._limit(node)
             yield from self._canvas_limit(node)
+            yield from self._debounce(node)
             yield from self._socket(node)
             yield from self._plug(node)
         yield from self._concurrency()
@@ -99,6 +101,30 @@ class KeyLaws:
             order = [a.socket for a in sorted(steps, key=lambda a: a.start) if a.succeeded]
             if order != list(node.steps) * (len(order) // len(node.steps)):
                 yield Violation("limit exceeded", f"canvases of {node.name} overlap: {order}")
+
+    def _debounce(self, node: Node) -> Iterator[Violation]:
+        """One call of a partition starts in each wait. Of calls that were sent together, it is the last."""
+        flow = self._flow
+        if "debounce" not in node.keys or not self._is_local:
+            return
+        is_step = any(node.name in caller.called for caller in flow.nodes.values())
+        if is_step or any(plug.gather for plug in flow.reach(flow.leaving(node.name))):
+            return  # it does not apply to all calls
+        by = node.keys["debounce"].get("by")
+        firsts = {attempt.call: attempt for attempt in reversed(self._of(node.name))}
+        for one, other in combinations(firsts.values(), 2):
+            are_rivals = not by or (by == "part" and one.part and one.part == other.part)
+            is_soon = abs(one.start - other.start) < self._seconds["quiet"] / 2
+            if are_rivals and is_soon:
+                yield Violation("debounced calls run together", node.name)
+        sends = zip(flow.sends, self._trial.runs, strict=False)
+        own = [(send, run) for send, run in sends if send.target == node.name]
+        if "queue" in node.keys or any(send.is_delayed or send.expires for send, _ in own):
+            return
+        for (early, run), (late, _) in combinations(own, 2):
+            fields = {values.field_of(values.first_value(s.number), by) for s in (early, late)}
+            if len(fields) == 1 and run in firsts:
+                yield Violation("superseded call runs", f"{node.name} <- {firsts[run].input}")
 
     def _socket(self, node: Node) -> Iterator[Violation]:
         attempts = self._of(node.name)
@@ -208,18 +234,11 @@ class KeyLaws:
             if self._is_local and not int(SCHEDULE_PERIODS) <= len(runs) <= SCHEDULE_PERIODS + 1:
                 yield Violation("number of scheduled runs", str(len(runs)))
             return
-        # The guide exempts joins, and does not say whether these prolong a run.
-        waits = any("delay" in plug.keys for plug in self._flow.plugs) or any(
-            other.kind == "approval"
-            or other.network == FAR
-            or other.processor in ("errors", "none")
-            or other.cancels
-            or {"debounce", "join"} & other.keys.keys()
-            or len(other.parameters) > 1
-            for other in self._flow.nodes.values()
-        )
+        has_joins = any(
+            "join" in other.keys or len(other.parameters) > 1 for other in self._flow.nodes.values()
+        )  # their values do not prolong a run
         own = [[attempt for attempt in self._attempts if attempt.run == run] for run in runs]
-        if not waits and _most_at_once((a[0].start, a[-1].end) for a in own) > 1:
+        if not has_joins and _most_at_once((a[0].start, a[-1].end) for a in own) > 1:
             yield Violation("scheduled runs overlap", node.keys["overlap"])
 
 

@@ -26,6 +26,7 @@ def at_rest(trial: Trial, expected: Expected, observed: Observed) -> Iterator[Vi
     yield from _ledger(expected, observed)
     yield from _list_order(expected, observed)
     yield from _waiting(expected, observed)
+    yield from _counted_outputs(trial, observed)
     if not trial.has_forgotten_records:
         yield from _recorded_failures(trial, expected, observed)
         yield from _partial(trial, expected, observed)
@@ -117,10 +118,26 @@ def _recorded_failures(trial: Trial, expected: Expected, observed: Observed) -> 
     for (name, kind), count in () if trial.is_repaired else expected.failures.items():
         node = trial.flow.nodes[name]
         most = count + expected.possible_failures[name, kind]
-        is_counted = node.processor != "none" and not node.steps
+        is_counted = node.records_failures and not node.steps
         if is_counted and not count <= observed.failures[name, kind] <= most:
             detail = f"{name}: {observed.failures[name, kind]} instead of {count}"
             yield Violation(f"number of failures ({kind})", detail)
+
+
+def _counted_outputs(trial: Trial, observed: Observed) -> Iterator[Violation]:
+    """The record of a stream counts each value once for each plug, whichever attempt has passed it on."""
+    flow = trial.flow
+    steps = {name for node in flow.nodes.values() for name in node.called}
+    for attempt in observed.attempts:
+        if attempt.succeeded and attempt.call in observed.outputs and attempt.socket not in steps:
+            plugs = flow.leaving(attempt.socket, "result")
+            least = len(attempt.outputs) * len(plugs)
+            # The end of the stream is a further message to each gather and join.
+            most = least + sum(bool(plug.gather or plug.argument) for plug in flow.reach(plugs))
+            if not least <= (found := observed.outputs[attempt.call]) <= most:
+                yield Violation(
+                    "number of outputs", f"{attempt.socket}: {found} instead of {least}"
+                )
 
 
 def _waiting(expected: Expected, observed: Observed) -> Iterator[Violation]:

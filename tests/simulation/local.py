@@ -49,11 +49,11 @@ _MOST_CALLS = 5000
 _OPEN_ROWS = """SELECT count(*) FROM queued_call WHERE call_id NOT IN (SELECT id FROM call)
 AND run_id NOT IN (SELECT substr(id, -length(run_id)) FROM dropped)"""
 """The rows of recorded calls and of cancelled runs count for nothing."""
-_UNDERCOUNTED_RUNS = """SELECT count(*) FROM (
-    SELECT run_id, count(*) AS records FROM call
-    WHERE status = 'finished' AND id <> run_id AND plug <> '(result)' GROUP BY run_id
-) AS run WHERE records > (SELECT total(calls) FROM finished_count WHERE run_id = run.run_id)"""
-"""A count may also include records that retention has deleted."""
+_EXCESS_COUNTS = """SELECT total(calls) FROM (
+    SELECT run_id, calls FROM finished_count
+    UNION ALL SELECT run_id, -1 FROM call WHERE status = 'finished' AND id <> run_id
+) GROUP BY run_id"""
+"""For each run, by how much its count exceeds its finished records."""
 
 
 def simulate(flow: Flow) -> Outcome:
@@ -115,8 +115,10 @@ def try_to_apply(control: Control, flow: Flow, layout: Layout) -> tuple[list[str
     return [name for name in recipes if name in (HOME, FAR)], ""
 
 
-def count_rows(control: Control, ignored: Collection[str] = ()) -> dict[str, int]:
-    """Return `Observed.rows`, without some further tables."""
+def count_rows(
+    control: Control, ignored: Collection[str] = (), *, has_forgotten_records: bool = False
+) -> dict[str, int]:
+    """Return `Observed.rows`, without some further tables. Of `finished_count`, only wrong counts are included."""
     broker = control.broker
     depths = broker.depth(name for name in broker.queues() if not name.endswith(DEAD))
     found = {"queues": sum(depth.ready for depth in depths.values())}
@@ -131,7 +133,8 @@ def count_rows(control: Control, ignored: Collection[str] = ()) -> dict[str, int
         entries = database.execute("SELECT count(*) FROM task_entry WHERE id NOT LIKE 'key-%'")
         (found["task_entry"],) = entries.fetchone()
         (found["queued_call"],) = database.execute(_OPEN_ROWS).fetchone()
-        (found["finished_count"],) = database.execute(_UNDERCOUNTED_RUNS).fetchone()
+        excesses = [excess for (excess,) in database.execute(_EXCESS_COUNTS) if excess]
+        found["finished_count"] = sum(own < 0 or not has_forgotten_records for own in excesses)
     return {name: count for name, count in found.items() if count}
 
 

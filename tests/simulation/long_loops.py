@@ -33,8 +33,3 @@ def with_long_loop(flow: Flow) -> Flow:
             if runs_once and is_specified(longer):
                 return longer
     return flow
-
-
-def has_long_loop(flow: Flow) -> bool:
-    """Return whether a flow has one, also if it was shrunk."""
-    return any(node.rounds > ROUNDS / 10 for node in flow.nodes.values())

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import io
 import json
+from collections import Counter
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from random import Random
@@ -24,7 +25,7 @@ from flowctl.services.control import Control
 from flowctl.services.networks import renaming, undo
 from flowctl.services.queues import queues
 from flowctl.services.records import retention
-from tests.simulation import trial
+from tests.simulation import operation_laws, trial
 from tests.simulation.graph import HOME
 from tests.simulation.recipes import Document
 
@@ -84,9 +85,10 @@ class Operations:
         failed = CallFilter(status=(CallStatus.FAILED,), limit=_ALL)
         before = {call.id for call in control.store.traffic.calls.page(failed)[0]}
         first = {call.id for call in self._records() if call.id == call.run_id}
-        retention.collect(
-            control, [Age(kind=kind, seconds=0) for kind in ("calls", "events", "samples")]
-        )
+        with operation_laws.keeping_tags_and_keys(control):
+            retention.collect(
+                control, [Age(kind=kind, seconds=0) for kind in ("calls", "events", "samples")]
+            )
         self.has_forgotten_records = True
         self._note_forgotten(first)
         kept = {call.id for call in control.store.traffic.calls.page(failed)[0]}
@@ -197,11 +199,9 @@ class Operations:
 
     def _delete(self, kind: str, name: str, *, purge: bool = False) -> None:
         with suppress(Refused, RecipeError):  # a canvas, a gather or another network needs it
-            list(
-                deletions.prepare(
-                    self._user(), kind, name, force=not purge, purge=purge
-                ).carry_out()
-            )
+            deletion = deletions.prepare(self._user(), kind, name, force=not purge, purge=purge)
+            with operation_laws.naming_removed_sockets(self._user()):
+                list(deletion.carry_out())
             self._undo()
             self._stage.restart_workers()
 
@@ -211,7 +211,8 @@ class Operations:
         if names := [name for name in self._filled_queues(control) if self._waits_for_undo(name)]:
             name = self._random.choice(names)
             self._note_retries(name)
-            queues.purge(control, name)
+            with operation_laws.emptying(control, name):
+                queues.purge(control, name)
             self._undo()
 
     def purge_processor(self) -> None:
@@ -227,6 +228,13 @@ class Operations:
         if not (has_used_values or has_tickets) and all(map(self._waits_for_undo, names)):
             self._note_retries()
             self._delete("processor", f"{HOME}/{self._processor()}", purge=True)
+
+    def delete_socket(self) -> None:
+        """Delete a socket with --force while its processor stays, and undo that."""
+        sockets = self._stage.control.store.flows.sockets(HOME)
+        counts = Counter(socket.processor for socket in sockets)
+        if addresses := sorted(own.address for own in sockets if counts[own.processor] > 1):
+            self._delete("socket", self._random.choice(addresses))
 
     def _note_retries(self, queue: str = "") -> None:
         query = HeldQuery(queue=queue, reason=HoldReason.RETRY)

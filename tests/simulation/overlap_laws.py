@@ -11,10 +11,10 @@ from tests.simulation.trial import Observed, Trial
 
 
 def violations(trial: Trial, observed: Observed) -> Iterator[Violation]:
-    """Values that wait in a join do not prolong a run, and calls without a record only for a while."""
+    """Values that wait in a join do not prolong a run."""
     flow = trial.flow
     node = flow.scheduled
-    if not node or node.keys["overlap"] == "allow" or not flow.records_all:
+    if not node or node.keys["overlap"] == "allow":
         return
     exempt = behind_joins(flow)
     runs = list(trial.sends_by_run())

@@ -195,7 +195,7 @@ class ScopeLaws:
     ) -> Iterator[Violation]:
         flow = self._flow
         _, purged = self._lost(run)
-        touched = [target for target in purged if not target.may_be_duplicate]
+        touched = [target for target in purged if self._is_recorded_loss(target, purged)]
         is_over = self._is_cancelled(run) or self._trial.is_repaired
         if touched and not is_over and not reports[FIND].has_loss:
             yield Violation(
@@ -207,6 +207,13 @@ class ScopeLaws:
         is_closed = self._is_cancelled(run) and not influence.behind_joins(flow)
         if is_closed or not may_wait:
             yield from not_ended(reports)
+
+    def _is_recorded_loss(self, target: Target, purged: list[Target]) -> bool:
+        """Return whether a purge has taken all messages of a call, and its end gets a record."""
+        is_sent_twice = self._trial.sends_by_run()[target.run].form == "twice"
+        copies = 2 if is_sent_twice and target.call == target.run else 1
+        has_all = purged.count(target) >= copies and not target.may_be_duplicate
+        return has_all and self._flow.nodes[target.socket].records_all
 
 
 def _follows_itself(flow: Flow, socket: str) -> bool:

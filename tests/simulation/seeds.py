@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 from tests.simulation import histories, operations
 from tests.simulation.course import Outcome
-from tests.simulation.grammar import draw_plugs
+from tests.simulation.grammar import draw, draw_plugs
 from tests.simulation.graph import Flow
 from tests.simulation.series import SERIES
 
@@ -36,11 +36,18 @@ def _processes_crashed(outcomes: list[Outcome]) -> bool:
     return _most_are_accepted(outcomes) and sum(o.crashes for o in outcomes) > len(outcomes) / 3
 
 
+def _names_before(*later: str) -> tuple[str, ...]:
+    """Return the operations that existed when a seed was found."""
+    return tuple(name for name in operations.NAMES if name not in later)
+
+
 def _rare_history(seed: int) -> Flow:
-    names = operations.NAMES
-    if seed < 2500:  # they were found before this operation existed
-        names = tuple(name for name in names if name != "purge_processor")
-    return histories.with_operations(draw_plugs(seed), names)
+    later = ("delete_socket", "purge_processor") if seed < 2500 else ("delete_socket",)
+    return histories.with_operations(draw_plugs(seed), _names_before(*later))
+
+
+def _repaired_history(seed: int) -> Flow:
+    return histories.with_operations(draw(seed), _names_before("delete_socket"))
 
 
 TESTED = (
@@ -57,6 +64,10 @@ TESTED = (
     ),
     # These once broke a law.
     Seeds("cyclic-steps", SERIES["workers"], (30,)),
+    Seeds("repaired-flows", SERIES["flows"], (358, 611), (3073,)),
+    Seeds("repaired-histories", _repaired_history, (23, 1006, 1007)),
+    Seeds("repaired-disturbances", SERIES["disturbances"], (111, 139)),
+    Seeds("repaired-workers", SERIES["workers"], (0,)),
     Seeds("rare-flows", draw_plugs, (8471, 10092, 12909, 17709, 19319)),
     Seeds("rare-histories", _rare_history, (480, 577, 646, 1470, 1718, 2604, 2991)),
     Seeds("rare-workers", SERIES["workers"], (), (37, 196)),

@@ -23,7 +23,6 @@ if TYPE_CHECKING:
 
 _WAITS = (5.0,)
 """Seconds for which a user waits while all workers pause."""
-_WAITS_AT_REST = (5.0, 20.0, 60.0)
 _IN_THE_LEDGER = {"DrawnError", "StepError"}
 Reports = dict[str, dict[str, Report]]
 """By run and view."""
@@ -45,9 +44,9 @@ class StateLaws:
         """The first report that a run has ended, by run and view."""
 
     def _can_follow(self) -> bool:
-        """Return whether all calls are on record; the manual promises nothing else."""
-        is_recorded = self._flow.records_all and not self._trial.has_forgotten_records
-        return is_recorded and self._runtime.has_steps
+        """Return whether the first call of each run gets a record; the manual promises nothing else."""
+        entries = (self._flow.nodes[send.target] for send in self._flow.sends)
+        return self._runtime.has_steps and all(node.records_all for node in entries)
 
     def _views_of(self, run: str) -> RunViews:
         if run not in self._views:
@@ -73,19 +72,25 @@ class StateLaws:
 
     def reports_at_rest(self) -> Reports:
         """Return nothing if the runs cannot be followed."""
-        runs = self._trial.sends_by_run() if self._can_follow() else ()
+        if self._trial.has_forgotten_records or not self._can_follow():
+            return {}
         return {
-            run: {view: self._views_of(run).report(view, _WAITS_AT_REST) for view in VIEWS}
-            for run in runs
+            run: {view: self._views_of(run).report(view) for view in VIEWS}
+            for run in self._trial.sends_by_run()
         }
 
     def early_ends(self, observed: Observed) -> list[Violation]:
         """Check the claims so far, and forget them: the user may now retry."""
         found = []
         for (run, view), claim in self._claims.items():
-            if late := [a for a in observed.attempts if a.run == run and a.start > claim.at]:
-                detail = f'{late[0].socket} ran after {view} had reported "{claim.text}"'
+            own = [attempt for attempt in observed.attempts if attempt.run == run]
+            late = [attempt for attempt in own if attempt.start > claim.at]
+            done = {a.call for a in own if a.succeeded and a.start <= claim.at}
+            if new := [attempt for attempt in late if attempt.call not in done]:
+                detail = f'{new[0].socket} ran after {view} had reported "{claim.text}"'
                 found.append(Violation("run is reported as ended too early", detail))
+            elif late:
+                found.append(Violation("call ran again", late[0].socket))
         self._claims.clear()
         while self._trial.forgotten_runs:
             run, at, has_open_record = self._trial.forgotten_runs.pop()
@@ -102,15 +107,18 @@ class StateLaws:
             if not (expected.may_wait or expected.keeps_absences):
                 yield from not_ended(own)
             yield from self._failure(run, own, expected, observed)
-            if own[RESULT].has_ended:
+            if own[RESULT].has_ended and self._flow.records_all:
                 yield from self._result(run, expected, observed)
         if reports and expected.must_wait and all(own[WAIT].has_ended for own in reports.values()):
             yield Violation(
                 "waiting run is reported as ended", ", ".join(sorted(expected.must_wait))
             )
         is_shown = any(own[FIND].has_failure for own in reports.values())
-        if reports and expected.failures and not self._trial.is_repaired and not is_shown:
-            yield Violation("failure is not reported", f"{min(expected.failures)[0]} in {FIND}")
+        recorded = [
+            name for name, _ in expected.failures if self._flow.nodes[name].records_failures
+        ]
+        if reports and recorded and not self._trial.is_repaired and not is_shown:
+            yield Violation("failure is not reported", f"{min(recorded)} in {FIND}")
 
     def after_cancellation(self, observed: Observed) -> Iterator[Violation]:
         """All runs were cancelled."""
@@ -125,18 +133,19 @@ class StateLaws:
         failed = _failed(observed.attempts)
         own = [attempt for attempt in failed if attempt.run == run]
         kinds = (*expected.failures, *expected.possible_failures, *expected.reported_failures)
+        recorded = [a.socket for a in own if self._flow.nodes[a.socket].records_failures]
         for view in (WAIT, FIND):
             report = reports[view]
-            if own and report.has_failure is False:
+            if recorded and report.has_failure is False:
                 yield Violation(
-                    "failure is not reported", f"{own[0].socket} in {view}: {report.text}"
+                    "failure is not reported", f"{recorded[0]} in {view}: {report.text}"
                 )
             # `find` includes the runs in which a join continues this one.
             may_have_failed = failed if view == FIND and behind_joins(self._flow) else own
             has_others = any(kind not in _IN_THE_LEDGER for _, kind in kinds)
             if report.has_failure and not (may_have_failed or has_others):
                 yield Violation("false failure is reported", f"{view}: {report.text}")
-        repairable = {attempt.socket for attempt in own} - unrepairable(self._flow)
+        repairable = set(recorded) - unrepairable(self._flow)
         awaits_repair = repairable and not self._trial.is_repaired
         if awaits_repair and all(call.run_id != run for call in self._trial.retriable()):
             yield Violation("failed run cannot continue", min(repairable))

@@ -44,6 +44,8 @@ class Observed:
     """The sockets in `flowctl ls joins`."""
     tags: dict[str, set[str]]
     """By run."""
+    outputs: dict[str, int]
+    """The number of outputs in the record of each finished stream, by call."""
     results: dict[int, str] = field(default_factory=dict)
     """The outcome of each composition that a program has sent, by the index of its send."""
     rows: dict[str, int] = field(default_factory=dict)
@@ -231,8 +233,14 @@ class Trial:
                 run: {f"{tag.name}={tag.value}" for tag in tags.of_run(self._control, run)}
                 for run in tagged
             },
+            outputs=self._outputs_of_streams(attempts),
             results={} if self.has_forgotten_records else self._outcomes_of_programs(),
         )
+
+    def _outputs_of_streams(self, attempts: list[Attempt]) -> dict[str, int]:
+        ids = {attempt.call for attempt in attempts if self.flow.nodes[attempt.socket].is_stream}
+        records = self._control.store.traffic.calls.find(sorted(ids))
+        return {call.id: call.outputs for call in records if call.status is CallStatus.FINISHED}
 
     def _outcomes_of_programs(self) -> dict[int, str]:
         return {

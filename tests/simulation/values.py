@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Sequence
-from typing import Any
+from typing import Any, NamedTuple
 
 from tests.simulation.graph import Node, Part
 
@@ -19,8 +19,17 @@ DATA = 4
 SCHEMA = {"not": {"type": "object", "required": ["part"], "properties": {"part": {"const": "p1"}}}}
 _LONGEST_NAME = 150
 _WITHOUT_INPUT = ("incomplete", "StepError")
-"""Failures for which the manual does not say which input their description has."""
+"""Failures whose description may have one of several inputs; `composition_laws.py` checks those of steps."""
 _LARGEST_KEPT = 64 * 1024
+
+
+class Described(NamedTuple):
+    """The description of a failure in short."""
+
+    type: str
+    input: str
+    task_input: str | None
+    """None without that key."""
 
 
 def first_value(number: int, padding: int = 0) -> dict[str, Any]:
@@ -140,6 +149,15 @@ def items(value: dict[str, Any], count: int) -> list[dict[str, Any]]:
 def description(kind: str, arguments: Arguments) -> dict[str, Any]:
     """Return what an error plug gets, as far as it is compared."""
     return {"type": kind, "traceback": "", "input": arguments}
+
+
+def is_description(value: Any) -> bool:
+    return isinstance(value, dict) and "traceback" in value
+
+
+def described(failure: dict[str, Any]) -> Described:
+    task_input = text(_parts(failure["task_input"])) if "task_input" in failure else None
+    return Described(failure["type"], text(_parts(failure["input"])), task_input)
 
 
 def kept(failure: dict[str, Any]) -> dict[str, Any]:

@@ -133,11 +133,11 @@ def _has_rule(flow: Flow, node: Node) -> bool:
         or keys.get("batch", {}).get("wait") == "linger"
         or any("delay" in plug.keys for plug in flow.entering(node.name))
         or any(send.is_delayed for send in flow.sends if send.target == node.name)
-        or has_back_pressure(flow, node)
+        or _has_back_pressure(flow, node)
     )
 
 
-def has_back_pressure(flow: Flow, node: Node) -> bool:
+def _has_back_pressure(flow: Flow, node: Node) -> bool:
     """Return whether it sends calls to a queue with a `max_length`: over a plug, or as the next steps."""
     plugs = flow.leaving(node.name)
     called = [flow.nodes[plug.target] for plug in plugs if plug.on == "send" or flow.is_link(plug)]
