@@ -62,6 +62,9 @@ TESTED = (
         range(325, 334),
         _operations_took_place,
     ),
+    # These reach laws that the other quick seeds do not; see `test_laws.py`.
+    Seeds("resumed-streams", SERIES["flows"], (39,)),
+    Seeds("delayed-histories", SERIES["histories"], (34, 817, 971)),
     # These once broke a law.
     Seeds("cyclic-steps", SERIES["workers"], (30,)),
     Seeds("repaired-flows", SERIES["flows"], (358, 611), (3073,)),

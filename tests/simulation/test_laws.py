@@ -1,11 +1,19 @@
-"""The laws of limits, reports and scopes notice a fault that is planted in the engine."""
+"""The laws notice a fault that is planted in the engine."""
+
+from datetime import timedelta
 
 import pytest
 
 from agentd.worker.call import partitions
+from agentd.worker.commit import streams
 from agentd.worker.intake.cancellations import Cancellations
 from flowctl.model.calls.held_calls import HeldCall
-from flowctl.state.calls import run_rows
+from flowctl.model.calls.plug_messages import with_task_input
+from flowctl.planning import composition_ends
+from flowctl.services.records import retention
+from flowctl.services.runs import found_runs
+from flowctl.state.calls import debouncing, reused_keys, run_rows
+from flowctl.state.calls.timers import Timers
 from tests.simulation import report
 from tests.simulation.series import SERIES
 
@@ -19,6 +27,12 @@ def is_noticed(law, series, seeds):
             if any(violation.law == law for violation in outcome.violations):
                 return True
     return False
+
+
+def failed_assertions(seed):
+    """Return the text of the laws around operations that a history breaks."""
+    violations = report.simulate(SERIES["histories"](seed)).violations
+    return "".join(detail for law, detail in violations if law == "exception (AssertionError)")
 
 
 def test_a_limit_whose_keys_share_one_partition_is_noticed(monkeypatch):
@@ -37,3 +51,57 @@ def test_a_run_that_ends_without_its_queued_calls_is_noticed(monkeypatch):
 def test_a_cancellation_that_workers_ignore_is_noticed(monkeypatch):
     monkeypatch.setattr(Cancellations, "covers", lambda _self, _message: False)
     assert is_noticed("step after its cancellation", "disturbances", range(25))
+
+
+def test_a_debounce_that_supersedes_nothing_is_noticed(monkeypatch):
+    monkeypatch.setattr(debouncing, "_supersede_others", lambda _database, _winners: None)
+    assert is_noticed("debounced calls run together", "flows", (9,))
+
+
+def test_a_missing_task_input_is_noticed(monkeypatch):
+    def without_input(failure, _given):
+        return with_task_input(failure, None)
+
+    monkeypatch.setattr(composition_ends, "with_task_input", without_input)
+    assert is_noticed("wrong description of a failed composition", "flows", (11,))
+
+
+def test_a_resumed_stream_that_counts_only_new_values_is_noticed(monkeypatch):
+    step = streams._Taken.step
+
+    def count_new_values(taken, progress):
+        found = step(taken, progress)
+        return found._replace(sent=taken.stream.sent + len(found.yielded.outgoing))
+
+    monkeypatch.setattr(streams._Taken, "step", count_new_values)
+    assert is_noticed("after retry: number of outputs", "flows", (39,))
+
+
+def test_a_purge_that_leaves_timers_is_noticed(monkeypatch):
+    monkeypatch.setattr(Timers, "move", lambda *_, **__: 0)
+    assert "has left 1 of 1 messages" in failed_assertions(34)
+
+
+def test_a_removed_socket_that_find_ignores_is_noticed(monkeypatch):
+    obstacle = found_runs._obstacle
+
+    def ignore_socket(*arguments):
+        return obstacle(*arguments).replace("its socket was removed", "")
+
+    monkeypatch.setattr(found_runs, "_obstacle", ignore_socket)
+    assert "find reports RunPlace" in failed_assertions(14)
+
+
+def test_tags_that_expire_before_the_first_record_are_noticed(monkeypatch):
+    monkeypatch.setattr(retention, "LONGEST_QUEUED", timedelta())
+    assert "AssertionError: gc has deleted the tags" in failed_assertions(817)
+
+
+def test_a_key_that_expires_before_its_call_is_due_is_noticed(monkeypatch):
+    entries = reused_keys._entries
+
+    def without_delay(database, network, inputs, _delay):
+        return entries(database, network, inputs, 0.0)
+
+    monkeypatch.setattr(reused_keys, "_entries", without_delay)
+    assert "AssertionError: gc has deleted the input" in failed_assertions(971)
