@@ -1,6 +1,8 @@
 """The schema: numbered, immutable migrations in migrations/, applied under a lock.
 
-All pending migrations run in one transaction, so a database is never between two versions.
+All pending migrations run in one transaction, so a database is never between two versions. It
+has no time limit, and keeps others from using the tables that it changes. So an index on a large
+table is written with `IF NOT EXISTS`: Postgres builds it before the transaction, while calls run.
 
 Daemons of earlier versions keep running on a migrated database, and may start on it. A migration
 after which they cannot has the oldest schema version whose programs can in its name:
@@ -24,6 +26,7 @@ from flowctl.state.db.database import (
     SCHEMA_VERSION,
     Repository,
     reading,
+    single_statement,
     snapshot,
     telemetry_writing,
     writing,
@@ -40,6 +43,7 @@ _VERSION_COLUMNS = ["version", "name", "applied_at"]
 """Other applications have a table of this name, too."""
 _TABLE = re.compile(r"CREATE TABLE (\w+)")
 _FUNCTION = re.compile(r"CREATE (?:OR REPLACE )?FUNCTION (\w+\([^)]*\))")
+_PREPARED_INDEX = re.compile(r"CREATE INDEX IF NOT EXISTS (\w+) (ON .*)", re.DOTALL)
 _COMMENT = re.compile(r"--.*")
 _LEFTOVER = re.compile(r"DROP \w+ IF EXISTS flowctl_previous_release_")
 """Finds the statements that drop the triggers and functions of releases before 0.6.0."""
@@ -81,7 +85,28 @@ class Schema(Repository):
             Refused: daemons or workers run that could not use the migrated database.
         """
         self.database.driver.create()
+        for name, definition in self._pending_indexes():
+            self._prepare_index(name, definition)
         return self._migrate_in_use()
+
+    @snapshot
+    def _pending_indexes(self) -> list[tuple[str, str]]:
+        """Return name and definition of the indexes to build while daemons may be running."""
+        present = self._version()
+        if present < OLDEST_SCHEMA:
+            return []
+        self.refuse_old_processes()
+        return [
+            (name, definition)
+            for number, migration in migrations()
+            if number > present
+            for statement in _statements(migration, self.database.driver)
+            for name, definition in _PREPARED_INDEX.findall(statement)
+        ]
+
+    @single_statement
+    def _prepare_index(self, name: str, definition: str) -> None:
+        self.database.driver.prepare_index(self.database.cursor(), name, definition)
 
     @writing
     def _migrate_in_use(self) -> list[str]:
@@ -208,6 +233,8 @@ class Schema(Repository):
             )
         if present > required_version():
             raise SchemaMismatch(present, required_version())
+        if 0 < present < last:
+            self.database.driver.lift_time_limits(self.database.cursor())
         applied = [
             self._apply(number, name) for number, name in migrations() if present < number <= last
         ]

@@ -35,7 +35,7 @@ def _adds(statement: str, tables: set[str], columns: set[tuple[str, str]]) -> bo
         columns.add((found[1], found[2]))
         is_optional = "NOT NULL" not in upper or " DEFAULT " in upper
         return is_optional and not re.search(r"\b(UNIQUE|CHECK|REFERENCES|PRIMARY)\b", upper)
-    if found := re.match(r"CREATE (UNIQUE )?INDEX \w+ ON (\w+) ", statement):
+    if found := re.match(r"CREATE (UNIQUE )?INDEX (?:IF NOT EXISTS )?\w+ ON (\w+) ", statement):
         return not found[1] or found[2] in tables
     if found := re.match(r"INSERT INTO (\w+) ", statement):
         return found[1] in tables

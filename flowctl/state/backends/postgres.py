@@ -278,6 +278,19 @@ class PostgresDriver(Driver):
         """Let the present transaction wait for its user between two statements."""
         cursor.execute("SET LOCAL idle_in_transaction_session_timeout = 0")
 
+    def lift_time_limits(self, cursor: Any) -> None:
+        """Let the statements of the present transaction take any time, except to get a lock."""
+        self._watch.lift()
+        cursor.execute("SET LOCAL statement_timeout = 0")
+
+    def prepare_index(self, cursor: Any, name: str, definition: str) -> None:
+        """Build an index concurrently; an interrupted build has left an invalid one."""
+        self._watch.lift()
+        cursor.execute("SELECT indisvalid FROM pg_index WHERE indexrelid = to_regclass(%s)", [name])
+        if cursor.fetchone() == (False,):
+            cursor.execute(f"DROP INDEX CONCURRENTLY IF EXISTS {name}")
+        cursor.execute(f"CREATE INDEX CONCURRENTLY IF NOT EXISTS {name} {definition}")
+
     def pages(self, cursor: Any, query: str, size: int) -> Iterator[Sequence[Any]]:
         """Yield the rows of a query in parts, from a cursor of the server."""
         cursor.execute(f"DECLARE page NO SCROLL CURSOR FOR {query}")

@@ -60,6 +60,10 @@ class StatementTimeout:
 
     def __exit__(self, *_error: object) -> None:
         """End the timeout."""
+        self.lift()
+
+    def lift(self) -> None:
+        """Let the present unit of work take any time."""
         self._until = inf
 
     def _look(self, line: socket.socket, over: threading.Event) -> None:

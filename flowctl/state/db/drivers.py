@@ -156,6 +156,14 @@ class Driver(Protocol):
         """Let the present transaction wait for its user between two statements."""
         return
 
+    def lift_time_limits(self, cursor: Any) -> None:
+        """Let the statements of the present transaction take any time, except to get a lock."""
+        return
+
+    def prepare_index(self, cursor: Any, name: str, definition: str) -> None:
+        """Build a missing index outside of a transaction, if writers can continue meanwhile."""
+        return
+
     def pages(self, cursor: Any, query: str, size: int) -> Iterator[Sequence[Any]]:
         """Yield the rows of a query in parts of `size`, without holding all of them in memory."""
         ...
