@@ -35,9 +35,10 @@ from schedulerd.features import Features
 from schedulerd.fleet.autoscale import Autoscaler
 from schedulerd.fleet.planner import Planner, PlannerRun
 from schedulerd.policy import Policy
-from schedulerd.queues import outbox, unrun_calls
+from schedulerd.queues import outbox, previous_queues, unrun_calls
 from schedulerd.queues.approvals import DecidedCalls
 from schedulerd.queues.outbox import LeasedCalls
+from schedulerd.queues.previous_queues import DrainWatch
 from schedulerd.queues.queue_requests import QueueRequests
 from schedulerd.queues.queues import QueueSync
 from schedulerd.queues.unrun_calls import UnrunCalls
@@ -83,6 +84,7 @@ class LeaderTasks:
         self.decided_calls = DecidedCalls(control, self.flow_cache)
         self.cancelled_timers = CancelledTimers(control)
         self.unrun_calls = UnrunCalls(control, self.flow_cache)
+        self.drains = DrainWatch(control)
         self.queue_requests = QueueRequests(control)
         self.features = Features(control, snapshots, term)
 
@@ -290,6 +292,7 @@ class Daemon:
             (PROMPT, scaled(5.0), "claims", lambda leader: leader.claims.reissue(now())),
             (SLOW, scaled(5.0), "unattended", self._reset_unattended),
             (UNRUN, unrun_calls.INTERVAL, "unrun calls", lambda leader: leader.unrun_calls.run()),
+            (UNRUN, previous_queues.INTERVAL, "drained", lambda leader: leader.drains.check()),
             (SLOW, policy.autoscale_every, "autoscale", self._rescale),
             (SLOW, policy.sample_every, "stats", self._feature_job("stats")),
             (SLOW, policy.alerts_every, "alerts", self._feature_job("alerts")),

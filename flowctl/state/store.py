@@ -36,6 +36,7 @@ if TYPE_CHECKING:
     from flowctl.state.calls.open_canvases import OpenCanvases
     from flowctl.state.calls.outbox import Outbox
     from flowctl.state.calls.partitions import Partitions
+    from flowctl.state.calls.previous_release import PreviousQueues
     from flowctl.state.calls.retried_calls import RetriedCalls
     from flowctl.state.calls.reused_keys import ReusedKeys
     from flowctl.state.calls.runs import Runs
@@ -115,6 +116,8 @@ class Traffic:
     """Recorded calls and their results."""
     runs: Runs = _repository("state.calls.runs", "Runs")
     """The state of runs."""
+    previous_queues: PreviousQueues = _repository("state.calls.previous_release", "PreviousQueues")
+    """Queues in which messages of 0.6.0 may wait."""
     outbox: Outbox = _repository("state.calls.outbox", "Outbox")
     """Messages that the broker has not confirmed."""
     joins: Joins = _repository("state.calls.joins", "Joins")

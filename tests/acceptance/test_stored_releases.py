@@ -11,6 +11,7 @@ from typing import Any
 import pytest
 
 from flowctl.model.calls.call_queries import CallFilter
+from flowctl.model.calls.runs import RunState, RunStatus
 from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.services.leader.flow_cache import FlowCache
 from flowctl.state.store import Store
@@ -136,6 +137,9 @@ def check_records(release: Release, cluster: Cluster) -> None:
         assert results_in(control.store)["work.finished"] == ["2"]
         (failed,) = calls_with(control.store, CallStatus.FAILED)
         assert failed == "work.broken"
+        behind_plug = runs_of(control.store)["work.first"]
+        assert (behind_plug.finished, behind_plug.reason) == (1, "1 call not started")
+        assert runs_of(control.store)["work.finished"].status is RunStatus.DONE
     if is_since(release, "0.5.0"):
         assert "work.tagged" in cluster.flowctl("find", "order=4711")
 
@@ -163,6 +167,9 @@ def complete(release: Release, cluster: Cluster) -> list[str]:
         runs = ledger.read_text().splitlines()
         assert sorted(runs) == expected_runs
         assert results_in(control.store) == as_texts(merged(release, "results"))
+        states = runs_of(control.store)
+        assert {socket: run.reason for socket, run in states.items() if not run.has_ended} == {}
+        assert (states["work.first"].finished, states["work.scatter"].finished) == (2, 5)
     assert listing(cluster, "joins") == []
     return runs
 
@@ -180,6 +187,13 @@ def calls_with(store: Store, *statuses: CallStatus) -> list[str]:
     """Return the sockets of the calls that have one of these statuses."""
     calls, _ = store.traffic.calls.page(ALL_CALLS)
     return [call.socket for call in calls if call.status in statuses]
+
+
+def runs_of(store: Store) -> dict[str, RunState]:
+    """Return the states of the runs, by the sockets of their first calls."""
+    calls, _ = store.traffic.calls.page(ALL_CALLS)
+    states = store.traffic.runs.states(call.run_id for call in calls)
+    return {call.socket: states[call.run_id] for call in calls if call.id == call.run_id}
 
 
 def open_calls(store: Store) -> list[str]:

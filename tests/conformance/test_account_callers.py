@@ -5,12 +5,15 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 import pytest
+from msgspec import structs
 
+from flowctl.model.calls.runs import RunStatus
 from flowctl.model.cluster.access import Role
 from flowctl.model.cluster.stored_values import StoredValue
 from flowctl.state.accounts.account_rules import RULES
 from tests import stores
 from tests.accounts import OWNER, Team
+from tests.canvases import failure_commit, launch_commit, pipeline, step
 from tests.servers.postgres import PostgresServer
 
 
@@ -67,6 +70,23 @@ def test_a_caller_delays_only_its_own_messages(team: Team) -> None:
     )
     own, other = (insert % queue for queue in ("shop.parse.rows", "shop.store.rows"))
     assert team.refusals("till", [own, other]).keys() == {other}
+
+
+def test_a_caller_sees_the_end_of_a_failed_chain_but_not_that_of_a_hidden_output(
+    team: Team,
+) -> None:
+    recorder = team.owner.traffic.recorder
+    chain = pipeline(step(), step(), step())
+    launch = launch_commit(chain, 5, "chain", run_id="chain", is_composition=True)
+    launch.call = structs.replace(launch.call, socket="parse.rows")
+    (first,) = recorder.commit([launch]).next_steps["chain"]
+    recorder.commit([failure_commit(first)])
+    output = stores.outgoing("hidden", run_id="plugged", parent="plugged")
+    recorder.commit([stores.finished_commit("plugged", output, run_id="plugged")])
+    with team.store("till") as store:
+        states = store.traffic.runs.states(["chain", "plugged"])
+    assert states["chain"].status is RunStatus.FAILED
+    assert states["plugged"].status is RunStatus.UNKNOWN
 
 
 def test_a_caller_sees_only_its_sockets_also_after_a_renaming(team: Team) -> None:

@@ -101,7 +101,10 @@ def test_a_dump_of_an_older_schema_is_migrated(dump: list[str], store: Store, ot
     other.dumps.load(iter(older), "dump")
     other.check_schema()
     loaded, dumped = rows_of(dump_lines(other)), rows_of(dump)
-    assert loaded | {"processor": []} == dumped | {"processor": []}
+    derived = {"processor": [], "finished_count": [], "previous_queue": []}
+    assert loaded | derived == dumped | derived
+    assert other.traffic.runs.state("run").finished == store.traffic.runs.state("run").finished == 5
+    assert len(loaded["previous_queue"]) == len(loaded["socket"]) + len(loaded["plug"])
     # The fixture writes no history, from which the migration could take the versions.
     unnumbered = [structs.replace(item, network_version=0) for item in store.flows.processors()]
     assert other.flows.processors() == unnumbered

@@ -4,12 +4,20 @@ from __future__ import annotations
 
 import json
 import threading
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
 from pathlib import Path
 
+import psycopg2
 import pytest
 
 from flowctl.errors import InvalidInput, Misconfigured, SchemaMismatch
+from flowctl.state.backends import statement_timeout
+from flowctl.state.db import postgres_commit
+from flowctl.state.db.database import OLDEST_SCHEMA
+from flowctl.state.schema import Schema
 from flowctl.state.store import Store, open_store
+from tests.cluster import until
 from tests.inbox import TIMEOUT
 from tests.stores import apply, beat, finished_commit, shop
 
@@ -50,6 +58,61 @@ def test_concurrent_migrations_run_once(fresh_url: str) -> None:
     for thread in threads:
         thread.join(TIMEOUT)
     assert sorted(map(bool, done)) == [False, False, False, True]
+
+
+@pytest.mark.parametrize("was_interrupted", [False, True])
+def test_calls_are_recorded_while_postgres_builds_their_index(
+    postgres_empty_url: str, was_interrupted: bool
+) -> None:
+    is_valid = "SELECT indisvalid FROM pg_index WHERE indexrelid = to_regclass('call_run_status')"
+    write = "UPDATE call SET outputs = 0"
+    with (
+        closing(open_store(postgres_empty_url)) as store,
+        closing(psycopg2.connect(postgres_empty_url)) as long_writer,
+        closing(psycopg2.connect(postgres_empty_url)) as other,
+        ThreadPoolExecutor(1) as thread,
+    ):
+        Schema(store._database).migrate_to(OLDEST_SCHEMA)
+        other.autocommit = True
+        cursor = other.cursor()
+        cursor.execute("SET statement_timeout = '1s'")
+
+        def ask(query: str) -> list[tuple[object, ...]]:
+            cursor.execute(query)
+            return cursor.fetchall()
+
+        long_writer.cursor().execute(write)  # a build waits for the end of this transaction
+        if was_interrupted:
+            with pytest.raises(psycopg2.errors.QueryCanceled):
+                cursor.execute("CREATE INDEX CONCURRENTLY call_run_status ON call (run_id)")
+        migration = thread.submit(store.migrate)
+        try:
+            until(lambda: ask("SELECT 1 FROM pg_locks WHERE NOT granted"), "the migration waits")
+            cursor.execute(write)
+            assert ask(is_valid) == [(False,)]
+        finally:
+            long_writer.commit()
+        assert migration.result(TIMEOUT)
+        assert ask(is_valid) == [(True,)]
+
+
+def test_a_migration_may_take_long(
+    postgres_empty_url: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    with closing(open_store(postgres_empty_url)) as store:
+        Schema(store._database).migrate_to(OLDEST_SCHEMA)
+        limits = []
+
+        def apply_slowly(self: Schema, _number: int, name: str) -> str:
+            query = "SELECT current_setting('statement_timeout'), pg_sleep(0.4)"
+            limits.append(self.database.execute(query).fetchone()[0])
+            return name
+
+        monkeypatch.setattr(statement_timeout, "LIMIT", 0.5)
+        monkeypatch.setattr(Schema, "_apply", apply_slowly)
+        monkeypatch.setattr(postgres_commit, "install", lambda _: None)
+        assert len(store.migrate()) == len(limits)
+        assert set(limits) == {"0"}
 
 
 def test_daemons_accept_a_newer_schema_unless_it_excludes_them(fresh_url: str) -> None:

@@ -3,20 +3,43 @@
 Its steps have no `Call.canvas`, and its compositions return through the queue of their task. Such a
 message leaves a *relay* (`Call.is_relay`), as does that of a task that was removed meanwhile.
 Readers get the records in their present form: without relays, and with the positions of steps.
+
+Its workers write no rows for their runs (`run_rows.py`). `previous_queue` has the queues that it
+has used, and until when it may have; a database that it never used has no such row. The runs that
+began until then are *previous runs*. Their finished calls are counted from the records, and an
+output with neither a record nor a row is *presumed* to be queued. It may also be lost, or its
+record deleted. So the scheduler notes when a queue is *drained*: all earlier messages have left it.
 """
 
 from __future__ import annotations
 
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator, Sequence
+from datetime import UTC, datetime
+from functools import cached_property
+from itertools import cycle, islice
+from typing import NamedTuple
 
 from msgspec import structs
-from peewee import SQL
+from peewee import SQL, fn
 
-from flowctl.model.addresses import has_socket, network_of
-from flowctl.model.calls.call_events import BY_USER
+from flowctl.model.addresses import (
+    QueueName,
+    SocketName,
+    has_short_name,
+    has_socket,
+    network_of,
+    place_of,
+    processor_of,
+    queue_of,
+    socket_queue,
+    split_queue,
+)
+from flowctl.model.calls.call_events import AS_NEW_CALL, BY_USER
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.canvas import (
+    COMPLETE,
+    START,
     Canvas,
     Path,
     Pointer,
@@ -26,9 +49,13 @@ from flowctl.model.calls.canvas import (
     result_id,
 )
 from flowctl.model.calls.messages import RESULT_PLUG
+from flowctl.model.calls.runs import OpenCalls, RunStatus, SentCall
 from flowctl.model.cluster.releases import PREVIOUS
-from flowctl.model.ids import CallId, alone
-from flowctl.model.states import CallStatus
+from flowctl.model.ids import CallId, RunId, alone
+from flowctl.model.networks.flow import Plug, PlugKind, ProcessorSpec, Track
+from flowctl.model.networks.name_history import NameHistory
+from flowctl.model.networks.naming import target_place
+from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.planning.canvas_transaction import CanvasChanges
 from flowctl.planning.composition_ends import Exits, after_cancelled
 from flowctl.state.calls.call_rows import write_omissions
@@ -39,13 +66,25 @@ from flowctl.state.calls.canvas_rows import (
     LockedCanvas,
     patterns_of,
 )
+from flowctl.state.calls.open_canvases import OpenCanvases
 from flowctl.state.calls.outbox import put
-from flowctl.state.db.bulk_sql import chunks
+from flowctl.state.calls.run_rows import CallInRun, close_calls
+from flowctl.state.db.bulk_sql import chunks, insert_new, look_up
 from flowctl.state.db.canvas_tables import CanvasFailureRow, CanvasRow
-from flowctl.state.db.database import Database
-from flowctl.state.db.rows import select, server_time
-from flowctl.state.db.traffic_tables import FAILS_WITH_STEP, CallRow, SchedulerRow, WorkerReportRow
-from flowctl.state.networks import name_changes
+from flowctl.state.db.database import Database, Repository, idempotent_writing, reading
+from flowctl.state.db.fields import micros, moment
+from flowctl.state.db.rows import delete, select, server_time, update
+from flowctl.state.db.tables import ProcessorRow, SocketRow
+from flowctl.state.db.traffic_tables import (
+    FAILS_WITH_STEP,
+    CallRow,
+    FireRow,
+    PreviousQueueRow,
+    QueuedCallRow,
+    SchedulerRow,
+    WorkerReportRow,
+)
+from flowctl.state.networks import flow_queries, name_changes
 from flowctl.state.networks.collectors import read_collectors
 
 NOT_RELAY = SQL(
@@ -270,3 +309,310 @@ def _steps_of_root(root: Call, unplaced: dict[CallId, Call]) -> Iterator[tuple[C
                 yield child.id, (*path, index)
             elif child:
                 unread.append(((*path, index), child))
+
+
+# The state of runs
+
+_STILL_SERVED = datetime(3000, 1, 1, tzinfo=UTC)
+"""The value of `served_until` while daemons of 0.6.0 may run; the migration writes it, too."""
+_FIRST_RECORD = "SELECT id, at FROM call WHERE id = {0}"
+# With the range and the order, Postgres uses the index although all calls may belong to one run.
+_EARLY_RECORD = """SELECT run_id, at FROM call WHERE run_id >= {0} AND run_id <= {0}
+ORDER BY run_id LIMIT 1"""
+_FINISHED = f"""SELECT COUNT(*) FROM call
+WHERE run_id = {{0}} AND status = 'finished' AND plug <> '{RESULT_PLUG}'"""
+# `older_schema.py` replaces a new column only in this spelling.
+_RECORDS = """SELECT id, parent, network, socket, plug, status, outputs, replays, "own"."canvas",
+COALESCE(finished_at, at) FROM "call" AS "own" WHERE run_id = {0}"""
+_ROWS = "SELECT call_id, queue, parent FROM queued_call WHERE run_id = {0}"
+_RETRIES = f"""SELECT object, note, at FROM event WHERE object = {{0}} AND action = 'sent again'
+AND substr(note, 1, {len(AS_NEW_CALL)}) = '{AS_NEW_CALL}'"""
+_LOST = (CallStatus.FAILED, CallStatus.CANCELLED)
+
+
+class PreviousQueues(Repository):
+    """The queues that 0.6.0 has used, as the scheduler maintains them."""
+
+    @idempotent_writing
+    def update(self) -> list[QueueName]:
+        """Note whether daemons of 0.6.0 run; return the queues that may have messages of them."""
+        database = self.database
+        row = PreviousQueueRow
+        is_served = has_daemons(database)
+        until = _served_until(database)
+        if is_served or until == _STILL_SERVED:
+            until = _STILL_SERVED if is_served else server_time(database)
+            self._note_served(until)
+        if until is None:
+            return []
+        undrained = select(database, [row.queue], row.drained_at < row.served_until)
+        records = select(database, [CallRow.id], CallRow.at <= until, limit=1)
+        if not (undrained or records or _ends_of_schedulers(database)):
+            delete(database, row, row.served_until <= until)
+        return sorted(queue for (queue,) in undrained)
+
+    def _note_served(self, until: datetime) -> None:
+        """Add all present queues, and close the rows whose calls will get no record."""
+        database = self.database
+        flows = _Flows(database)
+        rows = [(queue, micros(until), 0) for queue in sorted(flows.targets)]
+        insert_new(database, "previous_queue", ("queue", "served_until", "drained_at"), rows)
+        is_other = PreviousQueueRow.served_until != until
+        update(database, PreviousQueueRow, [is_other], served_until=until)
+        for some in chunks(sorted(filter(flows.is_untracked, flows.targets))):
+            delete(database, QueuedCallRow, QueuedCallRow.queue.in_(some))
+
+    @reading
+    def left_rows(self, queues: Sequence[QueueName]) -> dict[QueueName, list[CallInRun]]:
+        """Return the calls whose rows name these queues, except the outputs of later calls."""
+        row = QueuedCallRow
+        until = _served_until(self.database)
+        is_later = [CallRow.id == row.parent, CallRow.at > until]
+        has_later_parent = fn.EXISTS(CallRow.select(SQL("1")).where(*is_later))
+        calls = defaultdict[QueueName, list[CallInRun]](list)
+        for some in chunks(queues):
+            query = row.select(row.queue, row.run_id, row.call_id)
+            query = query.where(row.queue.in_(some), ~has_later_parent)
+            for queue, run_id, call_id in self.database.rows(query):
+                calls[queue].append((run_id, call_id))
+        return dict(calls)
+
+    @idempotent_writing
+    def note_drained(
+        self, queues: Sequence[QueueName], at: datetime, left: Sequence[CallInRun]
+    ) -> None:
+        """Note that these queues were drained at a time, and close the rows that they had then."""
+        close_calls(self.database, left)
+        for some in chunks(queues):
+            chosen = PreviousQueueRow.queue.in_(some)
+            update(self.database, PreviousQueueRow, [chosen], drained_at=at)
+
+
+def _served_until(database: Database) -> datetime | None:
+    """Return the time until which 0.6.0 may have recorded calls; None if none of them is left."""
+    if database.is_older:
+        return _STILL_SERVED
+    rows = select(database, [PreviousQueueRow.served_until], limit=1)
+    noted: datetime | None = rows[0][0] if rows else None
+    # After a return to 0.6.0, no scheduler notes anything.
+    has_returned = any(noted is None or end > noted for end in _ends_of_schedulers(database))
+    return _STILL_SERVED if has_returned else noted
+
+
+def _ends_of_schedulers(database: Database) -> list[datetime]:
+    rows = select(database, [SchedulerRow.expires_at], SchedulerRow.release == PREVIOUS)
+    return [end for (end,) in rows]
+
+
+class _Flows:
+    """The plugs and processors of all networks, by the present names of their queues."""
+
+    def __init__(self, database: Database) -> None:
+        self.plugs = defaultdict[QueueName, list[Plug]](list)
+        """By the sockets at which they begin."""
+        self.targets = {queue: queue for (queue,) in select(database, [SocketRow.queue])}
+        """The socket that receives the messages of each queue."""
+        for plug in flow_queries.plugs(database):
+            self.plugs[queue_of(*place_of(plug.network, plug.spec.source))].append(plug)
+            self.targets[plug.queue] = queue_of(*target_place(plug.network, plug.spec))
+        fields = (ProcessorRow.network, ProcessorRow.name, ProcessorRow.spec)
+        self._specs = {(network, name): spec for network, name, spec in select(database, fields)}
+
+    def _spec(self, queue: QueueName) -> ProcessorSpec | None:
+        network, socket = split_queue(self.targets.get(queue, queue))
+        return self._specs.get((network, processor_of(socket)))
+
+    def is_untracked(self, queue: QueueName) -> bool:
+        """Return whether `track` may omit the record of a message in a queue."""
+        spec = self._spec(queue)
+        return spec is not None and spec.track is not Track.ALL
+
+    def exit_of_canvas(self, socket: QueueName) -> QueueName | None:
+        """Return the queue for the outcomes of the canvas of a recipe, if a socket starts one."""
+        spec = self._spec(socket)
+        if not (spec and spec.canvas and has_short_name(socket, START)):
+            return None
+        return socket_queue(network_of(socket), spec.name, COMPLETE)
+
+
+class PreviousRuns:
+    """Reads what the rows of previous runs lack, within one unit of work."""
+
+    def __init__(self, database: Database) -> None:
+        self._database = database
+
+    @cached_property
+    def _until(self) -> datetime | None:
+        return _served_until(self._database)
+
+    @cached_property
+    def _flows(self) -> _Flows:
+        return _Flows(self._database)
+
+    @cached_property
+    def _names(self) -> NameHistory:
+        return name_changes.history(self._database)
+
+    @cached_property
+    def _drained_at(self) -> dict[QueueName, int]:
+        """When each queue was last drained, unless no message of 0.6.0 can be left in it."""
+        drained = dict.fromkeys(self._flows.targets, 0) if self._until == _STILL_SERVED else {}
+        if not self._database.is_older:
+            row = PreviousQueueRow
+            fields = (row.queue, row.drained_at)
+            for queue, at in select(self._database, fields, row.drained_at < row.served_until):
+                drained[self._names.present(queue)] = micros(at)
+        return drained
+
+    def among(self, run_ids: Sequence[RunId]) -> list[RunId]:
+        """Return the previous runs among these."""
+        if not run_ids or self._until is None:
+            return []
+        looks = [(run_id,) for run_id in run_ids]
+        began: dict[RunId, int] = dict(look_up(self._database, _FIRST_RECORD, looks))
+        others = [look for look in looks if look[0] not in began]
+        began |= dict(look_up(self._database, _EARLY_RECORD, others))
+        return [run_id for run_id, at in began.items() if at <= micros(self._until)]
+
+    def last_scheduled(self, socket: QueueName) -> list[RunId]:
+        """Return the last run of a schedule if it is a previous one; 0.6.0 awaited no other."""
+        if self._until is None:
+            return []
+        where = [FireRow.socket == socket, FireRow.call_id != ""]
+        order = [FireRow.due_at.desc()]
+        rows = select(self._database, [FireRow.call_id], *where, order=order, limit=1)
+        return self.among([run_id for (run_id,) in rows])
+
+    def may_leave_rows(self, queue: QueueName) -> bool:
+        """Return whether a call of a queue may have ended with its row, and without a record."""
+        return self._until == _STILL_SERVED and self._flows.is_untracked(self._names.present(queue))
+
+    def count_finished(self, run_id: RunId) -> int:
+        """Return the number of the finished calls of a run."""
+        [(calls,)] = look_up(self._database, _FINISHED, [(run_id,)])
+        return int(calls)
+
+    def presumed_calls(self, run_id: RunId) -> list[OpenCalls]:
+        """Return the calls that are presumed to be queued; `call` may be the one that sent them."""
+        if not self._drained_at:
+            return []
+        run = _StoredRun(self._database, run_id)
+        presumed = [*self._presumed_steps(run), *self._presumed_retries(run)]
+        for sender in run.records.values():
+            missing = sender.outputs - len(run.outputs[sender.id]) - len(run.rows[sender.id])
+            if missing > 0 and has_socket(sender.socket) and sender.status in TERMINAL:
+                presumed += self._presumed_outputs(run, sender, missing)
+        return presumed
+
+    def _may_wait(self, queue: QueueName, sent_at: int) -> bool:
+        """Return whether a message may be in a queue, and will get a record when it leaves."""
+        is_drained = queue not in self._drained_at or self._drained_at[queue] > sent_at
+        return not (is_drained or self._flows.is_untracked(queue))
+
+    def _socket_of(self, record: _Record) -> QueueName:
+        return self._names.present(queue_of(record.network, record.socket), moment(record.at))
+
+    def _presumed_steps(self, run: _StoredRun) -> Iterator[OpenCalls]:
+        """Also those of failed canvases: 0.6.0 fails them while other branches are queued."""
+        reader = OpenCanvases(self._database)
+        counts = Counter[tuple[QueueName, CallId]]()
+        for id_, steps in reader.steps(list(run.canvases.values())).items():
+            for step in steps:
+                if step.path is not None and place_id(id_, step.path) not in run.known:
+                    counts[self._names.present(step.queue), id_] += 1
+        for (queue, id_), count in counts.items():
+            if self._may_wait(queue, run.active_at):
+                yield _queued(queue, count, id_)
+
+    def _presumed_retries(self, run: _StoredRun) -> Iterator[OpenCalls]:
+        lost = [(record.id,) for record in run.records.values() if record.status in _LOST]
+        for failed, note, at in look_up(self._database, _RETRIES, lost):
+            retry = note.removeprefix(AS_NEW_CALL)
+            queue = self._socket_of(run.records[failed])
+            if retry not in run.known and self._may_wait(queue, at):
+                yield _queued(queue, 1, retry)
+
+    def _presumed_outputs(self, run: _StoredRun, sender: _Record, missing: int) -> list[OpenCalls]:
+        socket = self._socket_of(sender)
+        if exit_ := self._flows.exit_of_canvas(socket):
+            return self._presumed_report(run, sender, exit_)
+        if sender.id in run.canvases or place_id(sender.id, (0,)) in run.known:
+            return self._presumed_report(run, sender, socket)
+        plugs = self._flows.plugs[socket]
+        if sender.status == CallStatus.FINISHED:
+            plugs = [plug for plug in plugs if plug.spec.kind is not PlugKind.ERROR]
+        used = {output.plug for output in run.outputs[sender.id]}
+        with_rows = {sent.queue for sent in run.rows[sender.id]}
+        unused = [plug for plug in plugs if plug.name not in used and plug.queue not in with_rows]
+        # Outputs for these stay missing, so a plug with one output counts as done.
+        if any(self._flows.is_untracked(plug.queue) for plug in plugs):
+            plugs = unused
+        ordered = dict.fromkeys(plug.queue for plug in (*unused, *plugs))
+        queues = [queue for queue in ordered if self._may_wait(queue, sender.at)]
+        # The records do not tell which plugs the outputs have taken.
+        shares = Counter(islice(cycle(queues), missing))
+        return [_queued(queue, count, sender.id) for queue, count in shares.items()]
+
+    def _presumed_report(self, run: _StoredRun, root: _Record, exit_: QueueName) -> list[OpenCalls]:
+        """Return the message that brings the outcome of a canvas to its exit, if one is missing."""
+        plugs = self._flows.plugs[exit_]
+        exits = {exit_, *(plug.queue for plug in plugs)}
+        has_row = any(sent.queue in exits for sent in run.rows[root.id])
+        has_record = any(map(_is_outcome, run.outputs[root.id]))
+        if has_row or has_record or root.canvas or root.status == CallStatus.CANCELLED:
+            return []
+        # This release sends nothing for a failure without an error plug.
+        has_error_plug = any(plug.spec.kind is PlugKind.ERROR for plug in plugs)
+        if root.status == CallStatus.FAILED and run.has_present_steps and not has_error_plug:
+            return []
+        return [_queued(exit_, 1, root.id)] if self._may_wait(exit_, root.at) else []
+
+
+class _Record(NamedTuple):
+    id: CallId
+    parent: str
+    network: str
+    socket: SocketName
+    plug: str
+    status: str
+    outputs: int
+    replays: str
+    canvas: str
+    at: int
+    """That of its end, if it has ended."""
+
+
+class _StoredRun:
+    """The records, the rows and the canvases of one run."""
+
+    def __init__(self, database: Database, run_id: RunId) -> None:
+        records = [_Record(*row) for row in look_up(database, _RECORDS, [(run_id,)])]
+        self.records = {record.id: record for record in records}
+        self.active_at = max((record.at for record in records), default=0)
+        self.has_present_steps = any(record.canvas for record in records)
+        self.outputs = defaultdict[str, list[_Record]](list)
+        """The records by their parents."""
+        for record in records:
+            if not record.replays:
+                self.outputs[record.parent].append(record)
+        self.known = set(self.records)
+        """The calls that have a record or a row."""
+        self.rows = defaultdict[str, list[SentCall]](list)
+        """The calls that have only a row, by their parents."""
+        for sent in (SentCall(*row) for row in look_up(database, _ROWS, [(run_id,)])):
+            if sent.id not in self.known:
+                self.known.add(sent.id)
+                self.rows[sent.parent].append(sent)
+        open_statuses = (CallStatus.WAITING, CallStatus.FAILED)
+        roots = [record.id for record in records if record.status in open_statuses]
+        self.canvases = {canvas.id: canvas for canvas in OpenCanvases(database).find(roots)}
+
+
+def _is_outcome(output: _Record) -> bool:
+    """Return whether a call has received the present outcome of the canvas that is its parent."""
+    is_report = bool(output.plug) or has_short_name(output.socket, COMPLETE)
+    return is_report and output.status != CallStatus.SUPERSEDED
+
+
+def _queued(queue: QueueName, count: int, call: CallId) -> OpenCalls:
+    return OpenCalls(status=RunStatus.QUEUED, queue=queue, count=count, call=call)

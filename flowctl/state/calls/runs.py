@@ -17,6 +17,7 @@ from msgspec import structs
 from flowctl.errors import StateDenied
 from flowctl.model.addresses import NO_QUEUE, QueueName, has_socket, network_of, queue_of
 from flowctl.model.calls.call_events import AS_NEW_CALL, AWAITED
+from flowctl.model.calls.canvas import place_id
 from flowctl.model.calls.held_calls import HoldReason
 from flowctl.model.calls.messages import OMITTED, Outgoing
 from flowctl.model.calls.plug_messages import SKIPPED
@@ -24,10 +25,17 @@ from flowctl.model.calls.runs import OpenCalls, RunState, RunStatus, SentCall
 from flowctl.model.ids import CallId, RunId, in_network
 from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.state.calls import run_rows
+from flowctl.state.calls.previous_release import PreviousRuns
 from flowctl.state.db.bulk_sql import Row, delete_keys, look_up
 from flowctl.state.db.database import Database, Repository, idempotent_writing, reading, snapshot
 from flowctl.state.db.rows import select
-from flowctl.state.db.traffic_tables import IS_OPEN_CALL, IS_UNFINISHED, STEP_MARK, DroppedRow
+from flowctl.state.db.traffic_tables import (
+    FAILS_WITH_STEP,
+    IS_OPEN_CALL,
+    IS_UNFINISHED,
+    STEP_MARK,
+    DroppedRow,
+)
 
 _Looks = Sequence[tuple[str]]
 
@@ -62,8 +70,8 @@ _RETRIES = "SELECT replays, run_id FROM call WHERE replays = {0} AND replays <> 
 _EVENTS = f"""SELECT object, action, at FROM event WHERE object = {{0}} AND (action = '{AWAITED}'
 OR action = 'sent again' AND substr(note, 1, {len(AS_NEW_CALL)}) = '{AS_NEW_CALL}')"""
 _DROPPED = "SELECT id FROM dropped WHERE id = {0}"
-_VISIBLE = """SELECT run_id, id, network, socket, status, outputs, parent <> '' AND replays = ''
-FROM call WHERE run_id = {0}"""
+_VISIBLE = f"""SELECT run_id, id, network, socket, status, outputs, {FAILS_WITH_STEP},
+CASE WHEN replays = '' THEN parent ELSE '' END FROM call WHERE run_id = {{0}}"""
 # With EXISTS, Postgres may read the open calls of all runs.
 _OPEN_FIRES = f"""SELECT call_id FROM (
     SELECT call_id FROM fire WHERE socket = {{0}} AND call_id <> '' ORDER BY due_at DESC LIMIT {{1}}
@@ -126,6 +134,7 @@ class Runs(Repository):
         found.add_unrecorded(looks)
         found.add_lost(looks)
         found.add_finished(looks)
+        found.add_previous()
         return {run_id: found.state_of(run_id) for run_id in found.numbers}
 
     @reading
@@ -139,13 +148,17 @@ class Runs(Repository):
     def unrecorded(self, run_id: str, limit: int = 0) -> list[SentCall]:
         """Return the calls that were sent in a run and have no record yet: some, or all."""
         rows = look_up(self.database, _QUEUED, [(run_id, limit or _ALL)])
-        return [SentCall(*row) for row in rows]
+        previous = PreviousRuns(self.database)
+        sent = (SentCall(*row) for row in rows)
+        return [call for call in sent if not previous.may_leave_rows(call.queue)]
 
     @snapshot
     def open_scheduled(self, socket: QueueName, newest: int = 0) -> list[RunId]:
         """Return the runs of a schedule that may have open calls: of its `newest`, or of all."""
         rows = look_up(self.database, _OPEN_FIRES, [(socket, newest or _ALL)])
-        return [run_id for (run_id,) in rows]
+        run_ids = [run_id for (run_id,) in rows]
+        last = PreviousRuns(self.database).last_scheduled(socket)
+        return [*dict.fromkeys([*run_ids, *last])]
 
     def expect(self, messages: Iterable[Outgoing]) -> None:
         """Count messages in their runs before they are published without the outbox."""
@@ -175,6 +188,7 @@ class _FoundRuns:
 
     def __init__(self, database: Database) -> None:
         self._database = database
+        self._previous = PreviousRuns(database)
         self.numbers = defaultdict[RunId, Counter[str]](Counter)
         """For each run that was found, the numbers of its `RunState` by their names."""
         self._waits = defaultdict[RunId, list[OpenCalls]](list)
@@ -182,7 +196,7 @@ class _FoundRuns:
         self._failed_with_step: set[RunId] = set()
 
     def add_finished(self, looks: _Looks) -> None:
-        """Count the finished calls; last, as it searches the runs that have no others."""
+        """Count the finished calls; after the others, as it searches the runs that have none."""
         for run_id, status in look_up(self._database, _FIRST_CALL, looks):
             self.numbers[run_id]["finished"] += status == CallStatus.FINISHED
         others = [look for look in looks if look[0] not in self.numbers]
@@ -192,6 +206,15 @@ class _FoundRuns:
         found = [(run_id,) for run_id in self.numbers]
         for run_id, calls in look_up(self._database, _FINISHED, found):
             self.numbers[run_id]["finished"] += calls
+
+    def add_previous(self) -> None:
+        """Correct the runs in which 0.6.0 may have taken part; last."""
+        for run_id in self._previous.among(list(self.numbers)):
+            self.numbers[run_id]["finished"] = self._previous.count_finished(run_id)
+            presumed = self._previous.presumed_calls(run_id)
+            self._add_sent(
+                [(calls.count, calls.call, run_id, calls.queue, None, False) for calls in presumed]
+            )
 
     def add_recorded(self, looks: _Looks) -> None:
         for row in look_up(self._database, _RECORDED, looks):
@@ -215,6 +238,10 @@ class _FoundRuns:
 
     def add_unrecorded(self, looks: _Looks) -> None:
         rows = look_up(self._database, _UNRECORDED, looks)
+        self._add_sent([row for row in rows if not self._previous.may_leave_rows(row[3])])
+
+    def _add_sent(self, rows: Sequence[Row]) -> None:
+        """Add calls without a record, given as rows of `_UNRECORDED`."""
         cancelled = self._find_cancelled({(row[2], network_of(row[3])) for row in rows})
         for count, call_id, run_id, queue, held_for, has_timer in rows:
             numbers = self.numbers[run_id]
@@ -286,15 +313,30 @@ def _refine(status: RunStatus, held_for: str | None, *, has_timer: bool) -> RunS
     return RunStatus.DELAYED if has_timer and status is RunStatus.QUEUED else status
 
 
+def _broken_compositions(records: Sequence[Row]) -> set[CallId]:
+    """Return the calls that ended without a result, and whose outputs include unstarted steps."""
+    ids = {record[0] for record in records}
+    return {
+        call_id
+        for call_id, _, socket, status, _, fails_with_step, _ in records
+        if status in (CallStatus.FAILED, CallStatus.CANCELLED)
+        and (fails_with_step or not has_socket(socket) or place_id(call_id, (0,)) in ids)
+    }
+
+
 def _visible_state(run_id: RunId, records: Sequence[Row]) -> RunState:
     """Return a run as a caller sees it; what its calls have sent to other sockets stays open."""
     statuses = Counter[CallStatus]()
     waits = []
     hidden = 0
-    for call_id, network, socket, recorded, outputs, is_output in records:
+    broken = _broken_compositions(records)
+    for call_id, network, socket, recorded, outputs, _, parent in records:
         status = CallStatus(recorded)
         statuses[status] += 1
-        hidden += outputs - bool(is_output)
+        if call_id not in broken:
+            hidden += outputs
+        if parent and parent not in broken:
+            hidden -= 1
         queue = queue_of(network, socket)
         if status not in TERMINAL:
             waits.append(OpenCalls(status=_OF_RECORD[status], queue=queue, count=1, call=call_id))

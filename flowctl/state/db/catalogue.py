@@ -720,6 +720,17 @@ FINISHED_COUNT = Declaration(
     older_schema="'' AS run_id, 0 AS writer, 0 AS calls",
 )
 
+PREVIOUS_QUEUE = Declaration(
+    table=traffic_tables.PreviousQueueRow,
+    network=InFullName("queue"),
+    names={"queue": Name.QUEUE},
+    rights=Rights(writes={"scheduler": _ALL}),
+    renaming=Kept("The history of names leads to the present queue."),
+    deletion=Kept("`undo` can return the messages of the queue."),
+    retention=Kept("The scheduler deletes the rows after the last record of 0.6.0."),
+    backup=Backup.RESTORED,
+)
+
 # Messages that wait in the database
 
 OUTBOX = Declaration(

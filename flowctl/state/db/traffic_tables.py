@@ -157,6 +157,14 @@ class FinishedCountRow(Table):
         primary_key = CompositeKey("run_id", "writer")
 
 
+class PreviousQueueRow(Table):
+    """Queues that 0.6.0 has used; `served_until` is the same in all rows."""
+
+    queue = TextField(primary_key=True)
+    served_until = TimeColumn()
+    drained_at = TimeColumn()
+
+
 class ReusedKeyRow(Table):
     """Keys whose first call was cancelled before it started, with the call that has the key now."""
 

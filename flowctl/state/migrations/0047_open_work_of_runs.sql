@@ -18,8 +18,15 @@ CREATE TABLE finished_count (
 )
 ${sqlite} WITHOUT ROWID
 ;
-INSERT INTO finished_count (run_id, writer, calls)
-SELECT run_id, 0, COUNT(*) FROM call WHERE status = 'finished' AND id <> run_id AND plug <> '(result)' GROUP BY run_id;
 
--- The other calls of a run. Most calls are finished when they get their record, and cost nothing here.
-CREATE INDEX call_run_status ON call (run_id, status) WHERE status <> 'finished';
+-- The queues that earlier releases have used, whose workers write neither table. `served_until` is in the year 3000 while they may run.
+CREATE TABLE previous_queue (
+    queue ${text} NOT NULL PRIMARY KEY,
+    served_until BIGINT NOT NULL,
+    drained_at BIGINT NOT NULL
+);
+INSERT INTO previous_queue (queue, served_until, drained_at)
+SELECT queue, 32503680000000000, 0 FROM (SELECT queue FROM socket UNION SELECT queue FROM plug) AS used;
+
+-- The calls of a run that have not finished. Most calls are finished when they get their record, and cost nothing here.
+CREATE INDEX IF NOT EXISTS call_run_status ON call (run_id, status) WHERE status <> 'finished';
