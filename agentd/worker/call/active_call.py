@@ -154,6 +154,8 @@ class ActiveCall(Struct):
     """The sends that were dropped because this attempt had to start again."""
     has_sent_early: bool = False
     """Sends of this attempt may have left before its outcome."""
+    deferred_tags: tuple[tuple[int, int], ...] = ()
+    """Deliveries that came while it was being stored; they return to the queue at its release."""
 
     def move(self, state: CallState) -> None:
         """Change its state.

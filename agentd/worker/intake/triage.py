@@ -69,6 +69,10 @@ class TriagedBatch(Struct):
 
     def add_repeat(self, held: ActiveCall, delivery: Delivery) -> None:
         """Add another delivery of a call that the worker holds."""
+        if held.state is CallState.STORING:
+            # It may be the stored message itself, which a decision or cancellation has released.
+            held.deferred_tags += (delivery.tag,)
+            return
         if has_other_arguments(held.message, delivery.message):
             self.reused_keys.append(held)
         if held.merge(delivery):

@@ -88,6 +88,14 @@ def test_a_duplicate_of_a_call_in_flight_is_acknowledged_and_its_sender_answered
     assert held.joined == (again.message,)
 
 
+def test_a_released_message_is_no_duplicate_of_the_call_that_is_still_being_stored() -> None:
+    held = item(route())
+    held.state = CallState.STORING
+    found = intake().sort([delivery(9, call_id="c1", again=True)], {("c1", 1): held})
+    assert (found.calls, found.duplicates) == ({}, [])
+    assert (held.tags, held.deferred_tags) == ([(1, 1)], ((1, 9),))
+
+
 def test_a_call_in_flight_gets_the_tag_of_the_new_connection() -> None:
     held = item(route())
     back = msgspec.structs.replace(delivery(4, call_id="c1", redelivered=True), tag=(2, 4))
