@@ -416,6 +416,18 @@ def test_waiting_values_are_counted_by_argument(store: Store) -> None:
     ] == ["l1"]
 
 
+@pytest.mark.quick("sqlite")
+def test_values_that_arrive_just_after_the_cancellation_of_their_run_end_too(store: Store) -> None:
+    cancels = store.traffic.cancels
+    cancels.cancel_run(RunId("run"))
+    assert arrive(store, "l1", "left", "left", "right") is None
+    assert arrive(store, "0", "0", mode="gather", key="run:c", total=2) is None
+    assert cancels.end_late_values(["other", "mail:run", "call/run"]) == 0
+    assert cancels.end_late_values(cancels.cancelled_after(0)[1]) == 2
+    assert status(store, "l1") is CallStatus.CANCELLED
+    assert store.dump()["slot"] == store.dump()["gathering"] == []
+
+
 def test_values_of_a_cancelled_run_are_not_joined(store: Store) -> None:
     needs = ("left", "right")
     assert arrive(store, "l1", "left", *needs) is None

@@ -96,7 +96,7 @@ class Dispatcher:
 class CancelledTimers:
     """Returns cancelled calls that are delayed or held to their queues.
 
-    There they end like any queued call.
+    There they end like any queued call. It also ends the values that cancelled runs left in joins.
     """
 
     def __init__(self, control: Control) -> None:
@@ -117,11 +117,11 @@ class CancelledTimers:
         if revision == self._revision:
             return 0
         position, keys = store.traffic.cancels.cancelled_after(self._position)
-        count = 0
+        if keys and store.worker_reports.unconfirmed_workers(position):
+            return 0  # such a worker would run the call, and even before its time
+        count = store.traffic.cancels.end_late_values(keys) if keys else 0
         if keys and (store.timers.seconds_left() is not None or store.traffic.waits.holds_calls()):
-            if store.worker_reports.unconfirmed_workers(position):
-                return 0  # such a worker would run the call, and even before its time
-            count = store.timers.expedite(keys)
+            count += store.timers.expedite(keys)
             count += backlog.release_held(self._control, store.traffic.waits.cancelled(keys))
         self._position = position
         self._revision = revision

@@ -46,8 +46,9 @@ from flowctl.state.calls.dropped import drop
 from flowctl.state.calls.gathers import forget_progress
 from flowctl.state.calls.join_values import load_values, take
 from flowctl.state.calls.outbox import put
+from flowctl.state.calls.timers import cancelled_names
 from flowctl.state.calls.waits import Waits
-from flowctl.state.db.bulk_sql import delete_keys, look_up
+from flowctl.state.db.bulk_sql import chunks, delete_keys, look_up
 from flowctl.state.db.canvas_tables import CanvasRow
 from flowctl.state.db.database import Database, Repository, reading, writing
 from flowctl.state.db.fields import micros
@@ -55,6 +56,7 @@ from flowctl.state.db.place_locks import lock_places
 from flowctl.state.db.rows import bump_revision, delete, select, update, write_events
 from flowctl.state.db.tables import NetworkRow
 from flowctl.state.db.traffic_tables import (
+    IS_OPEN_CALL,
     IS_UNRUN,
     CallRow,
     DroppedRow,
@@ -66,6 +68,8 @@ from flowctl.state.networks.collectors import read_collectors
 from flowctl.state.networks.removal import reopen_left_values
 
 _DROPPED = "SELECT id, at FROM dropped WHERE id = {0}"
+_WAITING_VALUES = f"""SELECT id, network FROM call WHERE run_id = {{0}} AND {IS_OPEN_CALL}
+AND status || '' = 'waiting' AND (SELECT 1 FROM slot WHERE call_id = call.id LIMIT 1) = 1"""
 
 
 class Cancels(Repository):
@@ -204,6 +208,27 @@ class Cancels(Repository):
             values=values,
             canvases=len(canvases),
         )
+
+    def end_late_values(self, keys: Sequence[str]) -> int:
+        """Cancel the values that have reached joins after `cancel_run`; return their number.
+
+        Workers store such values until they have confirmed these keys of the table `dropped`.
+        """
+        return sum(map(self._end_values, chunks(self._find_waiting_values(keys))))
+
+    @reading
+    def _find_waiting_values(self, keys: Sequence[str]) -> list[CallId]:
+        ids = []
+        for network, _, runs, _ in cancelled_names(keys):
+            rows = look_up(self.database, _WAITING_VALUES, [(run_id,) for run_id in runs])
+            ids += [id_ for id_, own_network in rows if network in ("", own_network)]
+        return ids
+
+    @writing
+    def _end_values(self, ids: Sequence[CallId]) -> int:
+        count = self._let_go(list(ids))
+        self._close([CallRow.id.in_(list(ids))])
+        return count
 
     def _let_go(self, ids: Any) -> int:
         """Delete the values that calls of these ids have in joins; return their number."""
