@@ -161,7 +161,9 @@ class ScopeLaws:
         if outside := [call for call in missing if call[0] not in affected | unknown]:
             yield Violation("call outside of a scope is lost", listed(outside))
         if added := [call for call in extra if call[0] not in unknown]:
-            yield Violation("extra call after a loss", listed(added))
+            is_repeat = all(call in expected.ledger for call in added)
+            law = "call ran again" if is_repeat else "extra call after a loss"
+            yield Violation(law, listed(added))
         for socket, count in Counter(target.socket for target in lost).items():
             others = self._affected(
                 [target for target in lost if target.socket != socket], attempts

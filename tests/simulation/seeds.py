@@ -67,10 +67,11 @@ TESTED = (
     Seeds("delayed-histories", SERIES["histories"], (34, 817, 971)),
     # These once broke a law.
     Seeds("cyclic-steps", SERIES["workers"], (30,)),
-    Seeds("repaired-flows", SERIES["flows"], (358, 611), (3073,)),
+    Seeds("repaired-flows", SERIES["flows"], (358, 611, 5027), (3073,)),
     Seeds("repaired-histories", _repaired_history, (23, 1006, 1007)),
     Seeds("repaired-disturbances", SERIES["disturbances"], (111, 139)),
-    Seeds("repaired-workers", SERIES["workers"], (0,)),
+    Seeds("repaired-workers", SERIES["workers"], (0, 1047)),
+    Seeds("repaired-disturbed-workers", SERIES["disturbed-workers"], (1010,)),
     Seeds("rare-flows", draw_plugs, (8471, 10092, 12909, 17709, 19319)),
     Seeds("rare-histories", _rare_history, (480, 577, 646, 1470, 1718, 2604, 2991)),
     Seeds("rare-workers", SERIES["workers"], (), (37, 196)),

@@ -160,7 +160,8 @@ class StateLaws:
         attempts = [a for a in observed.attempts if (a.run, a.socket) == (run, node.name)]
         succeeded = [attempt for attempt in attempts if attempt.succeeded]
         found = self._views_of(run).result(self._trial.address(node.name))
-        if node.composes:  # the ledger does not show how its composition has ended
+        # The ledger does not show how a composition has ended, nor in which run a join continues this one.
+        if node.composes or (shared and not attempts):
             allowed = {text for name, text in expected.results if name == node.name}
         else:
             allowed = (
