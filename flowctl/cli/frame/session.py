@@ -124,10 +124,10 @@ class Session:
         Raises:
             Refused: the user declined.
         """
-        asks = self.flags.is_interactive and sys.stdin.isatty() and not yes
-        if warning and (asks or not self.flags.quiet):
+        prompts = self.flags.is_interactive and sys.stdin.isatty() and not yes
+        if warning and (prompts or not self.flags.quiet):
             write_stderr(f"warning: {warning}\n")
-        if warning and asks:
+        if warning and prompts:
             self.confirm(question, yes=False)
 
 

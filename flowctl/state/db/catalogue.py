@@ -895,6 +895,11 @@ CALL_OWNER = Declaration(
 
 _HAS_OWN_PREFIX = f"split_part(id, ':', 1) = ANY ({NETWORKS})"
 _MESSAGE_MAY_ARRIVE = Kept("The cancelled message may still arrive.")
+_MAY_DROP = (
+    "flowctl_may('send') OR position('/' IN id) > 0 OR EXISTS (SELECT 1 FROM call"
+    " WHERE call.id = regexp_replace(dropped.id, '^.*:', '') AND call.id <> call.run_id)"
+)
+"""Daemons drop steps, but no runs."""
 DROPPED = Declaration(
     table=traffic_tables.DroppedRow,
     network=Indirect("An ID may begin with a network and a colon; others apply to all networks."),
@@ -907,7 +912,7 @@ DROPPED = Declaration(
             "agent": "INSERT",
             "scheduler": "INSERT, DELETE",
         },
-        limits={"INSERT": if_limited(_HAS_OWN_PREFIX)},
+        limits={"INSERT": f"({if_limited(_HAS_OWN_PREFIX)}) AND ({_MAY_DROP})"},
         callers=Callers(),
     ),
     scope=_READ_BY_ID,

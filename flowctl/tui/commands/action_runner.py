@@ -92,15 +92,15 @@ class ActionRunner:
         orders = [(action, target, argument) for target in targets]
         preview = action.effect.preview if action.effect else None
         if hidden or confirmation.needs_confirmation(action, targets, argument):
-            question = self._ask(orders, hidden)
+            question = self._prompt(orders, hidden)
             if preview:
                 self._add_preview(question, preview, targets)
         elif preview:
-            self._ask_if_previewed(orders, preview)
+            self._confirm_if_previewed(orders, preview)
         else:
             self.do(orders)
 
-    def _ask(
+    def _prompt(
         self, orders: Sequence[Order], hidden: Sequence[Target], preview: Sequence[Line] = ()
     ) -> list[Line]:
         """Open the confirmation of the orders of one action, and return its lines."""
@@ -117,14 +117,14 @@ class ActionRunner:
         )
         return question
 
-    def _ask_if_previewed(
+    def _confirm_if_previewed(
         self, orders: Sequence[Order], preview: Callable[[Control, Target], Sequence[Line]]
     ) -> None:
         """Run orders without a confirmation, unless their preview has something to show."""
 
         def decide(lines: Sequence[Line]) -> None:
             if lines:
-                self._ask(orders, (), [line(""), *lines])
+                self._prompt(orders, (), [line(""), *lines])
             else:
                 self.do(orders)
 
