@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from tests.simulation.course import Outcome
 from tests.simulation.graph import Flow
 from tests.simulation.laws import Violation
-from tests.simulation.workers import causes, crashes
+from tests.simulation.workers import crashes
 
 
 @dataclass(frozen=True)
@@ -35,8 +35,6 @@ FAULTS: tuple[KnownFault, ...] = (
         lambda violation, _: violation.law == crashes.TWO_COPIES,
         "workers",
         488,
-    ),
-    KnownFault(
     ),
 )
 
