@@ -45,6 +45,7 @@ class LocalScheduler:
     def run(self) -> None:
         """Do all that is due, except for schedules."""
         control = self._control
+        deadlines = unrun_calls.enforce_deadlines(control)
         model = self.declare_queues()
         for dead, letters in self._broker.expire().items():
             unrun_calls.end_expired(control, dead, [letters])
@@ -53,7 +54,8 @@ class LocalScheduler:
         joins = self._end_overdue_values(model)
         with suppress(PublishFailed):  # a full queue; the messages stay in the outbox
             outbox.sweep(control, self._flows, control.clock.now(), 0.0)
-        self.due_in = min(self._timers.run(), decisions, joins, self._broker.seconds_to_expiry())
+        timers = self._timers.run()
+        self.due_in = min(timers, decisions, joins, deadlines, self._broker.seconds_to_expiry())
 
     def fire_schedules(self) -> float:
         """Send the due calls of schedules; return the seconds until the next due time."""

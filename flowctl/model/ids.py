@@ -54,9 +54,25 @@ def alone(call_id: str) -> str:
     return f"call/{call_id}"
 
 
-def steps_of(canvas: str) -> str:
-    """Return a key for the steps of a canvas, whose ID may also be that of a run."""
-    return f"steps/{canvas}"
+def steps_of(canvas: str, part: str = "") -> str:
+    """Return a key for the steps of a canvas, or for those of its part with this `path_text`.
+
+    >>> steps_of("c1"), steps_of("c1", "0.3")
+    ('steps/c1', 'part/0.3/c1')
+    """
+    return f"part/{part}/{canvas}" if part else f"steps/{canvas}"
+
+
+def canvas_of_key(key: str) -> str:
+    """Return the canvas in a key of `steps_of`; empty for other keys.
+
+    >>> canvas_of_key("steps/c1"), canvas_of_key("part/0.3/c1"), canvas_of_key("call/c1")
+    ('c1', 'c1', '')
+    """
+    kind, _, name = key.partition("/")
+    if kind == "part":
+        return name.partition("/")[2]
+    return name if kind == "steps" else ""
 
 
 def with_dropped_steps(call_id: str) -> str:

@@ -2,7 +2,8 @@
 
 The result of a position goes up: to the next step of its pipeline, into the list of its parallel,
 funnel or segment, or out of the canvas. The input of a position goes down until it reaches sockets.
-The only state stored elsewhere is how many values of a list have arrived.
+The only state stored elsewhere is how many values of a list have arrived, and the outcome that a
+guard holds while its handler runs.
 """
 
 from __future__ import annotations
@@ -12,24 +13,33 @@ from dataclasses import dataclass
 from itertools import product
 
 import msgspec
+from msgspec import UNSET, structs
 
 from flowctl import decoding
 from flowctl.model.addresses import address_prefix
 from flowctl.model.calls.canvas import (
+    BODY,
     BOUND,
+    HANDLER,
     Canvas,
+    Deadline,
     Funnel,
+    Guard,
     Node,
     Parallel,
-    Path,
     Pipeline,
     Segment,
     Step,
+    Time,
+    children,
     name_of,
 )
 from flowctl.model.calls.inputs import as_json
 from flowctl.model.calls.messages import REMOVED, Failure
-from flowctl.model.calls.values import JSON, Value
+from flowctl.model.calls.pointers import Path, Pointer
+from flowctl.model.calls.values import JSON, NULL, Value
+from flowctl.model.ids import CallId
+from flowctl.portable.formats.failure_values import FAILURE_MARK
 from flowctl.portable.formats.references import split_list, whole_reference
 
 _EMPTY = b"[]"
@@ -50,7 +60,8 @@ class Send(Move):
 
     step: Step
     value: Value
-    keep: bool
+    in_closed_part: bool = False
+    """Whether it is a handler inside a closed part, where nothing can take its failure."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,6 +72,14 @@ class Open(Move):
     starts: int
     """Number of calls and patterns directly below it."""
     total: int = 0
+    deadline: Time | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class Hold(Move):
+    """The body of the guard at `path` has this outcome, which waits for the end of the handler."""
+
+    outcome: Value | Failure
 
 
 @dataclass(frozen=True, slots=True)
@@ -105,8 +124,33 @@ def complete_child(program: Node, path: Path, value: Value) -> Iterator[Move]:
 
 
 def fail_child(program: Node, path: Path, failure: Failure) -> Iterator[Move]:
-    """Yield what a failure becomes once its part has ended: a value of a list, or a `Break`."""
-    yield _failure_move(program, path, failure)
+    """Yield what follows from a failure once its part has ended.
+
+    That is a value of a list, the call of a handler, or a `Break`.
+    """
+    tolerant = tolerant_pattern(program, path)
+    if tolerant is None:
+        yield Break(path, failure)
+        return
+    node = at(program, tolerant)
+    index = path[len(tolerant)]
+    if isinstance(node, Guard):
+        yield Hold(tolerant, failure)
+        yield _send((*tolerant, HANDLER), node.handler, _typed(failure))
+    elif _catches(node):
+        yield Arrive(tolerant, index, _typed(failure))
+    elif not (isinstance(node, Parallel) and node.omit):
+        yield Arrive(tolerant, index, Value(msgspec.json.encode(failure)))
+    elif failure.type == REMOVED:  # its message stays, and may be given to another task
+        yield Break(path, failure)
+    else:
+        yield Arrive(tolerant, index, Value(b""))
+
+
+def _typed(failure: Failure) -> Value:
+    """Return a failure as a task receives it."""
+    description = structs.replace(failure, step=UNSET)
+    return Value(msgspec.json.encode({FAILURE_MARK: True, **msgspec.to_builtins(description)}))
 
 
 def complete_list(program: Node, path: Path, value: Value) -> Iterator[Move]:
@@ -133,7 +177,11 @@ def _follow(program: Node, first: _Task) -> Iterator[Move]:
 def _down(program: Node, path: Path, value: Value, tasks: list[_Task]) -> Iterator[Move]:
     node = at(program, path)
     if isinstance(node, Step):
-        yield _send(program, path, node, value)
+        yield _send(path, node, value)
+        return
+    if isinstance(node, Guard | Deadline):
+        yield _open_around_body(path, node)
+        tasks.append(((*path, BODY), value, False))
         return
     parts = _parts(node, value)
     if isinstance(parts, Failure):
@@ -149,17 +197,22 @@ def _down(program: Node, path: Path, value: Value, tasks: list[_Task]) -> Iterat
         tasks.append((path, value if isinstance(node, Pipeline) else Value(_EMPTY), True))
 
 
-def _send(program: Node, path: Path, step: Step, value: Value) -> Move:
-    keep = tolerant_pattern(program, path) is not None
+def _open_around_body(path: Path, node: Guard | Deadline) -> Open:
+    if isinstance(node, Deadline):
+        return Open(path, name_of(node), starts=1, deadline=node.at)
+    return Open(path, name_of(node), starts=2 if node.always else 1)
+
+
+def _send(path: Path, step: Step, value: Value) -> Move:
     if step.content_type:
-        return Send(path, step, Value(step.args.encode(), step.content_type), keep)
+        return Send(path, step, Value(step.args.encode(), step.content_type))
     if not step.args and not step.named:
-        return Send(path, step, value, keep)
+        return Send(path, step, value)
     given = b"null" if step.args else as_json(value)
     body = b'{"input":%b,"args":%b,"named":%b}' % (
         given, step.args.encode() or _EMPTY, step.named.encode() or b"{}",
     )  # fmt: skip
-    return Send(path, step, Value(body, BOUND), keep)
+    return Send(path, step, Value(body, BOUND))
 
 
 def _parts(node: Node, value: Value) -> list[Value] | Failure:
@@ -200,7 +253,10 @@ def _up(program: Node, path: Path, value: Value, tasks: list[_Task]) -> Iterator
     node = at(program, above)
     if isinstance(node, Pipeline) and index + 1 < len(node.steps):
         tasks.append(((*above, index + 1), value, False))
-    elif _is_last(node, index):
+    elif isinstance(node, Guard) and node.always:
+        yield Hold(above, value)
+        yield _send((*above, HANDLER), node.handler, NULL)
+    elif isinstance(node, Guard) or _is_last(node, index):
         tasks.append((above, value, True))
     else:
         yield Arrive(above, index, Value(as_json(value)))
@@ -208,19 +264,9 @@ def _up(program: Node, path: Path, value: Value, tasks: list[_Task]) -> Iterator
 
 def _is_last(node: Node, index: int) -> bool:
     """Return whether the result of this child is the result of the node."""
-    return isinstance(node, Pipeline) or (isinstance(node, Funnel) and index == len(node.branches))
-
-
-def _failure_move(program: Node, path: Path, failure: Failure) -> Move:
-    tolerant = tolerant_pattern(program, path)
-    if tolerant is None:
-        return Break(path, failure)
-    node = at(program, tolerant)
-    omits = isinstance(node, Parallel) and node.omit
-    if omits and failure.type == REMOVED:  # its message stays, and may be given to another task
-        return Break(path, failure)
-    body = b"" if omits else msgspec.json.encode(failure)
-    return Arrive(tolerant, path[len(tolerant)], Value(body))
+    if isinstance(node, Funnel):
+        return index == len(node.branches)
+    return isinstance(node, Pipeline | Deadline)
 
 
 def _list(bodies: Iterable[bytes]) -> bytes:
@@ -228,19 +274,64 @@ def _list(bodies: Iterable[bytes]) -> bytes:
 
 
 def tolerant_pattern(program: Node, path: Path) -> Path | None:
-    """Return the path of the innermost pattern around a position that keeps failures as values."""
+    """Return the path of the innermost pattern around a position that takes its failure."""
     node = program
     innermost = None
     for depth, index in enumerate(path):
-        in_list = not isinstance(node, Pipeline) and not _is_last(node, index)
-        if in_list and isinstance(node, Parallel | Funnel | Segment) and node.keep:
+        if _takes_failure(node, index):
             innermost = path[:depth]
         node = _child(node, index)
     return innermost
 
 
+def _takes_failure(node: Node, index: int) -> bool:
+    """Return whether a pattern omits, keeps or catches the failure of a child."""
+    if isinstance(node, Parallel | Funnel | Segment):
+        return node.keep and not _is_last(node, index)
+    return isinstance(node, Guard) and index == BODY
+
+
+def _catches(node: Node) -> bool:
+    return isinstance(node, Guard) or (isinstance(node, Parallel) and node.catch)
+
+
+def pointer_of(canvas: Canvas, path: Path) -> Pointer:
+    """Return the pointer of a position, with what applies to it in this canvas and around it."""
+    outer = canvas.outer_pointer or _OUTSIDE
+    keep = outer.keep
+    is_caught = outer.is_caught
+    has_deadline = outer.has_deadline
+    is_handler = False
+    node = canvas.program
+    for index in path:
+        if _takes_failure(node, index):
+            keep = True
+            is_caught = _catches(node)
+        has_deadline = has_deadline or isinstance(node, Deadline)
+        is_handler = isinstance(node, Guard) and index == HANDLER
+        node = _child(node, index)
+    return Pointer(
+        canvas.id,
+        path,
+        keep=keep,
+        is_composition=canvas.is_composition,
+        is_caught=is_caught,
+        is_handler=is_handler,
+        cleans_up=is_handler or canvas.cleans_up,
+        has_deadline=has_deadline and not is_handler,
+    )
+
+
+_OUTSIDE = Pointer(CallId(""), ())
+
+
+def is_guarded_body(program: Node, path: Path) -> bool:
+    """Return whether a position is the body of a guard."""
+    return bool(path) and path[-1] == BODY and isinstance(at(program, path[:-1]), Guard)
+
+
 def part_of(program: Node, path: Path) -> Path:
-    """Return the branch around a position whose failure is kept as a value, or else `()`."""
+    """Return the branch around a position whose failure a pattern takes, or else `()`."""
     tolerant = tolerant_pattern(program, path)
     return () if tolerant is None else path[: len(tolerant) + 1]
 
@@ -282,7 +373,7 @@ def _child(node: Node, index: int) -> Node:
         return node.final
     if isinstance(node, Parallel | Funnel):
         return node.branches[index]
-    raise IndexError("a step has nothing below it")
+    return children(node)[index]
 
 
 def describe_path(program: Node, path: Path) -> str:
@@ -323,7 +414,11 @@ def _add_links(node: Node, before: Set[str], links: set[_Link]) -> Set[str]:
         for step in node.steps:
             before = _add_links(step, before, links)
         return before
+    if isinstance(node, Guard):
+        results = _add_links(node.body, before, links)
+        handlers = _add_links(node.handler, results, links)
+        return handlers if node.always else results | handlers
     if not isinstance(node, Parallel | Funnel):
-        return _add_links(node.step, before, links)
+        return _add_links(children(node)[0], before, links)
     ends = {end for branch in node.branches for end in _add_links(branch, before, links)} or before
     return _add_links(node.final, ends, links) if isinstance(node, Funnel) else ends

@@ -15,16 +15,9 @@ from msgspec import json, structs
 
 from flowctl.model.addresses import SocketName
 from flowctl.model.calls.calls import Answer, Call
-from flowctl.model.calls.canvas import (
-    FAILURE,
-    Canvas,
-    Path,
-    Pointer,
-    path_text,
-    place_id,
-    result_id,
-)
+from flowctl.model.calls.canvas import FAILURE, Canvas, Guard, moment_of, place_id, result_id
 from flowctl.model.calls.messages import Failure, Message, Outgoing
+from flowctl.model.calls.pointers import Path, Pointer, path_text
 from flowctl.model.calls.values import MAX_SENT, Value
 from flowctl.model.ids import CallId, RunId, derived_id
 from flowctl.model.states import CallStatus
@@ -33,12 +26,15 @@ from flowctl.planning.canvas import (
     Break,
     Close,
     End,
+    Hold,
     Move,
     Open,
     Send,
+    at,
     describe_path,
     fail_child,
     is_last_step,
+    pointer_of,
 )
 
 Place = tuple[CallId, Path]
@@ -62,6 +58,8 @@ class StepEnd:
     call: CallId
     owner: CallId
     outcome: Value | Failure
+    reraises: bool = False
+    """See `Finished.reraises`."""
 
 
 @dataclass(slots=True)
@@ -77,7 +75,10 @@ class CanvasChanges:
     """Started patterns, except roots, which are recorded already."""
     roots: dict[CallId, int] = field(default_factory=dict)
     """Started roots, with the number of calls that they start."""
-    nodes: list[tuple[CallId, str, int]] = field(default_factory=list)
+    nodes: list[tuple[CallId, str, int, datetime | None]] = field(default_factory=list)
+    """Started patterns: canvas, position, length of the list, and deadline."""
+    held: list[tuple[CallId, Hold]] = field(default_factory=list)
+    """The guards whose handlers start, each with its canvas."""
     finished: dict[RunId, list[CallId]] = field(default_factory=dict)
     """Patterns that have their results, by their runs."""
     arrivals: dict[Place, list[Arrival]] = field(default_factory=lambda: defaultdict(list))
@@ -103,19 +104,24 @@ class CanvasChanges:
     def follow(self, canvas: Canvas, moves: Iterable[Move], cause: CallId, owner: CallId) -> None:
         """Collect the moves that follow from the outcome of `cause`."""
         for move in moves:
-            if isinstance(move, Send):
-                self._send(canvas, move, cause, owner)
-            elif isinstance(move, Open):
-                self._open(canvas, move)
-            elif isinstance(move, Close):
-                self._close(canvas, move)
-            elif isinstance(move, Arrive):
-                arrival = Arrival(move.index, move.value.body, cause, owner)
-                self.arrivals[canvas.id, move.path].append(arrival)
-            elif isinstance(move, End):
-                self._end(canvas, move.value, cause, owner)
-            elif isinstance(move, Break):
-                self._break(canvas, move, cause, owner)
+            self._collect(canvas, move, cause, owner)
+
+    def _collect(self, canvas: Canvas, move: Move, cause: CallId, owner: CallId) -> None:
+        if isinstance(move, Send):
+            self._send(canvas, move, cause, owner)
+        elif isinstance(move, Open):
+            self._open(canvas, move)
+        elif isinstance(move, Close):
+            self._close(canvas, move)
+        elif isinstance(move, Arrive):
+            arrival = Arrival(move.index, move.value.body, cause, owner)
+            self.arrivals[canvas.id, move.path].append(arrival)
+        elif isinstance(move, End):
+            self._end(canvas, move.value, cause, owner)
+        elif isinstance(move, Break):
+            self._break(canvas, move, cause, owner)
+        elif isinstance(move, Hold):
+            self.held.append((canvas.id, move))
 
     def _send(self, canvas: Canvas, move: Send, cause: CallId, owner: CallId) -> None:
         if len(move.value.body) > MAX_SENT:
@@ -139,7 +145,8 @@ class CanvasChanges:
         return self.now + timedelta(microseconds=self._moments)
 
     def _open(self, canvas: Canvas, move: Open) -> None:
-        self.nodes.append((canvas.id, path_text(move.path), move.total))
+        deadline = None if move.deadline is None else moment_of(move.deadline, self.now)
+        self.nodes.append((canvas.id, path_text(move.path), move.total, deadline))
         if not move.path:
             self.roots[canvas.id] = move.starts
             return
@@ -175,15 +182,22 @@ class CanvasChanges:
 def _with_position(canvas: Canvas, move: Break, cause: CallId) -> Failure:
     """Return a failure whose message names the step, unless it becomes a value.
 
-    The canvas itself is named already, and so is a step of an inner composition.
+    The canvas itself is named already, and so is a step of an inner composition or of a guard.
     """
     failure = move.failure
     is_of_inner = failure.step and failure.step != cause
-    [outcome] = fail_child(canvas.program, move.path, failure)
-    if not move.path or is_of_inner or isinstance(outcome, Arrive):
+    is_passed_on = isinstance(at(canvas.program, move.path), Guard)
+    if not move.path or is_of_inner or is_passed_on or _is_taken(canvas, move):
         return failure
     message = f"{describe_path(canvas.program, move.path)}: {failure.message}"
     return structs.replace(failure, message=message)
+
+
+def _is_taken(canvas: Canvas, move: Break) -> bool:
+    """Return whether a failure will be omitted, or be given to a task."""
+    if pointer_of(canvas, move.path).is_caught:
+        return True
+    return not isinstance(next(fail_child(canvas.program, move.path, move.failure)), Break)
 
 
 def _too_large(what: str, value: Value) -> Failure:
@@ -194,18 +208,25 @@ def _too_large(what: str, value: Value) -> Failure:
 
 def _step_message(canvas: Canvas, move: Send, now: datetime) -> Outgoing:
     queue = canvas.queue_of(move.step)
-    keep = move.keep or canvas.is_tolerated
+    pointer = pointer_of(canvas, move.path)
+    if move.in_closed_part:
+        pointer = structs.replace(pointer, keep=False, is_caught=False)
     message = canvas.message(move.path[:-1]).child(
         place_id(canvas.id, move.path),
         move.value,
         hops=canvas.hops,
-        canvas=Pointer(canvas.id, move.path, keep, canvas.is_composition).text(),
+        canvas=pointer.text(),
         sent_at=now,
     )
     if canvas.is_returned and queue == canvas.exit and is_last_step(canvas.program, move.path):
         first_round = canvas.first_round or canvas.id
         message = structs.replace(message, round=canvas.round + 1, parent=first_round)
-    return Outgoing(queue=queue, message=message)
+    step = move.step
+    if step.priority or pointer.is_handler:
+        priority = step.priority or message.priority
+        message = structs.replace(message, priority=priority, cleans_up=pointer.cleans_up)
+    delay = (moment_of(step.delay, now) - now).total_seconds() if step.delay else 0.0
+    return Outgoing(queue=queue, message=message, delay=max(0.0, delay))
 
 
 def _pattern(canvas: Canvas, move: Open, now: datetime) -> Call:

@@ -12,7 +12,8 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 from flowctl.model.addresses import has_short_name, has_socket
 from flowctl.model.calls.calls import Call
-from flowctl.model.calls.canvas import COMPLETE, place_id, read_pointer
+from flowctl.model.calls.canvas import COMPLETE, place_id
+from flowctl.model.calls.pointers import read_pointer
 from flowctl.model.states import CallStatus
 from flowctl.portable.tasks.derived_ids import is_keyed_id
 

@@ -29,7 +29,9 @@ if TYPE_CHECKING:
     from flowctl.state.calls.call_samples import CallSamples
     from flowctl.state.calls.calls import Calls
     from flowctl.state.calls.cancels import Cancels
+    from flowctl.state.calls.canvas_deadlines import Deadlines
     from flowctl.state.calls.commit import Recorder
+    from flowctl.state.calls.dropped_steps import DroppedSteps
     from flowctl.state.calls.held_calls import HeldCalls
     from flowctl.state.calls.joins import Joins
     from flowctl.state.calls.left_values import LeftValues
@@ -148,6 +150,10 @@ class Traffic:
     """Reopens calls whose messages are sent again."""
     silent_failures: SilentFailures = _repository("state.calls.silent_failures", "SilentFailures")
     """Finds failed calls without a dead letter."""
+    deadlines: Deadlines = _repository("state.calls.canvas_deadlines", "Deadlines")
+    """The deadlines of parts of compositions."""
+    dropped_steps: DroppedSteps = _repository("state.calls.dropped_steps", "DroppedSteps")
+    """Steps that wait for a worker, although their part is closed."""
     unrun_calls: UnrunCalls = _repository("state.calls.unrun_calls", "UnrunCalls")
     """Ends calls that no worker records."""
 

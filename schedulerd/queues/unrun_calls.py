@@ -1,7 +1,8 @@
 """Finds the calls that no worker will run, and ends them.
 
-There are five cases, which `UnrunCalls` handles in this order:
+There are six cases, which `UnrunCalls` handles in this order:
 
+- The deadline of a part of a composition has passed.
 - A call was cancelled while nothing consumes its queue (`_CancelledCalls`).
 - A value waits in a join that has timed out (`_JoinTimeouts`).
 - A message has passed its `expires` while nothing consumes its queue (`_ExpiringMessages`).
@@ -71,6 +72,7 @@ class UnrunCalls:
 
     def run(self) -> int:
         """End the calls in queues that have changed; return the number of queues that were read."""
+        unrun_calls.enforce_deadlines(self._control)
         model = self._flow_cache.fresh()
         is_changed = model.revision != self._revision
         self._cancelled_calls.end_due(model, is_changed=is_changed)

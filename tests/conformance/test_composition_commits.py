@@ -16,9 +16,10 @@ import pytest
 from msgspec import structs
 
 from flowctl.model.calls.call_queries import CallFilter
-from flowctl.model.calls.canvas import FAILURE, read_pointer
+from flowctl.model.calls.canvas import FAILURE
 from flowctl.model.calls.commits import Finished
 from flowctl.model.calls.messages import RESULT_PLUG, Outgoing
+from flowctl.model.calls.pointers import read_pointer
 from flowctl.model.ids import CallId, alone, steps_of
 from flowctl.model.states import CallStatus
 from flowctl.state.calls import previous_release

@@ -12,8 +12,9 @@ import pytest
 from flowctl import LocalFlow, parallel
 from flowctl.errors import Refused
 from flowctl.model.calls.call_queries import CallFilter
-from flowctl.model.calls.canvas import Canvas, read_pointer
+from flowctl.model.calls.canvas import Canvas
 from flowctl.model.calls.messages import RESULT_PLUG
+from flowctl.model.calls.pointers import read_pointer
 from flowctl.planning import canvas_transaction
 from flowctl.services.calls import calls, cancellations, queued, replays
 from flowctl.services.local import trials

@@ -25,16 +25,7 @@ from flowctl import decoding
 from flowctl.errors import InvalidInput
 from flowctl.model.addresses import socket_queue
 from flowctl.model.calls.calls import Call
-from flowctl.model.calls.canvas import (
-    BOUND,
-    COMPLETE,
-    FAILURE,
-    START,
-    Canvas,
-    Launch,
-    Node,
-    read_pointer,
-)
+from flowctl.model.calls.canvas import BOUND, COMPLETE, FAILURE, START, Canvas, Launch, Node
 from flowctl.model.calls.commits import Finished
 from flowctl.model.calls.inputs import as_json
 from flowctl.model.calls.messages import (
@@ -46,6 +37,7 @@ from flowctl.model.calls.messages import (
     run_attributes,
 )
 from flowctl.model.calls.plug_messages import with_whole_input
+from flowctl.model.calls.pointers import read_pointer
 from flowctl.model.calls.values import Value
 from flowctl.model.ids import CallId
 from flowctl.model.networks.collectors import NO_COLLECTORS

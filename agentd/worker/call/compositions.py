@@ -19,9 +19,9 @@ from flowctl.model.calls.canvas import (
     DEEPEST,
     Canvas,
     Composed,
+    Funnel,
     Launch,
-    Parallel,
-    Pipeline,
+    Segment,
     Step,
     nodes,
 )
@@ -85,6 +85,6 @@ def _read(body: bytes) -> Composed:
     for depth, node in nodes(composed.program):
         if depth > DEEPEST:
             raise InvalidInput(f"the composition is nested more than {DEEPEST} levels deep")
-        if not isinstance(node, Pipeline | Parallel if depth == 0 else Step | Pipeline | Parallel):
+        if isinstance(node, Funnel | Segment) or (depth == 0 and isinstance(node, Step)):
             raise InvalidInput("the executor sent an invalid composition")
     return composed

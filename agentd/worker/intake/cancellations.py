@@ -13,9 +13,9 @@ from __future__ import annotations
 from collections.abc import Container, Iterable, Mapping
 
 from agentd.worker.call.active_call import ActiveCall
-from flowctl.model.calls.canvas import FAILURE, read_pointer
+from flowctl.model.calls.cancellation_keys import scope_keys
 from flowctl.model.calls.messages import Failure, Message
-from flowctl.model.ids import CallId, alone, not_spared, spared, steps_of
+from flowctl.model.ids import CallId, alone, not_spared, spared
 
 CANCELLED = Failure(type="cancelled", message="cancelled by a user")
 Held = Mapping[tuple[CallId, int], ActiveCall]
@@ -39,15 +39,9 @@ class Cancellations:
 
     def covers(self, message: Message) -> bool:
         """Return whether a message is, or belongs to, one of them."""
-        if message.run_id in self.ids:
-            return True
         if alone(message.id) in self.ids and not self._may_finish(message):
             return True
-        pointer = read_pointer(message.canvas) if message.canvas else None
-        if pointer is None or message.content_type == FAILURE:  # that of an inner canvas
-            return False
-        # Commands of 0.6.0 cancel a canvas by its plain ID.
-        return steps_of(pointer.canvas) in self.ids or pointer.canvas in self.ids
+        return not self.ids.isdisjoint(scope_keys(message))
 
     def _may_finish(self, message: Message) -> bool:
         call = self._held.get((message.id, message.attempt))

@@ -14,6 +14,7 @@ from msgspec import Struct
 
 from flowctl.model.addresses import SocketName
 from flowctl.model.calls.messages import OMITTED, REJECTED, RESULT_PLUG, Failure
+from flowctl.model.calls.pointers import CAUGHT_MARK
 from flowctl.model.calls.timing import WorkerTimes
 from flowctl.model.calls.values import Value
 from flowctl.model.ids import CallId, RunId
@@ -88,6 +89,12 @@ class Call(Struct, frozen=True):
         """Whether a person or a gate has rejected this very call."""
         is_own = self.started_at is not None and not self.fails_with_step
         return is_own and self.failure is not None and self.failure.type == REJECTED
+
+    @property
+    def is_caught(self) -> bool:
+        """Whether it is a step without a result, and a task of its composition deals with that."""
+        has_no_result = self.status in (CallStatus.FAILED, CallStatus.CANCELLED)
+        return has_no_result and CAUGHT_MARK in self.canvas.rpartition(":")[2]
 
     @property
     def fails_with_step(self) -> bool:

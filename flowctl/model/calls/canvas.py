@@ -8,7 +8,7 @@ that records the result (`state/calls/canvas.py`).
 from __future__ import annotations
 
 from collections.abc import Iterator
-from datetime import datetime
+from datetime import datetime, timedelta
 from typing import Annotated, Union
 
 from msgspec import Struct, structs
@@ -23,6 +23,7 @@ from flowctl.model.addresses import (
 )
 from flowctl.model.calls.calls import Answer
 from flowctl.model.calls.messages import (
+    DEADLINE,
     RESULT_PLUG,
     Failure,
     Gather,
@@ -31,13 +32,11 @@ from flowctl.model.calls.messages import (
     SendOptions,
     run_attributes,
 )
+from flowctl.model.calls.pointers import Path, Pointer, path_text, read_pointer
 from flowctl.model.calls.values import NULL, Value
 from flowctl.model.declarations import CommandOption, RecipeKey
 from flowctl.model.ids import CallId, child_call_id, descendant_id
 from flowctl.model.states import CallStatus
-
-Path = tuple[int, ...]
-"""The path of a node: indexes of children from the root; chunks of a segment count as children."""
 
 BOUND = "application/x-flowctl-bound+json"
 """Content type of an input that is combined with arguments given in the canvas."""
@@ -49,6 +48,7 @@ result.
 """
 STEP_FAILED = Failure(type="step", message="one of its steps has no result", step="")
 """The failure of the patterns around a failed step of a composition."""
+DEADLINE_PASSED = Failure(type=DEADLINE, message="it has not ended before its deadline")
 DEEPEST = 200
 """Maximum nesting of patterns."""
 
@@ -92,7 +92,11 @@ class CanvasKeys(Struct, frozen=True, kw_only=True):
     ] = False
 
 
-class Step(Struct, frozen=True, kw_only=True, tag_field="node", tag="step"):
+Time = float | datetime
+"""Seconds from the start of a node, or a moment."""
+
+
+class Step(Struct, frozen=True, kw_only=True, omit_defaults=True, tag_field="node", tag="step"):
     """A call of a socket with the input."""
 
     socket: SocketReference
@@ -102,6 +106,8 @@ class Step(Struct, frozen=True, kw_only=True, tag_field="node", tag="step"):
     """JSON object of keyword arguments, which are combined with the input."""
     content_type: str = ""
     """If set, `args` is the whole body of the message, of this type."""
+    delay: Time = 0.0
+    priority: str = ""
 
 
 class Pipeline(Struct, frozen=True, kw_only=True, tag_field="node", tag="pipeline"):
@@ -118,6 +124,8 @@ class Parallel(Struct, frozen=True, kw_only=True, tag_field="node", tag="paralle
     """Whether a failure becomes the result of its branch, instead of failing the canvas."""
     omit: bool = False
     """With `keep`: whether the list lacks such a failure."""
+    catch: bool = False
+    """With `keep`: whether such a failure is caught, as by a `Guard`."""
 
 
 class Funnel(Struct, frozen=True, kw_only=True, tag_field="node", tag="funnel"):
@@ -139,7 +147,34 @@ class Segment(Struct, frozen=True, kw_only=True, tag_field="node", tag="segment"
     keep: bool = False
 
 
-Node = Union[Step, Pipeline, Parallel, Funnel, Segment]  # noqa: UP007 - msgspec resolves it by name
+class Guard(Struct, frozen=True, kw_only=True, tag_field="node", tag="guard"):
+    """A body, and a handler that receives its failure when no step of the body is left to run.
+
+    The result of the handler replaces that failure, unless the handler raises it again.
+    """
+
+    body: Node
+    handler: Step
+    always: bool = False
+    """Whether the handler also runs after a result. It then leaves the outcome unchanged."""
+
+
+class Deadline(Struct, frozen=True, kw_only=True, tag_field="node", tag="deadline"):
+    """A body that fails unless it has ended at a time."""
+
+    body: Node
+    at: Time
+
+
+BODY, HANDLER = 0, 1
+"""The indexes of the children of a `Guard`; a `Deadline` has only the first."""
+
+Node = Union[Step, Pipeline, Parallel, Funnel, Segment, Guard, Deadline]  # noqa: UP007 - msgspec resolves it by name
+
+
+def moment_of(time: Time, start: datetime) -> datetime:
+    """Return a time of a node that starts at `start`."""
+    return time if isinstance(time, datetime) else start + timedelta(seconds=time)
 
 
 class Composed(Struct, frozen=True):
@@ -150,56 +185,6 @@ class Composed(Struct, frozen=True):
     """References to the stored values in its arguments, which are quoted, so that no search finds
     them there.
     """
-
-
-class Pointer(Struct, frozen=True):
-    """The node of a canvas that a call executes."""
-
-    canvas: CallId
-    path: Path
-    keep: bool = False
-    """Whether a failure becomes a result here, without a dead letter."""
-    is_composition: bool = False
-    """See `Canvas.is_composition`."""
-
-    def text(self) -> str:
-        """Return the text for messages.
-
-        >>> Pointer("c1", (0, 17), keep=True).text()
-        'c1:0.17?'
-        """
-        keep = "?" if self.keep else ""
-        composition = "!" if self.is_composition else ""
-        return f"{self.canvas}:{path_text(self.path)}{keep}{composition}"
-
-
-def read_pointer(text: str) -> Pointer | None:
-    """Return the pointer in a message, or None if there is no valid one.
-
-    >>> read_pointer("c1:0.17?!")
-    Pointer(canvas='c1', path=(0, 17), keep=True, is_composition=True)
-    >>> read_pointer("c1:"), read_pointer("nonsense"), read_pointer("c1:x")
-    (Pointer(canvas='c1', path=(), keep=False, is_composition=False), None, None)
-    """
-    canvas, colon, place = text.rpartition(":")
-    place = place.removesuffix("!")
-    path = read_path(place.removesuffix("?"))
-    if not colon or not canvas or path is None:
-        return None
-    return Pointer(CallId(canvas), path, place.endswith("?"), text.endswith("!"))
-
-
-def path_text(path: Path) -> str:
-    """Return a path as text, such as `0.17`; empty for the root."""
-    return ".".join(map(str, path))
-
-
-def read_path(text: str) -> Path | None:
-    """Return the path in a text of `path_text`, or None if it is malformed."""
-    parts = text.split(".") if text else []
-    if not all(part.isascii() and part.isdigit() and len(part) < 10 for part in parts):
-        return None
-    return tuple(map(int, parts))
 
 
 def around(path: Path) -> list[Path]:
@@ -253,8 +238,18 @@ class Canvas(RunAttributes, frozen=True, kw_only=True):
     @property
     def is_tolerated(self) -> bool:
         """Whether an outer canvas omits or keeps its failure."""
-        pointer = read_pointer(self.outer) if self.outer else None
+        pointer = self.outer_pointer
         return pointer is not None and pointer.keep
+
+    @property
+    def outer_pointer(self) -> Pointer | None:
+        """The step of the outer canvas that it is, if any."""
+        return read_pointer(self.outer) if self.outer else None
+
+    @property
+    def has_handlers(self) -> bool:
+        """Whether it has a `catch` or an `always`; this reads the whole tree."""
+        return any(isinstance(node, Guard) for _, node in nodes(self.program))
 
     def task_message(self) -> Message:
         """Return a message for the call that waits for the canvas, with its tickets."""
@@ -331,6 +326,10 @@ def children(node: Node) -> tuple[Node, ...]:
         return node.branches
     if isinstance(node, Funnel):
         return (*node.branches, node.final)
+    if isinstance(node, Guard):
+        return node.body, node.handler
+    if isinstance(node, Deadline):
+        return (node.body,)
     return (node.step,) if isinstance(node, Segment) else ()
 
 
@@ -345,4 +344,6 @@ def nodes(program: Node) -> Iterator[tuple[int, Node]]:
 
 def name_of(node: Node) -> str:
     """Return the name of a node: its socket, or the name of its pattern."""
+    if isinstance(node, Guard):
+        return "always" if node.always else "catch"
     return node.socket if isinstance(node, Step) else type(node).__name__.lower()

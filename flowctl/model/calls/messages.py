@@ -34,6 +34,8 @@ on.
 """
 INCOMPLETE = "incomplete"
 """The type of the failure of a gather or join that cannot run, because a value is missing."""
+DEADLINE = "deadline"
+"""The type of the failure of a part of a composition that has not ended in time."""
 HIGH, NORMAL, LOW = PRIORITIES
 _RANKS = {HIGH: 0, LOW: 2}
 
@@ -64,7 +66,8 @@ class Failure(Struct, frozen=True, kw_only=True):
 
     type: str
     """The name of the exception, or one of `timeout`, `killed`, `memory`, `malformed`, `cancelled`,
-    `result`, `output`, `send`, `schema`, `expired`, `purged`, `removed`, `diverged`."""
+    `result`, `output`, `send`, `schema`, `expired`, `purged`, `removed`, `diverged`,
+    `deadline`."""
     message: str
     traceback: str = ""
     socket: str = ""
@@ -135,6 +138,7 @@ class RunAttributes(Struct, frozen=True, kw_only=True):
     traceparent: str = ""
     due: str = ""
     priority: str = ""
+    cleans_up: bool = False
 
 
 class SendOptions(RunAttributes, frozen=True, kw_only=True):
@@ -224,6 +228,10 @@ class Message(Value, frozen=True, kw_only=True):
     """The due time of a scheduled run, as ISO text in the time zone of its schedule."""
     priority: str = ""
     """One of `PRIORITIES`; empty if neither the sender nor a socket or plug has set one."""
+    cleans_up: bool = False
+    """It is the task of a `catch` or `always`, or follows from one. The cancellation of its run
+    does not concern it.
+    """
     expires: datetime | None = None
     """The time after which its call must not start."""
     scheduled: bool = False

@@ -18,6 +18,7 @@ from flowctl.model.calls.canvas import (
     DEEPEST,
     START,
     Funnel,
+    Guard,
     Node,
     Parallel,
     Pipeline,
@@ -231,7 +232,11 @@ def rename_sockets(program: Node, names_: dict[str, str]) -> Node:
         branches = _rename_all(program.branches, names_)
         final = rename_sockets(program.final, names_)
         return structs.replace(program, branches=branches, final=final)
-    return structs.replace(program, step=rename_sockets(program.step, names_))
+    if isinstance(program, Segment):
+        return structs.replace(program, step=rename_sockets(program.step, names_))
+    if isinstance(program, Guard):
+        program = structs.replace(program, handler=rename_sockets(program.handler, names_))
+    return structs.replace(program, body=rename_sockets(program.body, names_))
 
 
 def _rename_all(nodes_: tuple[Node, ...], names_: dict[str, str]) -> tuple[Node, ...]:

@@ -248,6 +248,7 @@ def write(node: Node) -> str:
         return _written_step(node)
     if isinstance(node, Pipeline):
         return _written_pipeline(node)
+    assert isinstance(node, Parallel | Funnel | Segment), "only compositions have other nodes"
     keep = ', errors="keep"' if node.keep else ""
     if isinstance(node, Segment):
         return f"segment({write(node.step)}, {node.size}{keep})"

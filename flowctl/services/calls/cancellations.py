@@ -206,7 +206,7 @@ def outcome(control: Control, call_id: CallId, silent: tuple[str, ...] = ()) -> 
     is_held = bool(stored_calls.held_queue(control, call_id))
     with suppress(NotFound):
         call = control.store.traffic.calls.get(call_id)
-    if call and call.status in _TOO_LATE and not (is_held and call.status is CallStatus.WAITING):
+    if call and call.status in _TOO_LATE and not _ends_later(control, call, is_held=is_held):
         raise Refused(
             f"call {call_id} of {call.socket} was not cancelled in time; status: {call.status}",
             remedy=(
@@ -217,3 +217,10 @@ def outcome(control: Control, call_id: CallId, silent: tuple[str, ...] = ()) -> 
     if call and _is_over(control, call):
         silent = ()
     return CancelledCall(id=call_id, call=call, unconfirmed=silent)
+
+
+def _ends_later(control: Control, call: Call, *, is_held: bool) -> bool:
+    """Return whether a cancelled call still waits: to be released, or for its clean-up."""
+    if call.status is not CallStatus.WAITING:
+        return False
+    return is_held or control.store.traffic.canvases.is_closed(call.id)

@@ -35,7 +35,7 @@ from flowctl.model.calls.call_columns import call_of
 from flowctl.model.calls.call_events import AS_NEW_CALL
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call, Event
-from flowctl.model.calls.canvas import Pointer
+from flowctl.model.calls.cancellation_keys import keys_of
 from flowctl.model.calls.joining import JOIN_TIMEOUT
 from flowctl.model.calls.messages import (
     Failure,
@@ -45,6 +45,7 @@ from flowctl.model.calls.messages import (
     Payload,
     SendOptions,
 )
+from flowctl.model.calls.pointers import Pointer
 from flowctl.model.calls.replay_plans import repeat_id, retry_id
 from flowctl.model.calls.tickets import late_ticket
 from flowctl.model.calls.values import Value
@@ -59,7 +60,6 @@ from flowctl.services.control import Control
 from flowctl.services.networks import renamed_queues
 from flowctl.services.object_names import scope
 from flowctl.services.queues import backlog, queues, stored_calls
-from flowctl.services.queues.cancelled_runs import keys_of
 from flowctl.services.queues.letter_origins import origin_finder
 from flowctl.services.records import call_changes, call_descent, call_pages, tags
 from flowctl.text.approval_links import has_hidden_link

@@ -23,15 +23,9 @@ from flowctl.model.addresses import (
     socket_prefix,
 )
 from flowctl.model.calls.calls import Call
-from flowctl.model.calls.canvas import (
-    COMPLETE,
-    START,
-    Breakage,
-    Canvas,
-    Pointer,
-    result_id,
-)
+from flowctl.model.calls.canvas import COMPLETE, START, Breakage, Canvas, result_id
 from flowctl.model.calls.messages import INCOMPLETE, PURGED, REMOVED, RESULT_PLUG, Message
+from flowctl.model.calls.pointers import Pointer
 from flowctl.model.calls.values import NULL
 from flowctl.model.ids import CallId, alone
 from flowctl.model.states import CallStatus

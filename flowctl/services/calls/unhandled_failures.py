@@ -11,8 +11,8 @@ from collections import Counter
 from collections.abc import Sequence
 
 from flowctl.model.calls.calls import Call
-from flowctl.model.calls.canvas import read_pointer
 from flowctl.model.calls.messages import REMOVED
+from flowctl.model.calls.pointers import read_pointer
 from flowctl.services.calls import handled_failures, replays, reported_failures
 from flowctl.services.control import Control
 

@@ -8,10 +8,8 @@ from itertools import chain
 
 from flowctl.errors import NotFound, Refused
 from flowctl.model.addresses import NO_QUEUE, QueueName, is_dead, network_of
-from flowctl.model.calls.calls import Call
-from flowctl.model.calls.canvas import read_pointer
+from flowctl.model.calls.cancellation_keys import keys_of
 from flowctl.model.calls.messages import Message
-from flowctl.model.ids import alone, steps_of
 from flowctl.services.control import Control
 from flowctl.text.formatting import plural
 
@@ -75,11 +73,3 @@ def cancelled_ids(control: Control, network: str, messages: Sequence[Message]) -
     every = sorted(set().union(*keys.values()))
     dropped = control.store.traffic.cancels.are_dropped(every, network=network) if every else set()
     return {message_id for message_id, message_keys in keys.items() if dropped & message_keys}
-
-
-def keys_of(message: Message | Call) -> set[str]:
-    """Return the keys under which a message can be cancelled: its call, its run and its canvas."""
-    keys = {alone(message.id), message.run_id}
-    if pointer := read_pointer(message.canvas):
-        keys |= {steps_of(pointer.canvas), pointer.canvas}
-    return keys

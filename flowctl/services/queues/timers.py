@@ -20,7 +20,7 @@ from flowctl.failpoints import reach
 from flowctl.model.addresses import QueueName
 from flowctl.model.calls.messages import Timer
 from flowctl.services.control import Control
-from flowctl.services.queues import backlog
+from flowctl.services.queues import backlog, unrun_calls
 from flowctl.services.queues.backlog import FULL_PAUSE
 
 BATCH = 500
@@ -96,7 +96,8 @@ class Dispatcher:
 class CancelledTimers:
     """Returns cancelled calls that are delayed or held to their queues.
 
-    There they end like any queued call. It also ends the values that cancelled runs left in joins.
+    There they end like any queued call. It also ends the values that cancelled runs left in joins,
+    and the steps for which closed parts of compositions wait.
     """
 
     def __init__(self, control: Control) -> None:
@@ -123,6 +124,7 @@ class CancelledTimers:
         if keys and (store.timers.seconds_left() is not None or store.traffic.waits.holds_calls()):
             count += store.timers.expedite(keys)
             count += backlog.release_held(self._control, store.traffic.waits.cancelled(keys))
+        count += unrun_calls.end_dropped_steps(self._control, keys) if keys else 0
         self._position = position
         self._revision = revision
         return count

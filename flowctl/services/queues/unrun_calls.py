@@ -16,6 +16,7 @@ from __future__ import annotations
 import logging
 from collections.abc import Iterable, Sequence
 from functools import partial
+from math import inf
 from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
@@ -90,6 +91,29 @@ def end_cancelled(control: Control, queue: QueueName, pages: Iterable[Sequence[M
         cancelled = cancelled_ids(control, network_of(queue), page)
         if chosen := [message for message in page if message.id in cancelled]:
             _end(control, queue, [chosen], BY_USER)
+
+
+def end_dropped_steps(control: Control, keys: Sequence[str]) -> int:
+    """End the waiting steps of the parts that these confirmed keys close; return their number."""
+    stored = control.store.traffic.dropped_steps
+    count = 0
+    for canvas, paths in stored.find(keys).items():
+        for start in range(0, len(paths), BATCH):
+            committed = stored.end(canvas, paths[start : start + BATCH])
+            outgoing = [sent for steps in committed.next_steps.values() for sent in steps]
+            _publish(control, outgoing, committed.answers)
+            count += len(committed.won)
+    return count
+
+
+def enforce_deadlines(control: Control) -> float:
+    """Close the parts whose deadlines have passed; return the seconds until the next one."""
+    deadlines = control.store.traffic.deadlines
+    while (first := deadlines.first()) is not None:
+        if (left := (first - control.clock.now()).total_seconds()) > 0:
+            return left
+        deadlines.enforce()
+    return inf
 
 
 def end_expired(control: Control, dead: QueueName, pages: Iterable[Sequence[Message]]) -> None:

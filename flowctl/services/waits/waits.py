@@ -20,8 +20,9 @@ from flowctl.errors import NotFound, StateDenied
 from flowctl.model.addresses import QueueName, SocketName, processor_of, queue_of, split_queue
 from flowctl.model.calls.call_columns import call_of
 from flowctl.model.calls.calls import Call
-from flowctl.model.calls.canvas import Canvas, Path, place_id
+from flowctl.model.calls.canvas import Canvas, place_id
 from flowctl.model.calls.held_calls import HeldCall, HeldQuery
+from flowctl.model.calls.pointers import Path
 from flowctl.model.calls.values import NULL
 from flowctl.model.calls.waits import (
     FOR_A_TURN,

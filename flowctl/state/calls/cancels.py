@@ -5,8 +5,9 @@ and drop matching deliveries. They confirm that in `fleet/worker_reports.py`.
 
 A cancellation is a *key* in the table `dropped`, and its *position* is the number of that row:
 
-- `ID` cancels a run, which has the ID of its first call.
-- `steps/ID` (`steps_of`) cancels the steps of a canvas (`canvas_closing.py`).
+- `ID` cancels a run, which has the ID of its first call; but not the calls that clean up.
+- `steps/ID` and `part/PATH/ID` (`steps_of`) cancel the steps of a canvas or of a part of it, except
+  its handlers (`canvas_closing.py`).
 - `closed/ID` (`with_dropped_steps`) keeps a later send from using that ID (`reused_keys.py`).
 - `call/ID` (`alone`) cancels one call.
 - `spared/ID` lets its running attempt finish, unless `not-spared/ID` exists too.
@@ -40,13 +41,12 @@ from flowctl.model.networks.collectors import Collectors
 from flowctl.model.states import ACTIVE, TERMINAL, CallStatus
 from flowctl.state.calls import previous_release
 from flowctl.state.calls.call_rows import write_omissions
-from flowctl.state.calls.canvas_closing import Closing
-from flowctl.state.calls.canvas_rows import CanvasRows
-from flowctl.state.calls.dropped import drop
+from flowctl.state.calls.canvas_closing import Closing, close_for_handlers
+from flowctl.state.calls.canvas_rows import CANCELLED, CanvasRows, patterns_of
+from flowctl.state.calls.dropped import cancelled_names, drop
 from flowctl.state.calls.gathers import forget_progress
 from flowctl.state.calls.join_values import load_values, take
 from flowctl.state.calls.outbox import put
-from flowctl.state.calls.timers import cancelled_names
 from flowctl.state.calls.waits import Waits
 from flowctl.state.db.bulk_sql import chunks, delete_keys, look_up
 from flowctl.state.db.canvas_tables import CanvasRow
@@ -60,9 +60,9 @@ from flowctl.state.db.traffic_tables import (
     IS_UNRUN,
     CallRow,
     DroppedRow,
+    HeldCallRow,
     SlotRow,
 )
-from flowctl.state.networks import canvas_deletion
 from flowctl.state.networks.call_ends import record_cancelled
 from flowctl.state.networks.collectors import read_collectors
 from flowctl.state.networks.removal import reopen_left_values
@@ -173,14 +173,17 @@ class Cancels(Repository):
         canvas = rows.lock([canvas_id]).get(canvas_id)
         if canvas is None:
             return False
-        Closing(rows, BY_USER).cancel(canvas)
+        Closing(rows, CANCELLED).cancel(canvas)
         if previous_release.has_daemons(self.database):
             previous_release.end_cancelled(rows, canvas.tree)
         return True
 
     @writing
     def cancel_run(self, run_id: RunId) -> Cancelled:
-        """Cancel a run: canvases and waiting joins now, other calls when workers reach them."""
+        """Cancel a run: canvases and waiting joins now, other calls when workers reach them.
+
+        Canvases with handlers are only closed, and end after these.
+        """
         bump_revision(self.database)
         now = self.database.clock.now()
         in_run = CallRow.run_id == run_id
@@ -189,8 +192,7 @@ class Cancels(Repository):
         reopen_left_values(self.database, ids)
         values = self._let_go(ids)
         drop(self.database, [run_id])
-        self._close([in_run])
-        canvas_deletion.forget_canvases(self.database, canvases)
+        self._end_waiting(run_id, canvases)
         query = CallRow.select(CallRow.id).where(in_run, CallRow.status.in_(list(ACTIVE)))
         event = Event(
             id=0,
@@ -209,6 +211,22 @@ class Cancels(Repository):
             canvases=len(canvases),
         )
 
+    def _end_waiting(self, run_id: RunId, canvases: Sequence[CallId]) -> None:
+        """End the canvases and waiting calls of a run, except those that its clean-up needs."""
+        rows = CanvasRows(self.database)
+        kept = close_for_handlers(rows, canvases)
+        rows.forget(sorted(set(canvases) - kept))
+        if not kept:
+            self._close([CallRow.run_id == run_id])
+            return
+        is_waiting = [CallRow.run_id == run_id, CallRow.status == CallStatus.WAITING]
+        ids = {id_ for (id_,) in select(self.database, [CallRow.id], *is_waiting)}
+        for some in chunks(sorted(kept)):
+            ids -= {*some, *patterns_of(self.database, some)}
+        for some in chunks(sorted(ids)):
+            # The others are held, and end as steps must: when the scheduler has released them.
+            self._close([CallRow.id.in_(some), ~_is_held(some)])
+
     def end_late_values(self, keys: Sequence[str]) -> int:
         """Cancel the values that have reached joins after `cancel_run`; return their number.
 
@@ -219,9 +237,9 @@ class Cancels(Repository):
     @reading
     def _find_waiting_values(self, keys: Sequence[str]) -> list[CallId]:
         ids = []
-        for network, _, runs, _ in cancelled_names(keys):
-            rows = look_up(self.database, _WAITING_VALUES, [(run_id,) for run_id in runs])
-            ids += [id_ for id_, own_network in rows if network in ("", own_network)]
+        for names in cancelled_names(keys):
+            rows = look_up(self.database, _WAITING_VALUES, [(run_id,) for run_id in names.runs])
+            ids += [id_ for id_, network in rows if names.network in ("", network)]
         return ids
 
     @writing
@@ -292,6 +310,12 @@ class Cancels(Repository):
     def forget_dropped(self, before: datetime) -> int:
         """Delete older cancellations, and return their number."""
         return delete(self.database, DroppedRow, DroppedRow.at < before)
+
+
+def _is_held(ids: Sequence[str]) -> Any:
+    """Return the condition that the message of one of these calls is held."""
+    held = HeldCallRow.select(HeldCallRow.call_id).where(HeldCallRow.call_id.in_(ids))
+    return CallRow.id.in_(held.where(SQL("reason <> 'ended'")))
 
 
 def forget_cancelled(database: Database, calls: Iterable[tuple[str, str, str]]) -> None:

@@ -4,9 +4,8 @@ The canvas is locked meanwhile, so of two workers that finish the last two branc
 the canvas is complete. Each message belongs to a call of the commit, its *owner*, so a redelivery
 of that call sends it again.
 
-A failed step does not end its part at once: the part fails when all its strands have
-(`canvas_rows.py` defines both). The end of a canvas may be the outcome of a step in another one, so
-a commit goes on in *passes* until nothing follows.
+A failed step does not end its part at once (`canvas_parts.py`). The end of a canvas may be the
+outcome of a step in another one, so a commit goes on in *passes* until nothing follows.
 
 A task that returns a call of itself as its last step is a *loop*. The canvas of each round replaces
 that of the round before, as a step of the first one.
@@ -21,41 +20,52 @@ from msgspec import UNSET, structs
 
 from flowctl.model.calls.call_events import BY_USER
 from flowctl.model.calls.calls import Answer
-from flowctl.model.calls.canvas import Canvas, Path, path_text, read_pointer
+from flowctl.model.calls.canvas import Canvas, Guard
 from flowctl.model.calls.commits import Committed, Finished
-from flowctl.model.calls.messages import REJECTED, Failure, Message, Outgoing
-from flowctl.model.calls.values import NULL
+from flowctl.model.calls.messages import (
+    BROKER_REASONS,
+    PURGED,
+    REJECTED,
+    REMOVED,
+    Failure,
+    Message,
+    Outgoing,
+)
+from flowctl.model.calls.pointers import Path, path_text, read_pointer
+from flowctl.model.calls.values import NULL, Value
 from flowctl.model.ids import CallId, RunId
 from flowctl.model.states import CallStatus
 from flowctl.planning.canvas import (
     Break,
+    at,
     complete_child,
     complete_list,
     enter,
-    fail_child,
-    parts_around,
+    part_of,
 )
 from flowctl.planning.canvas_transaction import Arrival, CanvasChanges, Place, StepEnd
 from flowctl.state.calls import previous_release
 from flowctl.state.calls.call_rows import PROGRESS, error_of, write_calls
-from flowctl.state.calls.canvas_closing import ENDED_BY_BRANCH, Closing
+from flowctl.state.calls.canvas_closing import ENDED_BY_BRANCH, REASONS, Closing
 from flowctl.state.calls.canvas_ends import CanvasEnds
 from flowctl.state.calls.canvas_failures import CanvasFailures
+from flowctl.state.calls.canvas_guards import after_handler, hold
 from flowctl.state.calls.canvas_lists import fit_results, list_value
+from flowctl.state.calls.canvas_parts import FailedParts
 from flowctl.state.calls.canvas_rows import (
     CANCELLED,
     WITH_OUTER,
     CanvasCache,
     CanvasRows,
     LockedCanvas,
-    inside,
+    slot_id,
 )
 from flowctl.state.calls.outbox import load_unsent, put
 from flowctl.state.calls.run_rows import finished_runs
 from flowctl.state.db.bulk_sql import chunks, insert_new, upsert
-from flowctl.state.db.canvas_tables import CanvasFailureRow, CanvasNodeRow, CanvasSlotRow
+from flowctl.state.db.canvas_tables import CanvasNodeRow, CanvasSlotRow
 from flowctl.state.db.database import Database
-from flowctl.state.db.fields import encode
+from flowctl.state.db.fields import encode, micros
 from flowctl.state.db.rows import delete, select, update
 from flowctl.state.db.traffic_tables import CallRow
 
@@ -78,7 +88,7 @@ class Canvases:
 
     def __init__(self, database: Database, cache: CanvasCache | None = None) -> None:
         self._database = database
-        self._rows = CanvasRows(database, cache)
+        self.rows = CanvasRows(database, cache)
         self._created: dict[CallId, Canvas] = {}
         self._former_rounds: dict[CallId, Canvas] = {}
         """The rounds of loops that new canvases replace, by the IDs of these."""
@@ -86,12 +96,12 @@ class Canvases:
     @property
     def finished(self) -> Counter[RunId]:
         """The numbers of the patterns and roots that have finished, by their runs."""
-        return self._rows.finished
+        return self.rows.finished
 
     def supersede_outdated(self, reports: Sequence[Finished]) -> None:
         """Let failure reports send nothing if their canvases continued while they were queued."""
         ids = sorted({report.failed_canvas for report in reports if report.failed_canvas})
-        self._rows.lock(ids)
+        self.rows.lock(ids)
         goes_on = CallRow.status.in_([CallStatus.WAITING, CallStatus.FINISHED])
         rows = select(self._database, [CallRow.id], CallRow.id.in_(ids), goes_on)
         continued = {id_ for (id_,) in rows}
@@ -141,7 +151,7 @@ class Canvases:
         if not texts:
             return {}
         texts += [outcome.pointer for outcome in batch]  # all at once, in the order of their locks
-        return self._rows.lock({pointer.canvas for pointer in map(read_pointer, texts) if pointer})
+        return self.rows.lock({pointer.canvas for pointer in map(read_pointer, texts) if pointer})
 
     def _in_nest(self, canvas: Canvas, outer: dict[CallId, LockedCanvas]) -> Canvas:
         """Return a new canvas with its nest, and in the place of the round that it replaces."""
@@ -168,12 +178,12 @@ class Canvases:
         """Enter the canvases of these outcomes, and delete those whose calls had ended before."""
         unused = dict(self._created)
         for launch in (outcome.launch for outcome in outcomes if outcome.launch):
-            canvas = self._rows.add(unused.pop(launch.canvas.id)).tree
+            canvas = self.rows.add(unused.pop(launch.canvas.id)).tree
             changes.follow(canvas, enter(canvas.program, (), launch.input), canvas.id, canvas.id)
             if former := self._former_rounds.get(canvas.id):
-                CanvasEnds(self._rows, changes).end_round(former)
+                CanvasEnds(self.rows, changes).end_round(former)
         if unused:
-            self._rows.forget(sorted(unused))
+            self.rows.forget(sorted(unused))
 
     # Their progress
 
@@ -186,16 +196,20 @@ class Canvases:
         self._launch(changes, new)
         changes.steps += filter(None, map(_step_end, new))
         outgoing, answers = self._follow(changes, rule)
-        sent: dict[CallId, list[Outgoing]] = defaultdict(list)
-        for owner, message in outgoing:
-            sent[owner].append(message)
+        sent = _by_owner(outgoing)
         unsent = self._unsent_messages(batch, {outcome.call.id for outcome in new})
         next_steps = {id_: tuple(sent.get(id_, unsent.get(id_, ()))) for id_ in won}
         return Committed(won, next_steps, answers)
 
+    def end_steps(self, steps: Sequence[StepEnd]) -> Committed:
+        """Apply the ends of steps whose records are written already; return what they send."""
+        changes = CanvasChanges(self._database.clock.now(), steps=list(steps))
+        outgoing, answers = self._follow(changes, PROGRESS)
+        return Committed({step.call for step in steps}, _by_owner(outgoing), answers)
+
     def end_stalled(self, id_: CallId) -> None:
         """End the parts of a canvas in which no step is left; the outbox gets their messages."""
-        self._follow(previous_release.unchecked_failures(self._rows, id_), PROGRESS)
+        self._follow(previous_release.unchecked_failures(self.rows, id_), PROGRESS)
 
     def _follow(
         self, changes: CanvasChanges, rule: str
@@ -226,21 +240,48 @@ class Canvases:
         }
 
     def _apply_steps(self, changes: CanvasChanges) -> None:
-        locked = self._rows.lock({step.pointer.canvas for step in changes.steps})
-        steps = [step for step in changes.steps if step.pointer.canvas in locked]
+        locked = self.rows.lock({step.pointer.canvas for step in changes.steps})
+        steps = [
+            end
+            for step in changes.steps
+            if (canvas := locked.get(step.pointer.canvas)) and (end := self._accept(canvas, step))
+        ]
         # First, so that the other steps of this commit start nothing in the closed parts.
-        for step in filter(_is_final, steps):
-            closing = Closing(self._rows, ENDED_BY_BRANCH)
-            closing.after_final_failure(locked[step.pointer.canvas], step.pointer.path)
-        dropped = []
+        for step in steps:
+            if _is_final(locked[step.pointer.canvas], step):
+                closing = Closing(self.rows, WITH_OUTER)
+                closing.after_final_failure(locked[step.pointer.canvas], step.pointer.path)
+        dropped = defaultdict[str, list[CallId]](list)
         for step in steps:
             canvas = locked[step.pointer.canvas]
-            if canvas.has_failures:
-                CanvasFailures(self._rows).replace(canvas, step.pointer.path)
-            if _is_ended_by_branch(canvas, step):
-                dropped.append(step.call)
+            if kind := _dropped_for(canvas, step):
+                dropped[kind].append(step.call)
             self._apply_step(changes, canvas, step)
-        self._explain_dropped(dropped)
+        for kind, ids in dropped.items():
+            self._explain_dropped(ids, REASONS[kind])
+
+    def _accept(self, canvas: LockedCanvas, step: StepEnd) -> StepEnd | None:
+        """Return the end that follows from the outcome of a step; None if it changes nothing."""
+        if isinstance(step.outcome, Failure) and not self._accepts_failure(canvas, step):
+            return None
+        if canvas.has_failures:
+            CanvasFailures(self.rows).replace(canvas, step.pointer.path)
+        if step.pointer.is_handler and isinstance(step.outcome, Value):
+            return after_handler(self._database, canvas.tree, step)
+        return step
+
+    def _accepts_failure(self, canvas: LockedCanvas, step: StepEnd) -> bool:
+        """Return whether a failure counts now; the message of a caught one can no longer run."""
+        pointer = step.pointer
+        part = part_of(canvas.tree.program, pointer.path)
+        if part and self.rows.has_ended(pointer.canvas, part):
+            return False
+        if pointer.is_caught and _has_type(step, REMOVED):
+            # Its message stays, and may be given to another task.
+            return canvas.is_closed_at(pointer.path)
+        if pointer.is_caught and _has_type(step, PURGED, *BROKER_REASONS):
+            Closing(self.rows, WITH_OUTER).drop_step(canvas, pointer.path)
+        return True
 
     def _apply_step(self, changes: CanvasChanges, canvas: LockedCanvas, step: StepEnd) -> None:
         tree = canvas.tree
@@ -257,12 +298,11 @@ class Canvases:
             moves = complete_child(tree.program, path, step.outcome)
             changes.follow(tree, moves, step.call, step.owner)
 
-    def _explain_dropped(self, ids: Sequence[CallId]) -> None:
+    def _explain_dropped(self, ids: Sequence[CallId], reason: Failure) -> None:
         """Correct the records of dropped steps: a worker does not know why it drops one."""
-        failure = ENDED_BY_BRANCH
         for some in chunks(ids):
             where = [CallRow.id.in_(some), CallRow.status == CallStatus.CANCELLED]
-            update(self._database, CallRow, where, failure=failure, error=error_of(failure))
+            update(self._database, CallRow, where, failure=reason, error=error_of(reason))
 
     def _complete_lists(self, changes: CanvasChanges) -> None:
         """Complete full lists until none leads to another."""
@@ -270,7 +310,7 @@ class Canvases:
         while changes.arrivals:
             arrivals = changes.arrivals
             changes.arrivals = defaultdict(list)
-            locked = self._rows.lock({canvas for canvas, _ in arrivals})
+            locked = self.rows.lock({canvas for canvas, _ in arrivals})
             for (canvas, path), last in self._fill(arrivals, locked):
                 tree = locked[canvas].tree
                 value = list_value(self._database, tree, self._drain(canvas, path))
@@ -279,9 +319,13 @@ class Canvases:
             self._write_nodes(changes)
 
     def _write_nodes(self, changes: CanvasChanges) -> None:
-        rows = [(*node, 0) for node in changes.nodes]
+        rows = [(*node, 0, deadline and micros(deadline)) for *node, deadline in changes.nodes]
         changes.nodes = []
-        insert_new(self._database, "canvas_node", ("canvas", "path", "total", "arrived"), rows)
+        columns = ("canvas", "path", "total", "arrived", "due_at")
+        insert_new(self._database, "canvas_node", columns, rows)
+        if changes.held:
+            hold(self._database, changes.held)
+            changes.held = []
 
     def _fill(
         self, arrivals: dict[Place, list[Arrival]], locked: dict[CallId, LockedCanvas]
@@ -295,7 +339,7 @@ class Canvases:
             results = [value.body for value in values]
             bodies = fit_results(self._database, locked[canvas].tree, place[1], results)
             for value, body in zip(values, bodies, strict=True):
-                id_ = f"{canvas}:{path}:{value.index}"
+                id_ = slot_id(canvas, place[1], value.index)
                 places[id_] = place
                 rows.append((id_, canvas, path, value.index, body))
         names = ("id", "canvas", "path", "position", "body")
@@ -328,92 +372,43 @@ class Canvases:
             for canvas, path, cause, failure in changes.broken
         ]
         insert_new(self._database, "canvas_failure", ("canvas", "path", "call_id", "failure"), rows)
-        for canvas in self._rows.lock({broken[0] for broken in changes.broken}).values():
+        for canvas in self.rows.lock({broken[0] for broken in changes.broken}).values():
             if not canvas.has_failures:
                 canvas.has_failures = True
-                self._rows.save(canvas)
+                self.rows.save(canvas)
         written = write_calls(self._database, changes.opened.values(), rule)
-        self._rows.finished.update(finished_runs(changes.opened[CallId(id_)] for id_ in written))
+        self.rows.finished.update(finished_runs(changes.opened[CallId(id_)] for id_ in written))
         for id_, starts in changes.roots.items():
             update(self._database, CallRow, [CallRow.id == id_], outputs=CallRow.outputs + starts)
         for run_id, ids in changes.finished.items():
-            self._rows.finish_calls(run_id, ids, changes.now)
+            self.rows.finish_calls(run_id, ids, changes.now)
 
     # Their ends
 
     def _end(self, changes: CanvasChanges, following: CanvasChanges) -> None:
         """End the canvases that have a result, and the parts in which no step is left to run."""
-        ends = CanvasEnds(self._rows, following)
+        ends = CanvasEnds(self.rows, following)
         for tree, result, owner in changes.ended:
             ends.finish(tree, result, owner)
         ended = {tree.id for tree, _, _ in changes.ended}
-        for id_, canvas in self._rows.lock(changes.touched.keys() - ended).items():
+        for id_, canvas in self.rows.lock(changes.touched.keys() - ended).items():
             if canvas.has_failures:
-                self._end_parts(ends, following, canvas, changes.touched[id_])
+                FailedParts(self.rows, ends, following, canvas).end(changes.touched[id_])
 
-    def _end_parts(
-        self,
-        ends: CanvasEnds,
-        following: CanvasChanges,
-        canvas: LockedCanvas,
-        touched: dict[Path, CallId],
-    ) -> None:
-        """End those parts around some positions in which all strands have failed."""
-        tree = canvas.tree
-        owners = {
-            part: owner
-            for path, owner in touched.items()
-            for part in parts_around(tree.program, path)
-            # Inside a closed part, failures are not omitted but count for that part.
-            if not (part and canvas.is_closed_at(part[:-1]))
-        }
-        for part in sorted(owners, key=len, reverse=True):
-            failed = self._rows.failed_strands(tree.id, part)
-            if not failed or failed < self._rows.strands(tree.id, part):
-                continue
-            if part:
-                self._tolerate(following, canvas, part, owners[part])
-            elif canvas.closed.get("") in (CANCELLED, WITH_OUTER):
-                ends.end_cancelled(tree, owners[part])
-            else:
-                cause, failure = self._failure_of(canvas, part)
-                ends.fail(tree, failure, cause, owners[part])
 
-    def _failure_of(self, canvas: LockedCanvas, part: Path) -> tuple[CallId, Failure]:
-        """Return the failure that has closed a part, or else its first, with its cause."""
-        row = CanvasFailureRow
-        where = inside(row, canvas.tree.id, part)
-        if (closing := canvas.closed.get(path_text(part))) is not None:
-            where.append(row.path == closing)
-        fields = (row.call_id, row.failure)
-        [(cause, failure)] = select(self._database, fields, *where, order=[row.path], limit=1)
-        return cause, failure
-
-    def _tolerate(
-        self, following: CanvasChanges, canvas: LockedCanvas, part: Path, owner: CallId
-    ) -> None:
-        """Omit or keep the failure of a part, unless its step may still be given to a task."""
-        tree = canvas.tree
-        cause, failure = self._failure_of(canvas, part)
-        [move] = fail_child(tree.program, part, failure)
-        if isinstance(move, Break):
-            return
-        status = CallStatus.FAILED if tree.is_composition else CallStatus.CANCELLED
-        self._rows.end_patterns(tree.id, part, status, following.now)
-        for table in (CanvasFailureRow, CanvasNodeRow, CanvasSlotRow):
-            delete(self._database, table, *inside(table, tree.id, part))
-        prefix = f"{path_text(part)}."
-        closed = canvas.closed.items()
-        canvas.closed = {text: why for text, why in closed if not f"{text}.".startswith(prefix)}
-        canvas.has_failures = bool(canvas.closed or self._rows.failed_strands(tree.id, ()))
-        self._rows.save(canvas)
-        following.touch(tree, part, owner)
-        following.follow(tree, [move], cause, owner)
+def _by_owner(outgoing: Sequence[tuple[CallId, Outgoing]]) -> dict[CallId, tuple[Outgoing, ...]]:
+    """Return the messages to publish; the delayed ones have become timers."""
+    sent = defaultdict[CallId, list[Outgoing]](list)
+    for owner, message in outgoing:
+        if not message.delay:
+            sent[owner].append(message)
+    return {owner: tuple(messages) for owner, messages in sent.items()}
 
 
 def _starts_in_closed_part(canvas: Canvas, outer: dict[CallId, LockedCanvas]) -> bool:
     """Return whether a new canvas is a step of a closed part, or of a canvas that is gone."""
-    if (pointer := read_pointer(canvas.outer)) is None:
+    pointer = canvas.outer_pointer
+    if pointer is None or pointer.is_handler:
         return False
     return pointer.canvas not in outer or outer[pointer.canvas].is_closed_at(pointer.path)
 
@@ -425,7 +420,7 @@ def _step_end(outcome: Finished) -> StepEnd | None:
         return None
     call = outcome.call
     if call.status is CallStatus.FINISHED:
-        return StepEnd(pointer, call.id, call.id, outcome.result or NULL)
+        return StepEnd(pointer, call.id, call.id, outcome.result or NULL, outcome.reraises)
     if call.status not in (CallStatus.FAILED, CallStatus.CANCELLED) or call.failure is None:
         return None
     # A canvas fails with a failed step; without a result of a cancelled one, it fails itself.
@@ -434,14 +429,22 @@ def _step_end(outcome: Finished) -> StepEnd | None:
     return StepEnd(pointer, call.id, call.id, failure)
 
 
-def _is_final(step: StepEnd) -> bool:
-    return isinstance(step.outcome, Failure) and step.outcome.type in _FINAL
+def _has_type(step: StepEnd, *types: str) -> bool:
+    return isinstance(step.outcome, Failure) and step.outcome.type in types
 
 
-def _is_ended_by_branch(canvas: LockedCanvas, step: StepEnd) -> bool:
-    """Return whether a step was dropped because of the final failure of another one."""
-    path = step.pointer.path
-    if not (canvas.closed and _is_final(step)):
+def _is_final(canvas: LockedCanvas, step: StepEnd) -> bool:
+    """Return whether a step has failed, and no retry can repair that."""
+    if not isinstance(step.outcome, Failure):
         return False
-    causes = (canvas.closed.get(path_text(path[:depth])) for depth in range(len(path) + 1))
-    return any(cause not in (None, CANCELLED, path_text(path)) for cause in causes)
+    is_passed_on = isinstance(at(canvas.tree.program, step.pointer.path), Guard)
+    return is_passed_on or step.pointer.is_caught or step.outcome.type in _FINAL
+
+
+def _dropped_for(canvas: LockedCanvas, step: StepEnd) -> str | None:
+    """Return the kind of the closing that has dropped a step, unless a user has cancelled it."""
+    path = step.pointer.path
+    if step.pointer.is_handler or not _has_type(step, BY_USER.type):
+        return None
+    is_cause = canvas.closing_cause(path) in (CANCELLED, path_text(path))
+    return None if is_cause else canvas.closing_kind(path)

@@ -1,29 +1,33 @@
-"""Closes parts of canvases, after a cancellation or a failure that no retry can repair.
+"""Closes parts of canvases, after a cancellation, a deadline or a failure that gets no retry.
 
 No further step starts in a closed part, at any depth, and workers drop those that were sent. The
 part does not end yet: each of these steps still has an outcome, and the commit of the last one ends
 the part (`canvas_ends.py`). So nothing that follows the part overlaps with one of its steps.
+
+Only the handlers of the guards that have started still run there, with all that they return.
 
 `canvas_rows.py` defines part, strand and nest.
 """
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 from flowctl.model.calls.call_events import BY_USER
-from flowctl.model.calls.canvas import (
-    Canvas,
-    Path,
-    Pointer,
-    path_text,
-    place_id,
-    read_pointer,
-)
+from flowctl.model.calls.canvas import Canvas
 from flowctl.model.calls.messages import Failure
-from flowctl.model.ids import CallId, alone, steps_of, with_dropped_steps
+from flowctl.model.calls.pointers import Path, Pointer, path_text, read_pointer
+from flowctl.model.ids import CallId, steps_of, with_dropped_steps
 from flowctl.model.states import CallStatus
 from flowctl.planning.canvas import part_of
 from flowctl.state.calls import previous_release
-from flowctl.state.calls.canvas_rows import CANCELLED, WITH_OUTER, CanvasRows, LockedCanvas
+from flowctl.state.calls.canvas_rows import (
+    AFTER_DEADLINE,
+    CANCELLED,
+    WITH_OUTER,
+    CanvasRows,
+    LockedCanvas,
+)
 from flowctl.state.calls.dropped import drop
 from flowctl.state.db.canvas_tables import CanvasRow
 from flowctl.state.db.rows import bump_revision, select
@@ -31,20 +35,24 @@ from flowctl.state.db.traffic_tables import CallRow
 from flowctl.state.networks.call_ends import record_cancelled
 
 ENDED_BY_BRANCH = Failure(
-    type=BY_USER.type, message="another branch of its composition was rejected or cancelled"
+    type=BY_USER.type, message="another branch of its composition has failed or was cancelled"
 )
+REASONS = {
+    CANCELLED: BY_USER,
+    WITH_OUTER: ENDED_BY_BRANCH,
+    AFTER_DEADLINE: Failure(type=BY_USER.type, message="a deadline of its composition has passed"),
+}
+"""What is recorded for the calls in a closed part, by the kind of its closing."""
 
 
 class Closing:
     """Closes parts within one transaction."""
 
-    def __init__(self, rows: CanvasRows, reason: Failure) -> None:
-        """`reason` is recorded for the calls that wait for the canvases inside a closed part."""
+    def __init__(self, rows: CanvasRows, kind: str) -> None:
+        """`kind` is why the canvases inside a closed part are closed: a key of `REASONS`."""
         self._rows = rows
-        self._reason = reason
-        self._keys: list[str] = []
-        self._whole: list[Canvas] = []
-        """The canvases whose steps are all dropped."""
+        self._kind = kind
+        self._parts: list[tuple[Canvas, Path]] = []
 
     def cancel(self, canvas: LockedCanvas) -> None:
         """Close a whole canvas. That is a final failure for the canvases around it."""
@@ -54,8 +62,21 @@ class Closing:
         self._drop()
 
     def after_final_failure(self, canvas: LockedCanvas, path: Path) -> None:
-        """Close the other branches, up to the part that omits or keeps the failure."""
+        """Close the other branches, up to the part that omits, keeps or catches the failure."""
         self._close_outwards(canvas, path)
+        self._drop()
+
+    def after_deadline(self, canvas: LockedCanvas, path: Path) -> None:
+        """Close the steps below a deadline, and the branches that end with its failure."""
+        part = part_of(canvas.tree.program, path)
+        self._close_part(canvas, part, path)
+        if not part and (outer := self._outer(canvas)):
+            self._close_outwards(*outer)
+        self._drop()
+
+    def drop_step(self, canvas: LockedCanvas, path: Path) -> None:
+        """Keep a step from running if its message returns."""
+        self._parts.append((canvas.tree, path))
         self._drop()
 
     def _close_outwards(self, canvas: LockedCanvas, path: Path) -> None:
@@ -70,58 +91,71 @@ class Closing:
 
     def _outer(self, canvas: LockedCanvas) -> tuple[LockedCanvas, Path] | None:
         """Return the canvas of which one is a step, and its position there."""
-        pointer = read_pointer(canvas.tree.outer)
+        pointer = canvas.tree.outer_pointer
         if pointer and (outer := self._rows.lock([pointer.canvas]).get(pointer.canvas)):
             return outer, pointer.path
         return None
 
     def _close_part(self, canvas: LockedCanvas, part: Path, cause: Path) -> None:
-        """Close a part because of the step at `cause`, which ends by itself."""
+        """Close a part because of the node at `cause`; a canvas there ends by itself."""
         self._mark(canvas, part, path_text(cause))
-        id_ = canvas.tree.id
-        if part:
-            others = (path for path in self._rows.steps(canvas.tree, part) if path != cause)
-            self._keys += [alone(place_id(id_, path)) for path in others]
-        else:
-            self._drop_steps(canvas.tree)
-        positions = _inner_canvases(self._rows, id_, part)
+        positions = _inner_canvases(self._rows, canvas.tree.id, part)
         inner = [inner_id for inner_id, path in positions.items() if path != cause]
         self._close_inner(list(self._rows.lock(inner).values()))
 
     def _close_inner(self, canvases: list[LockedCanvas]) -> None:
         """Close whole canvases, and all that are inside them."""
+        closed = []
         for canvas in canvases:  # it grows during the iteration
-            id_ = canvas.tree.id
-            if canvas.is_closed_at(()):
-                continue
-            self._mark(canvas, (), CANCELLED if self._reason == BY_USER else WITH_OUTER)
-            self._drop_steps(canvas.tree)
-            is_waiting = [CallRow.id == id_, CallRow.status == CallStatus.WAITING]
-            record_cancelled(self._rows.database, is_waiting, self._reason)
-            self._rows.end_patterns(id_, (), CallStatus.CANCELLED, self._rows.database.clock.now())
-            canvases += self._rows.lock(_inner_canvases(self._rows, id_, ())).values()
+            if not canvas.is_closed_at(()):
+                self._mark(canvas, (), self._kind)
+                closed.append(canvas.tree)
+            canvases += self._rows.lock(_inner_canvases(self._rows, canvas.tree.id, ())).values()
+        # With handlers, their calls wait until these have run.
+        if not any(canvas.tree.has_handlers for canvas in canvases):
+            for tree in closed:
+                self._record_end(tree.id)
+
+    def _record_end(self, id_: CallId) -> None:
+        database = self._rows.database
+        is_waiting = [CallRow.id == id_, CallRow.status == CallStatus.WAITING]
+        record_cancelled(database, is_waiting, REASONS[self._kind])
+        self._rows.end_patterns(id_, (), CallStatus.CANCELLED, database.clock.now())
 
     def _mark(self, canvas: LockedCanvas, part: Path, cause: str) -> None:
         canvas.closed = canvas.closed | {path_text(part): cause}
         canvas.has_failures = True
         self._rows.save(canvas)
-        tree = canvas.tree
-        self._keys += map(with_dropped_steps, (tree.run_id, tree.nest or tree.id))
-
-    def _drop_steps(self, canvas: Canvas) -> None:
-        self._keys.append(steps_of(canvas.id))
-        self._whole.append(canvas)
+        self._parts.append((canvas.tree, part))
 
     def _drop(self) -> None:
-        if not self._keys:
+        if not self._parts:
             return
-        former = previous_release.former_keys(self._rows, self._whole)
+        keys: list[str] = []
+        for tree, part in self._parts:
+            keys += map(with_dropped_steps, (tree.run_id, tree.nest or tree.id))
+            keys.append(steps_of(tree.id, path_text(part)))
+        keys += previous_release.former_keys(self._rows, self._parts)
         bump_revision(self._rows.database)
-        drop(self._rows.database, [*dict.fromkeys([*self._keys, *former])])
+        drop(self._rows.database, [*dict.fromkeys(keys)])
+
+
+def close_for_handlers(rows: CanvasRows, ids: Sequence[CallId]) -> set[CallId]:
+    """Close the nests with handlers among all canvases of a run; return those that must stay.
+
+    These are the canvases of such nests, and those that clean up.
+    """
+    trees = rows.trees(ids).values()
+    nests = {tree.nest or tree.id for tree in trees if tree.cleans_up or tree.has_handlers}
+    kept = [tree for tree in trees if (tree.nest or tree.id) in nests]
+    outermost = [tree.id for tree in kept if not (tree.nest or tree.cleans_up)]
+    for canvas in rows.lock(outermost).values():
+        Closing(rows, CANCELLED).cancel(canvas)
+    return {tree.id for tree in kept}
 
 
 def _inner_canvases(rows: CanvasRows, id_: CallId, part: Path) -> dict[CallId, Path]:
-    """Return the canvases that are steps in a part of one, with their positions in it."""
+    """Return the canvases that are steps in a part, but no handlers, with their positions in it."""
     prefix = Pointer(id_, part).text()
     is_inner = CanvasRow.outer_step >= prefix, CanvasRow.outer_step < f"{prefix}~"
     texts = dict(select(rows.database, [CanvasRow.id, CanvasRow.outer_step], *is_inner))
@@ -131,10 +165,5 @@ def _inner_canvases(rows: CanvasRows, id_: CallId, part: Path) -> dict[CallId, P
         inner: pointer.path
         for inner, pointer in pointers.items()
         if pointer and pointer.canvas == id_ and pointer.path[: len(part)] == part
+        if not pointer.is_handler
     }
-
-
-def has_open_steps(rows: CanvasRows, canvas: LockedCanvas) -> bool:
-    """Return whether a step of a canvas is left to run."""
-    id_ = canvas.tree.id
-    return rows.strands(id_, ()) > rows.failed_strands(id_, ())

@@ -14,11 +14,12 @@ from msgspec import structs
 from flowctl.model.addresses import QueueName, processor_of, split_queue
 from flowctl.model.calls.call_events import BY_USER
 from flowctl.model.calls.calls import Event
-from flowctl.model.calls.canvas import Canvas, Pointer, answer_of, complaint_of, nodes, read_pointer
+from flowctl.model.calls.canvas import Canvas, answer_of, complaint_of, nodes
 from flowctl.model.calls.failed_tickets import Aftermath
 from flowctl.model.calls.inputs import restore
 from flowctl.model.calls.messages import Failure
 from flowctl.model.calls.plug_messages import delayed_targets, without_large_input
+from flowctl.model.calls.pointers import Pointer, read_pointer
 from flowctl.model.calls.values import Value
 from flowctl.model.ids import CallId, RunId
 from flowctl.model.networks.flow import PlugKind
@@ -77,7 +78,10 @@ class CanvasEnds:
         self._rows.forget([canvas.id])
 
     def fail(self, canvas: Canvas, failure: Failure, cause: CallId, owner: CallId) -> None:
-        """End a canvas with the failure of the call `cause`. It is kept for a retry."""
+        """End a canvas with the failure of the call `cause`.
+
+        It is kept for a retry, unless its failure is caught.
+        """
         recorded = without_large_input(failure)
         error = hide_links(error_of(recorded))[:500]
         is_waiting = [CallRow.id == canvas.id, CallRow.status == CallStatus.WAITING]
@@ -93,11 +97,14 @@ class CanvasEnds:
             return
         status = CallStatus.FAILED if failure.is_of_step else CallStatus.CANCELLED
         self._rows.end_patterns(canvas.id, (), status, self._now)
-        if not failure.is_of_step:
+        is_caught = (pointer := canvas.outer_pointer) is not None and pointer.is_caught
+        if not (failure.is_of_step or is_caught):
             write_events(self._database, [self._failure_event(canvas, error)])
         self._changes.answers.append(complaint_of(canvas, recorded))
         if outputs := self._pass_on_failure(canvas, failure, cause, owner):
             self._update(canvas, outputs=CallRow.outputs + outputs)
+        if is_caught:
+            self._rows.forget([canvas.id])
 
     def _pass_on_failure(
         self, canvas: Canvas, failure: Failure, cause: CallId, owner: CallId

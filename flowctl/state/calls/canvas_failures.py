@@ -13,24 +13,14 @@ from peewee import SQL
 
 from flowctl.model.addresses import has_short_name
 from flowctl.model.calls.call_events import BY_USER
-from flowctl.model.calls.canvas import (
-    COMPLETE,
-    Breakage,
-    Canvas,
-    Path,
-    Pointer,
-    around,
-    children,
-    path_text,
-    place_id,
-    read_path,
-    read_pointer,
-)
+from flowctl.model.calls.canvas import COMPLETE, Breakage, Canvas, around, children, place_id
+from flowctl.model.calls.pointers import Path, Pointer, path_text, read_path, read_pointer
 from flowctl.model.ids import CallId
 from flowctl.model.states import CallStatus
 from flowctl.state.calls import previous_release
-from flowctl.state.calls.canvas_closing import Closing, has_open_steps
-from flowctl.state.calls.canvas_rows import CanvasRows, LockedCanvas
+from flowctl.state.calls.canvas_closing import Closing
+from flowctl.state.calls.canvas_deadlines import renew_deadlines
+from flowctl.state.calls.canvas_rows import CANCELLED, CanvasRows, LockedCanvas
 from flowctl.state.db.bulk_sql import chunks
 from flowctl.state.db.canvas_tables import CanvasFailureRow, CanvasNodeRow
 from flowctl.state.db.database import Database
@@ -107,10 +97,10 @@ class CanvasFailures:
         for breakage in self.breakages((), steps):
             pointer: Pointer | None = breakage.pointer
             while pointer and (canvas := self._rows.lock([pointer.canvas]).get(pointer.canvas)):
-                if has_open_steps(self._rows, canvas):
+                if self._rows.has_open_steps(pointer.canvas):
                     position = _at_position(canvas.tree, [pointer.path])
                     update(self._database, CanvasFailureRow, position, failure=BY_USER)
-                    Closing(self._rows, BY_USER).after_final_failure(canvas, pointer.path)
+                    Closing(self._rows, CANCELLED).after_final_failure(canvas, pointer.path)
                     break
                 pointer = read_pointer(canvas.tree.outer)
 
@@ -126,6 +116,7 @@ class CanvasFailures:
         if not (canvas.closed or self._rows.failed_strands(tree.id, ())):
             canvas.has_failures = False
             self._rows.save(canvas)
+        renew_deadlines(self._database, tree, paths)
         patterns = {place_id(tree.id, near) for path in paths for near in around(path)}
         has_ended = CallRow.status.in_([CallStatus.CANCELLED, CallStatus.FAILED])
         for some in chunks(sorted(patterns)):

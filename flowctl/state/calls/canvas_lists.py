@@ -11,7 +11,8 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from flowctl.model.calls.canvas import Canvas, Path, path_text
+from flowctl.model.calls.canvas import Canvas
+from flowctl.model.calls.pointers import Path, path_text
 from flowctl.model.calls.values import MAX_SENT, Value
 from flowctl.portable.formats.references import KEY, json_reference, new_value_id
 from flowctl.state.db.canvas_tables import CanvasNodeRow

@@ -3,9 +3,10 @@
 Canvases that are steps of each other form a *nest*. Its outermost canvas is locked first, so
 transactions can go up or down a nest without a deadlock.
 
-A *part* is a whole canvas, with the path `()`, or a branch whose failure is omitted or kept. Its
-*strands* are the positions in it that wait for a step: one at first, and one more for each further
-branch of a list that has started. A strand whose step has failed has a row in `canvas_failure`.
+A *part* is a whole canvas, with the path `()`, or a branch whose failure is omitted, kept or
+caught. Its *strands* are the positions in it that wait for a step: one at first, and one more for
+each further branch of a list that has started. A strand whose step has failed has a row in
+`canvas_failure`.
 """
 
 from __future__ import annotations
@@ -19,23 +20,15 @@ from typing import Any
 from peewee import fn
 
 from flowctl.model.addresses import QueueName
-from flowctl.model.calls.canvas import (
-    STEP_FAILED,
-    Canvas,
-    Path,
-    Step,
-    children,
-    path_text,
-    place_id,
-    read_path,
-)
+from flowctl.model.calls.canvas import STEP_FAILED, Canvas, Deadline, Step, children, place_id
+from flowctl.model.calls.pointers import Path, path_text, read_path
 from flowctl.model.ids import CallId, RunId
 from flowctl.model.states import CallStatus
 from flowctl.planning.canvas import at
 from flowctl.planning.composition_ends import Exits
 from flowctl.state.calls.call_rows import error_of
 from flowctl.state.db.bulk_sql import chunks
-from flowctl.state.db.canvas_tables import CanvasFailureRow, CanvasNodeRow, CanvasRow
+from flowctl.state.db.canvas_tables import CanvasFailureRow, CanvasNodeRow, CanvasRow, CanvasSlotRow
 from flowctl.state.db.database import Database
 from flowctl.state.db.deferred_writes import DeferredWrites
 from flowctl.state.db.fields import micros
@@ -47,6 +40,9 @@ CANCELLED = "cancelled"
 """Why a canvas is closed: a user has cancelled it, or a step or canvas around it."""
 WITH_OUTER = "outer"
 """Why a canvas is closed: another branch of an outer canvas has failed finally."""
+AFTER_DEADLINE = "deadline"
+"""Why a canvas is closed: a deadline in an outer canvas has passed."""
+FROM_OUTSIDE = (CANCELLED, WITH_OUTER, AFTER_DEADLINE)
 _CACHED = 64
 """Canvas trees cached per process: they never change, and parsing one for each call is slow."""
 
@@ -72,14 +68,27 @@ class LockedCanvas:
     closed: dict[str, str] = field(default_factory=dict)
     """The parts in which no further step starts (`canvas_closing.py`), by their `path_text`.
 
-    Each has the position of the failure that closed it, or `CANCELLED` or `WITH_OUTER`.
+    Each has the position of the failure or deadline that closed it, or one of `FROM_OUTSIDE`.
     """
 
     def is_closed_at(self, path: Path) -> bool:
         """Return whether a position is inside a closed part."""
+        return self.closing_cause(path) is not None
+
+    def closing_cause(self, path: Path) -> str | None:
+        """Return why the innermost closed part around a position is closed; None without one."""
         if not self.closed:
-            return False
-        return any(path_text(path[:depth]) in self.closed for depth in range(len(path) + 1))
+            return None
+        parts = (path_text(path[:depth]) for depth in range(len(path), -1, -1))
+        return next((self.closed[part] for part in parts if part in self.closed), None)
+
+    def closing_kind(self, path: Path) -> str | None:
+        """Return the same as one of `FROM_OUTSIDE`."""
+        cause = self.closing_cause(path)
+        if cause is None or cause in FROM_OUTSIDE:
+            return cause
+        is_deadline = isinstance(at(self.tree.program, read_path(cause) or ()), Deadline)
+        return AFTER_DEADLINE if is_deadline else WITH_OUTER
 
 
 class CanvasRows:
@@ -165,6 +174,21 @@ class CanvasRows:
         """Return the number of strands of a part whose steps have failed or were dropped."""
         return count(self.database, CanvasFailureRow, *inside(CanvasFailureRow, canvas, part))
 
+    def has_open_steps(self, canvas: CallId, part: Path = ()) -> bool:
+        """Return whether a step is left to run in a part that has started."""
+        return self.strands(canvas, part) > self.failed_strands(canvas, part)
+
+    def has_ended(self, canvas: CallId, part: Path) -> bool:
+        """Return whether the pattern around a part has taken its outcome, or has itself ended."""
+        pattern = path_text(part[:-1])
+        fields = (CanvasNodeRow.total, CanvasNodeRow.arrived)
+        is_pattern = [CanvasNodeRow.canvas == canvas, CanvasNodeRow.path == pattern]
+        counts = select(self.database, fields, *is_pattern)
+        if not counts or counts[0][1] >= max(1, counts[0][0]):
+            return True
+        is_slot = CanvasSlotRow.id == slot_id(canvas, part[:-1], part[-1])
+        return bool(select(self.database, [CanvasSlotRow.id], is_slot))
+
     def patterns(self, canvas: CallId, part: Path) -> dict[Path, int]:
         """Return the started patterns of a part, each with the length of its list."""
         fields = (CanvasNodeRow.path, CanvasNodeRow.total)
@@ -173,6 +197,8 @@ class CanvasRows:
 
     def steps(self, canvas: Canvas, part: Path) -> Iterator[Path]:
         """Yield the positions of the steps in the started patterns of a part."""
+        if isinstance(at(canvas.program, part), Step):
+            yield part
         for path, total in self.patterns(canvas.id, part).items():
             pattern = at(canvas.program, path)
             for index in range(max(total, len(children(pattern)))):
@@ -194,6 +220,11 @@ class CanvasRows:
         close_patterns(self.database, first, CallStatus.FINISHED, now)
         if closed := close_patterns(self.database, later, CallStatus.FINISHED, now):
             self.finished[run_id] += closed
+
+
+def slot_id(canvas: CallId, pattern: Path, position: int) -> str:
+    """Return the key of a value in `canvas_slot`."""
+    return f"{canvas}:{path_text(pattern)}:{position}"
 
 
 def inside(table: Any, canvas: CallId, part: Path) -> list[Any]:

@@ -1,10 +1,14 @@
-"""Writes the keys by which workers drop messages; `cancels.py` lists their forms."""
+"""Writes and reads the keys by which workers drop messages; `cancels.py` lists their forms."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Sequence
+from typing import NamedTuple
 
-from flowctl.model.ids import in_network
+from flowctl.model.calls.cancellation_keys import keys_of
+from flowctl.model.calls.messages import Message
+from flowctl.model.ids import alone, canvas_of_key, in_network
 from flowctl.state.db.bulk_sql import insert_new
 from flowctl.state.db.database import Database
 from flowctl.state.db.fields import micros
@@ -22,3 +26,34 @@ def drop(database: Database, keys: Sequence[str]) -> None:
     written = [in_network(network, key) for key in keys for network in networks] or keys
     now = micros(database.clock.now())
     insert_new(database, "dropped", ("id", "at"), [(key, now) for key in written])
+
+
+class CancelledNames(NamedTuple):
+    """What the keys of one network name."""
+
+    network: str
+    """Empty for the keys that apply to all."""
+    keys: frozenset[str]
+    calls: list[str]
+    runs: list[str]
+    canvases: list[str]
+    """Those of which at least a part is closed."""
+
+    def cover(self, message: Message) -> bool:
+        """Return whether workers drop a message of one of these calls, runs or canvases."""
+        return not self.keys.isdisjoint(keys_of(message))
+
+
+def cancelled_names(keys: Iterable[str]) -> Iterator[CancelledNames]:
+    """Group the keys of the table `dropped` by their networks."""
+    by_network: defaultdict[str, list[str]] = defaultdict(list)
+    for key in keys:
+        network, _, name = key.rpartition(":")
+        by_network[network].append(name)
+    for network, names in by_network.items():
+        calls = [name.removeprefix(alone("")) for name in names if name.startswith(alone(""))]
+        groups = [name for name in names if name and not name.startswith(alone(""))]
+        runs = [name for name in groups if not canvas_of_key(name)]
+        # Commands of 0.6.0 cancel a canvas by its plain ID.
+        canvases = sorted({canvas_of_key(name) or name for name in groups})
+        yield CancelledNames(network, frozenset(names), calls, runs, canvases)

@@ -19,9 +19,9 @@ from msgspec import structs
 from peewee import SQL, fn
 
 from flowctl.model.addresses import NO_QUEUE, QueueName, network_of, prefix_end, queue_prefix
-from flowctl.model.calls.canvas import read_pointer
 from flowctl.model.calls.held_calls import HeldCall, HeldCount, HeldQuery, HoldReason
 from flowctl.model.calls.messages import Message, Outgoing, SendOptions, rank_of
+from flowctl.model.calls.pointers import read_pointer
 from flowctl.model.calls.values import Value
 from flowctl.model.states import CallStatus
 from flowctl.state.calls.call_owners import leased_ids

@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Sequence
 
-from flowctl.model.calls.canvas import Canvas, Path, read_path
+from flowctl.model.calls.canvas import Canvas
+from flowctl.model.calls.pointers import Path, read_path
 from flowctl.model.ids import CallId
 from flowctl.model.states import CallStatus
 from flowctl.state.calls.open_steps import OpenStep, Progress, open_steps
@@ -39,6 +40,12 @@ class OpenCanvases(Repository):
         fields = [CanvasRow.canvas, CanvasRow.id]
         parts = (select(self.database, fields, CanvasRow.id.in_(chunk)) for chunk in chunks(ids))
         return [canvas for rows in parts for canvas, _ in rows]
+
+    @reading
+    def is_closed(self, id_: str) -> bool:
+        """Return whether only the handlers of a canvas can still start."""
+        rows = select(self.database, [CanvasRow.closed], CanvasRow.id == id_)
+        return any("" in closed for (closed,) in rows)
 
     @reading
     def steps(self, canvases: Sequence[Canvas]) -> dict[CallId, list[OpenStep]]:

@@ -10,11 +10,14 @@ from dataclasses import dataclass
 
 from flowctl.model.addresses import QueueName, SocketName, has_short_name
 from flowctl.model.calls.canvas import (
+    BODY,
+    HANDLER,
     START,
     Canvas,
+    Deadline,
     Funnel,
+    Guard,
     Node,
-    Path,
     Pipeline,
     Step,
     children,
@@ -22,6 +25,7 @@ from flowctl.model.calls.canvas import (
     place_id,
     result_id,
 )
+from flowctl.model.calls.pointers import Path
 from flowctl.model.ids import CallId
 from flowctl.model.states import CallStatus
 from flowctl.planning.canvas import at
@@ -79,12 +83,14 @@ def _open_children(
     progress: Progress, statuses: Mapping[CallId, CallStatus], path: Path, node: Node
 ) -> tuple[list[int], tuple[Node, ...]]:
     """Return the indexes of started, unfinished children, and the children that start later."""
-    if path not in progress.patterns:
+    if path not in progress.patterns or path in progress.failed:
         return [], children(node)
     if isinstance(node, Pipeline):
         index = _position(progress, statuses, path, node)
         return [index] if index < len(node.steps) else [], node.steps[index + 1 :]
     total, arrived = progress.patterns[path]
+    if isinstance(node, Guard | Deadline):
+        return ([HANDLER], ()) if arrived else ([BODY], children(node)[HANDLER:])
     if arrived >= total:
         return [len(node.branches)] if isinstance(node, Funnel) else [], ()
     started = [index for index in range(total) if (*path, index) not in progress.arrived]
@@ -97,6 +103,8 @@ def _position(
     """Return the index of the step that a pipeline awaits; earlier records may have expired."""
     for index in reversed(range(len(node.steps))):
         step = place_id(progress.canvas.id, (*path, index))
+        if (*path, index) in progress.failed:  # it may have finished in a closed part
+            return index
         if step in statuses:
             # The canvas of a recipe has its result before its socket `complete` passes it on.
             is_start = isinstance(inner := node.steps[index], Step) and has_short_name(

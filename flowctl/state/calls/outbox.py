@@ -19,9 +19,9 @@ from msgspec import structs
 from peewee import SQL, fn
 
 from flowctl.model.addresses import QueueName, is_dead, is_trash
-from flowctl.model.calls.canvas import read_pointer
 from flowctl.model.calls.commits import Claim, Finished
 from flowctl.model.calls.messages import Outgoing, Timer
+from flowctl.model.calls.pointers import read_pointer
 from flowctl.model.ids import CallId
 from flowctl.state.calls import call_owners, run_rows, sent_calls
 from flowctl.state.db.bulk_sql import delete_rows, insert_new, look_up

@@ -37,18 +37,9 @@ from flowctl.model.addresses import (
 )
 from flowctl.model.calls.call_events import AS_NEW_CALL, BY_USER
 from flowctl.model.calls.calls import Call
-from flowctl.model.calls.canvas import (
-    COMPLETE,
-    START,
-    Canvas,
-    Path,
-    Pointer,
-    place_id,
-    read_path,
-    read_pointer,
-    result_id,
-)
+from flowctl.model.calls.canvas import COMPLETE, START, Canvas, place_id, result_id
 from flowctl.model.calls.messages import RESULT_PLUG
+from flowctl.model.calls.pointers import Path, Pointer, read_path, read_pointer
 from flowctl.model.calls.runs import OpenCalls, RunStatus, SentCall
 from flowctl.model.cluster.releases import PREVIOUS
 from flowctl.model.ids import CallId, RunId, alone
@@ -60,8 +51,7 @@ from flowctl.planning.canvas_transaction import CanvasChanges
 from flowctl.planning.composition_ends import Exits, after_cancelled
 from flowctl.state.calls.call_rows import write_omissions
 from flowctl.state.calls.canvas_rows import (
-    CANCELLED,
-    WITH_OUTER,
+    FROM_OUTSIDE,
     CanvasRows,
     LockedCanvas,
     patterns_of,
@@ -128,14 +118,14 @@ def end_cancelled(rows: CanvasRows, canvas: Canvas) -> None:
     rows.forget([canvas.id])
 
 
-def former_keys(rows: CanvasRows, canvases: Sequence[Canvas]) -> list[str]:
-    """Return the keys by which these daemons drop the steps of canvases, if any of them runs."""
-    if not (canvases and has_daemons(rows.database)):
+def former_keys(rows: CanvasRows, parts: Sequence[tuple[Canvas, Path]]) -> list[str]:
+    """Return the keys by which these daemons drop the steps in parts, if any of them runs."""
+    if not has_daemons(rows.database):
         return []
     keys: list[str] = []
-    for canvas in canvases:
-        if canvas.id == canvas.run_id:  # the plain ID would cancel the run
-            keys += [alone(place_id(canvas.id, path)) for path in rows.steps(canvas, ())]
+    for canvas, part in parts:
+        if part or canvas.id == canvas.run_id:  # the plain ID would cancel more
+            keys += [alone(place_id(canvas.id, path)) for path in rows.steps(canvas, part)]
         else:
             keys.append(canvas.id)
     return keys
@@ -167,7 +157,7 @@ def unchecked_failures(rows: CanvasRows, id_: CallId) -> CanvasChanges:
 def _has_ended_in_outer(rows: CanvasRows, canvas: LockedCanvas) -> bool:
     """Return whether a canvas was closed with its outer one only after it had failed."""
     pointer = read_pointer(canvas.tree.outer)
-    if pointer is None or canvas.closed.get("") not in (CANCELLED, WITH_OUTER):
+    if pointer is None or canvas.closed.get("") not in FROM_OUTSIDE:
         return False
     if (outer := rows.lock([pointer.canvas]).get(pointer.canvas)) is None:
         return False

@@ -17,7 +17,8 @@ from peewee import SQL
 from flowctl.errors import StateDenied
 from flowctl.model.calls.call_events import AS_NEW_CALL, AWAITED, BY_USER
 from flowctl.model.calls.calls import Call, Event
-from flowctl.model.calls.canvas import Breakage, Canvas, read_pointer
+from flowctl.model.calls.canvas import Breakage, Canvas
+from flowctl.model.calls.pointers import read_pointer
 from flowctl.model.ids import CallId
 from flowctl.model.states import CallStatus
 from flowctl.state.calls import previous_release

@@ -28,7 +28,7 @@ CallInRun = tuple[str, str]
 """The IDs of a run and of one of its calls."""
 
 _KEY = ("run_id", "call_id")
-_QUEUED = (*_KEY, "queue", "parent")
+_QUEUED = (*_KEY, "queue", "parent", "cleans_up")
 _COUNTED = ("run_id", "writer", "calls")
 _LOSES_ALL_CALLS = """SELECT {0} AS run_id
 WHERE EXISTS (SELECT 1 FROM finished_count WHERE run_id = {0})
@@ -43,9 +43,9 @@ def may_have_row(message: Message) -> bool:
 def open_calls(database: Database, messages: Iterable[Outgoing]) -> None:
     """Note that these messages are on their way."""
     rows = {
-        (sent.message.run_id, sent.message.id, sent.queue, sent.message.parent)
+        (message.run_id, message.id, sent.queue, message.parent, message.cleans_up)
         for sent in messages
-        if may_have_row(sent.message)
+        if may_have_row(message := sent.message)
     }
     # A sender may be upgraded before the database.
     if rows and not database.is_older:

@@ -59,8 +59,9 @@ _RECORDED = f"""SELECT COUNT(*), MIN(id), run_id, network, socket, status,
     parent <> '' AND plug = '' AND received_at IS NULL, {_place_of("call.id")}
 FROM call WHERE run_id = {{0}} AND {IS_OPEN_CALL} GROUP BY 3, 4, 5, 6, 7, 8, 9, 10, 11"""
 _HAS_NO_RECORD = "NOT EXISTS (SELECT 1 FROM call WHERE id = queued_call.call_id)"
-_UNRECORDED = f"""SELECT COUNT(*), MIN(call_id), run_id, queue, {_place_of("queued_call.call_id")}
-FROM queued_call WHERE run_id = {{0}} AND {_HAS_NO_RECORD} GROUP BY 3, 4, 5, 6"""
+_UNRECORDED = f"""SELECT COUNT(*), MIN(call_id), run_id, queue, cleans_up,
+    {_place_of("queued_call.call_id")}
+FROM queued_call WHERE run_id = {{0}} AND {_HAS_NO_RECORD} GROUP BY 3, 4, 5, 6, 7"""
 _QUEUED = f"""SELECT call_id, queue, parent FROM queued_call
 WHERE run_id = {{0}} AND {_HAS_NO_RECORD} ORDER BY call_id LIMIT {{1}}"""
 _LOST = f"""SELECT run_id, id, network, socket, status, substr(error, 1, 20), finished_at FROM call
@@ -212,8 +213,9 @@ class _FoundRuns:
         for run_id in self._previous.among(list(self.numbers)):
             self.numbers[run_id]["finished"] = self._previous.count_finished(run_id)
             presumed = self._previous.presumed_calls(run_id)
+            ordinary = (False, None, False)  # no clean-up, not held, not delayed
             self._add_sent(
-                [(calls.count, calls.call, run_id, calls.queue, None, False) for calls in presumed]
+                [(calls.count, calls.call, run_id, calls.queue, *ordinary) for calls in presumed]
             )
 
     def add_recorded(self, looks: _Looks) -> None:
@@ -243,9 +245,9 @@ class _FoundRuns:
     def _add_sent(self, rows: Sequence[Row]) -> None:
         """Add calls without a record, given as rows of `_UNRECORDED`."""
         cancelled = self._find_cancelled({(row[2], network_of(row[3])) for row in rows})
-        for count, call_id, run_id, queue, held_for, has_timer in rows:
+        for count, call_id, run_id, queue, cleans_up, held_for, has_timer in rows:
             numbers = self.numbers[run_id]
-            if (run_id, network_of(queue)) in cancelled:  # whoever receives them drops them
+            if (run_id, network_of(queue)) in cancelled and not cleans_up:  # workers drop them
                 numbers["cancelled"] += count
                 continue
             status = _refine(RunStatus.QUEUED, held_for, has_timer=has_timer)

@@ -7,7 +7,6 @@ once.
 
 from __future__ import annotations
 
-from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from datetime import datetime
 from typing import Any
@@ -18,7 +17,8 @@ from peewee import SQL, Tuple, fn
 from flowctl.model.addresses import QueueName, is_trash, prefix_end, queue_prefix
 from flowctl.model.calls.messages import Message, Outgoing, SendOptions, Timer
 from flowctl.model.calls.values import Value
-from flowctl.model.ids import CallId, alone, steps_of
+from flowctl.model.ids import CallId
+from flowctl.state.calls.dropped import CancelledNames, cancelled_names
 from flowctl.state.calls.outbox import KEY, forget, keys, put, put_timers
 from flowctl.state.db.bulk_sql import chunks, delete_rows, look_up
 from flowctl.state.db.database import Repository, reading, writing
@@ -94,19 +94,28 @@ class Timers(Repository):
         """
         now = server_time(self.database)
         count = 0
-        for network, calls, runs, canvases in cancelled_names(cancelled):
-            prefix = queue_prefix(network)
-            inside = [TimerRow.queue > prefix, TimerRow.queue < prefix_end(prefix)]
+        for names in cancelled_names(cancelled):
+            prefix = queue_prefix(names.network)
+            where = [TimerRow.due_at > now]
+            if names.network:
+                where += [TimerRow.queue > prefix, TimerRow.queue < prefix_end(prefix)]
             for column, values in (
-                (TimerRow.message_id, calls),
-                (TimerRow.run_id, runs),
-                (TimerRow.canvas, canvases),
+                (TimerRow.message_id, names.calls),
+                (TimerRow.run_id, names.runs),
+                (TimerRow.canvas, names.canvases),
             ):
                 for chunk in chunks(values):
-                    where = [column.in_(chunk), TimerRow.due_at > now]
-                    if network:
-                        where += inside
-                    count += update(self.database, TimerRow, where, due_at=now)
+                    count += self._expedite([column.in_(chunk), *where], names, now)
+        return count
+
+    def _expedite(self, where: Sequence[Any], names: CancelledNames, now: datetime) -> int:
+        """Make those of these timers due whose messages are dropped."""
+        count = 0
+        ids = [id_ for (id_,) in select(self.database, [TimerRow.message_id], *where)]
+        for some in chunks(ids):
+            rows = select(self.database, [TimerRow.message], TimerRow.message_id.in_(some))
+            dropped = TimerRow.message_id.in_([sent.id for (sent,) in rows if names.cover(sent)])
+            count += update(self.database, TimerRow, [dropped, *where], due_at=now)
         return count
 
     @reading
@@ -230,22 +239,6 @@ class Timers(Repository):
                 in_trash=int(is_trash(target)),
             )
         return len(rows)
-
-
-def cancelled_names(keys: Iterable[str]) -> Iterator[tuple[str, list[str], list[str], list[str]]]:
-    """Group the keys of the table `dropped`, whose forms `cancels.py` lists.
-
-    Yield each network (empty for all), its calls, its runs and its canvases.
-    """
-    by_network: defaultdict[str, list[str]] = defaultdict(list)
-    for key in keys:
-        network, _, name = key.rpartition(":")
-        by_network[network].append(name)
-    for network, names in by_network.items():
-        calls = [name.removeprefix(alone("")) for name in names if name.startswith(alone(""))]
-        groups = [name for name in names if name and not name.startswith(alone(""))]
-        runs = [name for name in groups if not name.startswith(steps_of(""))]
-        yield network, calls, runs, [name.removeprefix(steps_of("")) for name in groups]
 
 
 def _selection(queues: Collection[QueueName] | None, without: Collection[QueueName]) -> list[Any]:

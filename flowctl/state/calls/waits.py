@@ -18,12 +18,12 @@ from peewee import SQL, fn
 
 from flowctl.model.addresses import NO_QUEUE, QueueName, network_of
 from flowctl.model.calls.held_calls import HoldReason
-from flowctl.model.calls.messages import Outgoing
+from flowctl.model.calls.messages import Message, Outgoing
 from flowctl.model.calls.waits import DELAY, JOIN, WaitGroup
 from flowctl.model.states import CallStatus
+from flowctl.state.calls.dropped import cancelled_names
 from flowctl.state.calls.held_calls import is_waiting, release_held
-from flowctl.state.calls.timers import cancelled_names
-from flowctl.state.db.bulk_sql import look_up
+from flowctl.state.db.bulk_sql import chunks, look_up
 from flowctl.state.db.database import Database, Repository, reading, writing
 from flowctl.state.db.fields import moment
 from flowctl.state.db.rows import select
@@ -162,11 +162,19 @@ class Waits(Repository):
     def cancelled(self, keys: Iterable[str]) -> list[str]:
         """Return the held calls of cancelled calls, runs and canvases (see `Timers.expedite`)."""
         held: dict[str, None] = {}
-        for network, calls, runs, canvases in cancelled_names(keys):
-            for query, names in zip(_CANCELLED, (calls + runs, runs, canvases), strict=True):
-                rows = look_up(self.database, query, [(name,) for name in names])
-                held |= {id_: None for id_, socket in rows if network in ("", network_of(socket))}
+        for names in cancelled_names(keys):
+            groups = (names.calls + names.runs, names.runs, names.canvases)
+            for query, group in zip(_CANCELLED, groups, strict=True):
+                rows = look_up(self.database, query, [(name,) for name in group])
+                ids = [id_ for id_, socket in rows if names.network in ("", network_of(socket))]
+                held |= {sent.id: None for sent in self._messages(ids) if names.cover(sent)}
         return list(held)
+
+    def _messages(self, ids: Sequence[str]) -> Iterator[Message]:
+        for some in chunks(ids):
+            where = [HeldCallRow.call_id.in_(some), SQL(_IS_HELD)]
+            for (message,) in select(self.database, [HeldCallRow.message], *where):
+                yield message
 
     @writing
     def take_out(self, ids: Sequence[str], target: QueueName | None = NO_QUEUE) -> list[Outgoing]:

@@ -6,7 +6,7 @@ from peewee import BigIntegerField, BooleanField, CompositeKey, TextField
 
 from flowctl.model.calls.canvas import Canvas
 from flowctl.model.calls.messages import Failure
-from flowctl.state.db.fields import BytesColumn, JsonColumn
+from flowctl.state.db.fields import BytesColumn, JsonColumn, TimeColumn
 from flowctl.state.db.tables import Table
 
 
@@ -21,19 +21,24 @@ class CanvasRow(Table):
 
 
 class CanvasNodeRow(Table):
-    """Started patterns, and how many values of their lists have arrived."""
+    """Started patterns, and how many values of their lists have arrived.
+
+    A guard has no list; its `arrived` is 1 once its handler has started. `due_at` is a deadline
+    that has not passed.
+    """
 
     canvas = TextField()
     path = TextField()
     total = BigIntegerField()
     arrived = BigIntegerField()
+    due_at = TimeColumn(null=True)
 
     class Meta:
         primary_key = CompositeKey("canvas", "path")
 
 
 class CanvasSlotRow(Table):
-    """Values of lists."""
+    """Values of lists, and the outcomes that guards hold."""
 
     id = TextField(primary_key=True)
     canvas = TextField()

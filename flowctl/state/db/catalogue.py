@@ -693,7 +693,7 @@ QUEUED_CALL = Declaration(
         "calls/run_rows.py", "A row goes with the record or cancellation of its call."
     ),
     backup=ByCode("backup/restoring.py", "Rows whose message is missing are deleted."),
-    older_schema="'' AS run_id, '' AS call_id, '' AS queue, '' AS parent",
+    older_schema="'' AS run_id, '' AS call_id, '' AS queue, '' AS parent, FALSE AS cleans_up",
 )
 
 _ADD_TO_COUNT = "INSERT, UPDATE (calls)"

@@ -141,6 +141,7 @@ class QueuedCallRow(Table):
     call_id = TextField()
     queue = TextField()
     parent = TextField()
+    cleans_up = BooleanField()
 
     class Meta:
         primary_key = CompositeKey("run_id", "call_id")

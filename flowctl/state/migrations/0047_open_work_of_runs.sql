@@ -4,6 +4,7 @@ CREATE TABLE queued_call (
     call_id ${text} NOT NULL,
     queue ${text} NOT NULL,
     parent ${text} NOT NULL,
+    cleans_up ${flag} NOT NULL,
     PRIMARY KEY (run_id, call_id)
 )
 ${sqlite} WITHOUT ROWID

@@ -7,7 +7,8 @@ from collections.abc import Iterable
 
 import pytest
 
-from flowctl.model.calls.canvas import BOUND, Node, Path, Step, path_text
+from flowctl.model.calls.canvas import BOUND, Node, Step
+from flowctl.model.calls.pointers import Path, path_text
 from flowctl.model.calls.values import Value
 from flowctl.planning.canvas import (
     Arrive,

@@ -1,0 +1,79 @@
+"""The position of a step in its canvas, with what a worker must know of the parts around it."""
+
+from __future__ import annotations
+
+from functools import lru_cache
+from itertools import compress
+
+from msgspec import Struct, structs
+
+from flowctl.model.ids import CallId
+
+Path = tuple[int, ...]
+"""The path of a node: indexes of children from the root; chunks of a segment count as children."""
+
+CAUGHT_MARK = "+"
+_MARKS = f"?!{CAUGHT_MARK}^*@"
+"""The marks in the text of a pointer, in the order of its flags. 0.6.0 knows the first two."""
+
+
+class Pointer(Struct, frozen=True):
+    """The node of a canvas that a call executes."""
+
+    canvas: CallId
+    path: Path
+    keep: bool = False
+    """Whether a failure is omitted, kept or caught here, and so has no dead letter."""
+    is_composition: bool = False
+    """See `Canvas.is_composition`."""
+    is_caught: bool = False
+    """With `keep`: whether a task receives the failure, which is then no failure of the run."""
+    is_handler: bool = False
+    """Whether it is the task of a `catch` or `always`, which also runs in a closed part."""
+    cleans_up: bool = False
+    """Whether it is such a task, or follows from one; see `Message.cleans_up`."""
+    has_deadline: bool = False
+    """Whether a deadline ends it."""
+
+    def text(self) -> str:
+        """Return the text for messages.
+
+        >>> Pointer("c1", (0, 17), keep=True).text()
+        'c1:0.17?'
+        """
+        flags = structs.astuple(self)[2:]
+        return f"{self.canvas}:{path_text(self.path)}{''.join(compress(_MARKS, flags))}"
+
+
+def read_pointer(text: str) -> Pointer | None:
+    """Return the pointer in a message, or None if there is no valid one.
+
+    >>> read_pointer("c1:0.17?!") == Pointer("c1", (0, 17), keep=True, is_composition=True)
+    True
+    >>> read_pointer("c1:").path, read_pointer("nonsense"), read_pointer("c1:x")
+    ((), None, None)
+    """
+    canvas, _, place = text.rpartition(":")
+    numbers = place.rstrip(_MARKS)
+    path = read_path(numbers)
+    if not canvas or path is None:
+        return None
+    return Pointer(CallId(canvas), path, *_flags(place[len(numbers) :]))
+
+
+@lru_cache(maxsize=64)
+def _flags(marks: str) -> tuple[bool, ...]:
+    return tuple(mark in marks for mark in _MARKS)
+
+
+def path_text(path: Path) -> str:
+    """Return a path as text, such as `0.17`; empty for the root."""
+    return ".".join(map(str, path))
+
+
+def read_path(text: str) -> Path | None:
+    """Return the path in a text of `path_text`, or None if it is malformed."""
+    parts = text.split(".") if text else []
+    if not all(part.isascii() and part.isdigit() and len(part) < 10 for part in parts):
+        return None
+    return tuple(map(int, parts))

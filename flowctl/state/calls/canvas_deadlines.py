@@ -1,0 +1,78 @@
+"""The deadlines of parts of compositions, which the scheduler enforces.
+
+A deadline is the `due_at` of its pattern. It concerns only steps that are left to run: a part that
+has failed before stays open to a retry, with which the deadline begins again.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from datetime import datetime
+
+from peewee import SQL
+
+from flowctl.model.calls.canvas import Canvas, Deadline, moment_of, place_id
+from flowctl.model.calls.pointers import Path, path_text, read_path
+from flowctl.model.ids import CallId
+from flowctl.model.states import CallStatus
+from flowctl.planning.canvas import at
+from flowctl.state.calls.canvas_closing import Closing
+from flowctl.state.calls.canvas_rows import AFTER_DEADLINE, CanvasRows, LockedCanvas
+from flowctl.state.db.canvas_tables import CanvasNodeRow
+from flowctl.state.db.database import Database, Repository, reading, writing
+from flowctl.state.db.rows import select, update
+from flowctl.state.db.traffic_tables import CallRow
+
+_BATCH = 200
+"""Deadlines that are enforced in one transaction."""
+_HAS_DEADLINE = SQL("due_at IS NOT NULL")
+"""The condition of their index."""
+
+
+class Deadlines(Repository):
+    """The deadlines that have not been enforced."""
+
+    @reading
+    def first(self) -> datetime | None:
+        """Return the earliest one."""
+        fields = [CanvasNodeRow.due_at]
+        rows = select(self.database, fields, _HAS_DEADLINE, order=fields, limit=1)
+        return rows[0][0] if rows else None
+
+    @writing
+    def enforce(self) -> int:
+        """Close the parts of some that have passed; return their number."""
+        row = CanvasNodeRow
+        is_due = [_HAS_DEADLINE, row.due_at <= self.database.clock.now()]
+        fields = (row.canvas, row.path)
+        due = select(self.database, fields, *is_due, order=[row.due_at], limit=_BATCH)
+        rows = CanvasRows(self.database)
+        canvases = rows.lock({id_ for id_, _ in due})
+        for id_, text in due:
+            path = read_path(text) or ()
+            is_pending = update(self.database, row, [*_is_at(id_, path), *is_due], due_at=None)
+            if is_pending and id_ in canvases and _is_running(rows, canvases[id_], path):
+                Closing(rows, AFTER_DEADLINE).after_deadline(canvases[id_], path)
+        return len(due)
+
+
+def _is_running(rows: CanvasRows, canvas: LockedCanvas, path: Path) -> bool:
+    """Return whether the pattern at a position waits for a step that is not dropped already."""
+    id_ = canvas.tree.id
+    is_waiting = [CallRow.id == place_id(id_, path), CallRow.status == CallStatus.WAITING]
+    if canvas.is_closed_at(path) or not select(rows.database, [CallRow.id], *is_waiting):
+        return False
+    return rows.has_open_steps(id_, path)
+
+
+def renew_deadlines(database: Database, canvas: Canvas, steps: Sequence[Path]) -> None:
+    """Let the deadlines around failed steps that are retried begin again."""
+    now = database.clock.now()
+    for path in sorted({step[:depth] for step in steps for depth in range(len(step))}):
+        node = at(canvas.program, path)
+        if isinstance(node, Deadline):
+            update(database, CanvasNodeRow, _is_at(canvas.id, path), due_at=moment_of(node.at, now))
+
+
+def _is_at(canvas: CallId, path: Path) -> list[object]:
+    return [CanvasNodeRow.canvas == canvas, CanvasNodeRow.path == path_text(path)]

@@ -1,0 +1,110 @@
+"""Ends the parts of a canvas in which all strands have failed; `canvas_rows.py` defines both."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import replace
+
+from msgspec import structs
+
+from flowctl.model.calls.canvas import DEADLINE_PASSED, place_id
+from flowctl.model.calls.messages import Failure
+from flowctl.model.calls.pointers import Path, path_text, read_path
+from flowctl.model.ids import CallId
+from flowctl.model.states import CallStatus
+from flowctl.planning.canvas import Break, Send, fail_child, is_guarded_body, parts_around
+from flowctl.planning.canvas_transaction import CanvasChanges
+from flowctl.state.calls.canvas_closing import REASONS
+from flowctl.state.calls.canvas_ends import CanvasEnds
+from flowctl.state.calls.canvas_rows import (
+    AFTER_DEADLINE,
+    FROM_OUTSIDE,
+    CanvasRows,
+    LockedCanvas,
+    inside,
+)
+from flowctl.state.db.canvas_tables import CanvasFailureRow, CanvasNodeRow, CanvasSlotRow
+from flowctl.state.db.rows import delete, select
+
+
+class FailedParts:
+    """Ends parts of one canvas; what follows is added to `changes`."""
+
+    def __init__(
+        self, rows: CanvasRows, ends: CanvasEnds, changes: CanvasChanges, canvas: LockedCanvas
+    ) -> None:
+        self._rows = rows
+        self._ends = ends
+        self._changes = changes
+        self._canvas = canvas
+        self._tree = canvas.tree
+
+    def end(self, touched: Mapping[Path, CallId]) -> None:
+        """End the parts around these positions, each with its owner, that have no step left."""
+        tree = self._tree
+        owners = {
+            part: owner
+            for path, owner in touched.items()
+            for part in parts_around(tree.program, path)
+            if self._ends_separately(part)
+        }
+        for part in sorted(owners, key=len, reverse=True):
+            failed = self._rows.failed_strands(tree.id, part)
+            if not failed or failed < self._rows.strands(tree.id, part):
+                continue
+            if part:
+                self._tolerate(part, owners[part])
+            elif self._canvas.closed.get("") in FROM_OUTSIDE:
+                self._ends.end_cancelled(tree, owners[part])
+            else:
+                cause, failure = self._failure_of(part)
+                self._ends.fail(tree, failure, cause, owners[part])
+
+    def _ends_separately(self, part: Path) -> bool:
+        """Return false for the branch of a list in a closed part, with which it ends."""
+        if not (part and self._canvas.is_closed_at(part[:-1])):
+            return True
+        return is_guarded_body(self._tree.program, part)
+
+    def _failure_of(self, part: Path) -> tuple[CallId, Failure]:
+        """Return the failure that has closed a part, or else its first, with its cause."""
+        canvas = self._canvas
+        kind = canvas.closing_kind(part)
+        closing = canvas.closed.get(path_text(part))
+        if kind and (kind == AFTER_DEADLINE or closing is None):
+            cause = place_id(self._tree.id, read_path(canvas.closing_cause(part) or "") or ())
+            failure = DEADLINE_PASSED if kind == AFTER_DEADLINE else REASONS[kind]
+            return cause, structs.replace(failure, call_id=cause, run_id=self._tree.run_id)
+        row = CanvasFailureRow
+        where = inside(row, self._tree.id, part)
+        order = [row.path] if closing is None else [row.path != closing, row.path]
+        fields = (row.call_id, row.failure)
+        [(cause, failure)] = select(self._rows.database, fields, *where, order=order, limit=1)
+        return cause, failure
+
+    def _tolerate(self, part: Path, owner: CallId) -> None:
+        """Omit, keep or catch the failure of a part, unless its step may still be given a task."""
+        tree = self._tree
+        cause, failure = self._failure_of(part)
+        moves = list(fail_child(tree.program, part, failure))
+        if isinstance(moves[-1], Break):
+            return
+        if isinstance(moves[-1], Send) and self._canvas.is_closed_at(part[:-1]):
+            moves[-1] = replace(moves[-1], in_closed_part=True)
+        self._forget(part)
+        self._changes.touch(tree, part, owner)
+        self._changes.follow(tree, moves, cause, owner)
+
+    def _forget(self, part: Path) -> None:
+        """End the patterns of a part, and delete its state."""
+        canvas = self._canvas
+        id_ = self._tree.id
+        status = CallStatus.FAILED if self._tree.is_composition else CallStatus.CANCELLED
+        self._rows.end_patterns(id_, part, status, self._changes.now)
+        for table in (CanvasFailureRow, CanvasNodeRow, CanvasSlotRow):
+            delete(self._rows.database, table, *inside(table, id_, part))
+        prefix = f"{path_text(part)}."
+        closed = canvas.closed.items()
+        canvas.closed = {text: why for text, why in closed if not f"{text}.".startswith(prefix)}
+        canvas.has_failures = bool(canvas.closed or self._rows.failed_strands(id_, ()))
+        self._rows.save(canvas)
