@@ -9,10 +9,11 @@ import pytest
 from msgspec import structs
 
 from flowctl.model.calls.call_queries import CallFilter
+from flowctl.model.calls.canvas import Deadline, Guard
 from flowctl.model.calls.commits import Finished
 from flowctl.model.calls.messages import Outgoing
 from flowctl.model.cluster.access import Role
-from flowctl.model.ids import CallId, steps_of
+from flowctl.model.ids import CallId, RunId, steps_of
 from flowctl.model.networks.flow import PlugKind, PlugSpec
 from flowctl.model.states import CallStatus
 from tests import stores
@@ -146,3 +147,55 @@ def test_a_person_gives_up_a_step_of_a_running_composition(team: Team, person: s
     assert is_dropped(team, inner)
     commit(team, "h2", cancel_commit(inner))
     assert team.owner.traffic.calls.get("task").failure.type == "cancelled"
+
+
+def end_dropped_steps(team: Team, keys: list[str] | None = None) -> list[Outgoing]:
+    """End steps as the scheduler does when workers have confirmed some keys, by default all."""
+    with team.store("scopes_scheduler") as store:
+        stored = store.traffic.dropped_steps
+        found = stored.find(keys or store.traffic.cancels.cancelled_after(0)[1])
+        ends = [stored.end(canvas, paths) for canvas, paths in found.items()]
+    return [sent for end in ends for steps in end.next_steps.values() for sent in steps]
+
+
+@pytest.mark.parametrize("person", PEOPLE)
+@pytest.mark.parametrize("scope", ["call", "run"])
+def test_the_scheduler_starts_the_handler_after_a_person_has_cancelled(
+    team: Team, person: str, scope: str
+) -> None:
+    guard = Guard(body=parallel(step(), step()), handler=step("b.mark"))
+    _, outer = commit(team, "h1", returned_commit(guard))
+    commit(team, "h2", returned_commit(pipeline(step()), outer))
+    with team.store(person) as store:
+        if scope == "run":
+            store.traffic.cancels.cancel_run(RunId("run"))
+        else:
+            store.traffic.cancels.cancel_canvas(CallId("task"))
+    (handler,) = end_dropped_steps(team)
+    assert handler.queue == "shop.b.mark"
+    assert commit(team, "h2", success_commit(handler)) == []
+    assert team.owner.traffic.calls.get("task").status is CallStatus.CANCELLED
+    assert team.owner.traffic.runs.state("run").has_ended
+
+
+def test_the_scheduler_fails_a_composition_at_its_deadline(team: Team) -> None:
+    deadline = Deadline(body=parallel(step(), step()), at=0.0)
+    retried, _ = commit(team, "h1", returned_commit(deadline))
+    record = success_commit(retried, status=CallStatus.RETRYING, finished_at=None, agent="h2").call
+    team.owner.traffic.recorder.begin([record])
+    with team.store("scopes_scheduler") as store:
+        assert store.traffic.deadlines.enforce() == 1
+    (report,) = end_dropped_steps(team)
+    assert b'"deadline"' in report.message.body
+    assert team.owner.traffic.calls.get(record.id).status is CallStatus.CANCELLED
+
+
+@pytest.mark.quick
+def test_the_scheduler_ends_only_the_steps_of_confirmed_keys(team: Team) -> None:
+    guard = Guard(body=parallel(step(), step()), handler=step("b.mark"))
+    steps = commit(team, "h1", returned_commit(parallel(guard, guard)))
+    commit(team, "h2", rejection_commit(steps[0]))
+    _, confirmed = team.owner.traffic.cancels.cancelled_after(0)
+    commit(team, "h2", rejection_commit(steps[2]))
+    assert len(end_dropped_steps(team, confirmed)) == 1
+    assert len(end_dropped_steps(team)) == 1

@@ -20,7 +20,7 @@ from flowctl.model.calls.commits import Committed
 from flowctl.model.calls.messages import REMOVED, Failure
 from flowctl.model.calls.pointers import Path, Pointer, read_path
 from flowctl.model.calls.values import NULL
-from flowctl.model.ids import CallId, canvas_of_key
+from flowctl.model.ids import CallId, canvas_of_key, steps_of
 from flowctl.model.states import CallStatus
 from flowctl.planning.canvas import pointer_of
 from flowctl.planning.canvas_transaction import StepEnd
@@ -50,13 +50,16 @@ class DroppedSteps(Repository):
     @reading
     def find(self, keys: Sequence[str]) -> dict[CallId, list[Path]]:
         """Return the positions that these keys of `dropped` close, by their canvases."""
-        ids = {canvas_of_key(key.rpartition(":")[2]) for key in keys} - {""}
+        names = {key.rpartition(":")[2] for key in keys}
+        ids = {canvas_of_key(name) for name in names} - {""}
         rows = CanvasRows(self.database)
         positions = {}
         for some in chunks(sorted(ids)):
             fields = (CanvasRow.canvas, CanvasRow.closed)
             for tree, closed in select(self.database, fields, CanvasRow.id.in_(some)):
-                parts = [read_path(text) or () for text in closed]
+                # Workers may not know yet of a part that was closed after these keys.
+                texts = [text for text in closed if steps_of(tree.id, text) in names]
+                parts = [read_path(text) or () for text in texts]
                 steps = {path for part in parts for path in rows.steps(tree, part)}
                 positions[tree.id] = sorted(steps)
         return positions
