@@ -460,13 +460,13 @@ class Worker:
                 del self._in_flight[key]
         if self._values.users:
             self._values.release(calls)
-        self._settle_repeats(calls)
+        self._answer_duplicates(calls)
         if self._admission.cancellations.unconfirmed:
             self._end_cancelled()
         if self.shutdown.has_begun and not self._in_flight:
             self._tick_now()
 
-    def _settle_repeats(self, released: Sequence[ActiveCall]) -> None:
+    def _answer_duplicates(self, released: Sequence[ActiveCall]) -> None:
         """Acknowledge the duplicates that came after the acknowledgement; return deferred ones."""
         if late := [tag for call in released if call.tags for tag in call.take_tags()]:
             self._consumer.ack(late)

@@ -202,7 +202,7 @@ ACTS: dict[Callable[[Store], object], str] = {
     lambda store: store.events.add(
         [Event(id=0, at=stores.NOON, kind=CHANGE, object="none", action="raised", note="")]
     ): "scheduler",
-    send_canvas: OPERATORS,
+    send_canvas: f"{OPERATORS} agent scheduler",  # they close the parts of a canvas, but no run
     lambda store: store.traffic.cancels.cancel_run(RunId(fresh())): OPERATORS,
     lambda store: store.traffic.retries.reopen(["failed"]): f"{OPERATORS} agent scheduler",
     scale: f"{OPERATORS} scheduler",

@@ -80,6 +80,7 @@ def test_nothing_is_kept_after_a_backup(store: Store) -> None:
     store.sent_messages.forget_sent("ana")
     store.traffic.recorder.commit([finished_commit("a", outgoing("b"))])
     store.traffic.outbox.mark_sent([outgoing("b")])
+    store.traffic.runs.withdraw([outgoing("b")])  # its run has a row with the ID, too
     with closing(MessageSpool(store._clock.now())) as spool:
         store.sent_messages.keep_sent("ben")
         assert not store.sent_messages.renew_backup("ana")

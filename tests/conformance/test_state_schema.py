@@ -77,7 +77,7 @@ def test_calls_are_recorded_while_postgres_builds_their_index(
         cursor = other.cursor()
         cursor.execute("SET statement_timeout = '1s'")
 
-        def ask(query: str) -> list[tuple[object, ...]]:
+        def rows_of(query: str) -> list[tuple[object, ...]]:
             cursor.execute(query)
             return cursor.fetchall()
 
@@ -87,13 +87,15 @@ def test_calls_are_recorded_while_postgres_builds_their_index(
                 cursor.execute("CREATE INDEX CONCURRENTLY call_run_status ON call (run_id)")
         migration = thread.submit(store.migrate)
         try:
-            until(lambda: ask("SELECT 1 FROM pg_locks WHERE NOT granted"), "the migration waits")
+            until(
+                lambda: rows_of("SELECT 1 FROM pg_locks WHERE NOT granted"), "the migration waits"
+            )
             cursor.execute(write)
-            assert ask(is_valid) == [(False,)]
+            assert rows_of(is_valid) == [(False,)]
         finally:
             long_writer.commit()
         assert migration.result(TIMEOUT)
-        assert ask(is_valid) == [(True,)]
+        assert rows_of(is_valid) == [(True,)]
 
 
 def test_a_migration_may_take_long(

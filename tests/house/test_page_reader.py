@@ -5,7 +5,7 @@ import re
 import pytest
 
 from flowctl.cli.frame import progress
-from flowctl.model.calls.call_queries import RunCount
+from flowctl.model.calls.runs import OpenCalls, RunState, RunStatus
 from flowctl.model.states import ProcessorStatus
 from flowctl.services.local.run_recipe import Progress
 from flowctl.text.formatting import duration
@@ -13,8 +13,9 @@ from tests.page_reader import pattern, without_progress
 
 
 def progress_line(*, calls=0, failed=0, busy=0, sentence="", seconds=10.1):
-    count = RunCount(calls=calls, outputs=calls, failed=failed, running=0, waiting=0)
-    return progress.line(Progress(count=count, seeds=1, sentence=sentence, busy=busy), seconds)
+    queued = OpenCalls(status=RunStatus.QUEUED, queue="shop.tasks.price", count=1, call="a")
+    state = RunState(id="run", finished=calls - failed, failed=failed, waits=(queued,))
+    return progress.line(Progress(state=state, sentence=sentence, busy=busy), seconds)
 
 
 @pytest.mark.parametrize(

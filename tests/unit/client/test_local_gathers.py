@@ -120,7 +120,9 @@ def test_a_gather_fails_once_for_several_failed_values(start):
     with start(sockets, plugs) as flow:
         run = flow.send("p.each", [2, 1, 2])
         assert [failure["type"] for failure in flow.results("p.alarm")] == ["incomplete"]
-        assert flow._control.store.traffic.runs.state(run.id).has_ended
+        state = flow._control.store.traffic.runs.state(run.id)
+        assert (state.failed, len(state.awaited)) == (3, 2)
+        assert [(calls.status, calls.count) for calls in state.waits] == [("join", 1)]
         flow.failures()
 
 
