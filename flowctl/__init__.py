@@ -11,6 +11,7 @@ if TYPE_CHECKING:
     from flowctl.authoring import Route
     from flowctl.client import Flow, LocalFlow, funnel, parallel, pipeline, segment
     from flowctl.errors import CallFailed, FlowError, TimedOut
+    from flowctl.portable.formats.failure_values import Failure
     from flowctl.portable.formats.file_copies import FileCopy
     from flowctl.portable.tasks.app import App, Context, Task
     from flowctl.portable.tasks.approvals import Approved
@@ -27,6 +28,7 @@ __all__ = [
     "Composition",
     "Context",
     "Fail",
+    "Failure",
     "FileCopy",
     "Flow",
     "FlowError",
@@ -50,6 +52,7 @@ _PLACES = {
     "Composition": "flowctl.portable.tasks.compositions",
     "Context": "flowctl.portable.tasks.app",
     "Fail": "flowctl.portable.tasks.attempts",
+    "Failure": "flowctl.portable.formats.failure_values",
     "FileCopy": "flowctl.portable.formats.file_copies",
     "Flow": "flowctl.client",
     "FlowError": "flowctl.errors",

@@ -24,6 +24,7 @@ _COMPOSITIONS = "flowctl.portable.tasks.compositions"
 _PORTABLE = {
     **dict.fromkeys(("App", "Context", "Task"), "flowctl.portable.tasks.app"),
     **dict.fromkeys(("Fail", "Retry"), "flowctl.portable.tasks.attempts"),
+    "Failure": "flowctl.portable.formats.failure_values",
     "FileCopy": "flowctl.portable.formats.file_copies",
     "Approved": "flowctl.portable.tasks.approvals",
     "Composition": _COMPOSITIONS,

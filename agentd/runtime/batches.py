@@ -11,6 +11,7 @@ from collections.abc import Awaitable, Callable, Mapping, Sized
 from typing import Any
 
 from flowctl.portable.converters.scalar_types import Mismatch
+from flowctl.portable.formats.failure_values import Failure
 from flowctl.portable.tasks.hooks import run_task
 from flowctl.portable.tasks.signatures import Signature
 
@@ -132,7 +133,7 @@ class BatchTask(TypedTask):
         return run_task(declared, contexts, args, kwargs, self._wait)
 
     def _end(self, member: _Member, result: Any, limit: int) -> None:
-        if isinstance(result, BaseException):
+        if isinstance(result, BaseException) and not self._is_declared(result):
             member.fail(result)
             return
         try:
@@ -143,6 +144,14 @@ class BatchTask(TypedTask):
             return
         outcome.sends = member.head.get("sends")
         send_outcome(member, member.head, outcome, 0.0)
+
+    def _is_declared(self, error: BaseException) -> bool:
+        """Return whether an exception is a `Failure` that the annotation declares as a result."""
+        try:
+            self._signature.result.dump(error)
+        except Mismatch:
+            return False
+        return isinstance(error, Failure)
 
 
 def _one_for_each(results: Any, count: int) -> Any:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import linecache
 import os
+import sys
 import traceback
 from collections.abc import Iterable, Sequence
 from types import FrameType
@@ -27,6 +28,8 @@ _RUN_USER_CODE = (
     "agentd/local/shared_process.py",
 )
 """Files outside this folder through which the executor runs the user's code."""
+_FAILURE_VALUES = "flowctl.portable.formats.failure_values"
+"""Not imported: most functions do not need it."""
 _STANDARD = os.path.dirname(os.__file__) + os.sep
 
 
@@ -125,6 +128,9 @@ def failure_of(error: BaseException) -> dict[str, Any]:
         cause = error.__cause__
         shown = trace(cause) if cause is not None and error.kind == "override" else ""
         return {"type": error.kind, "message": explain(error), "traceback": shown}
+    module = sys.modules.get(_FAILURE_VALUES)
+    if module and isinstance(error, module.Failure):
+        return _raised_failure(error)
     kind = type(error)
     return {
         "type": kind.__name__,
@@ -132,6 +138,18 @@ def failure_of(error: BaseException) -> dict[str, Any]:
         "message": explain(error),
         "traceback": trace(error),
         "retry_after": _retry_after(error),
+    }
+
+
+def _raised_failure(failure: Any) -> dict[str, Any]:
+    """Return the same for a `flowctl.Failure`; the worker knows whether a handler has raised it."""
+    shown = f"{failure.traceback}\nIt was raised again:\n\n" if failure.traceback else ""
+    return {
+        "type": excerpt(failure.type, _MESSAGE),
+        "message": excerpt(failure.message, _MESSAGE),
+        "traceback": excerpt(shown + trace(failure), TRACEBACK),
+        "classes": ["flowctl.portable.tasks.attempts.Fail"],
+        "is_input": failure.is_input,
     }
 
 

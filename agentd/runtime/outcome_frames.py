@@ -35,14 +35,10 @@ def send_outcome(
         return
     if "reader" in call:
         call.pop("reader").close()
-    report = call.get("report")
     if isinstance(outcome, dict):
-        for head in (call, *(member for member, _size in call.get("batch", ()))):
-            if "is_counted" in head:
-                report_collected(head, is_final=True)
-        failure = {**outcome, **(report or {}), "id": call["id"], "duration": round(duration, 6)}
-        wire.send(FAILED, encode(failure))
+        _send_failure(wire, call, outcome, duration)
         return
+    report = call.get("report")
     is_plain = outcome.content_type == JSON and outcome.routes is None and not outcome.generator
     if is_plain and "short" in call and not outcome.sends and not report:
         wire.send(DONE, f'{{"duration":{round(duration * 1e6)}e-6}}', outcome.body)
@@ -58,3 +54,16 @@ def send_outcome(
         f'"duration":{duration:.6f},"generator":{generator},"routes":{routes}{more}}}'
     )
     wire.send(DONE, head, outcome.body)
+
+
+def _send_failure(
+    wire: Wire, call: dict[str, Any], outcome: dict[str, Any], duration: float
+) -> None:
+    report = call.get("report")
+    for head in (call, *(member for member, _size in call.get("batch", ()))):
+        if "is_counted" in head:
+            report_collected(head, is_final=True)
+    failure = {**outcome, **(report or {}), "id": call["id"], "duration": round(duration, 6)}
+    if outcome.get("is_input"):  # they leave if it is a handler
+        failure["sends"] = [*call.get("sends", ()), *failure.get("sends", ())]
+    wire.send(FAILED, encode(failure))

@@ -14,6 +14,7 @@ from typing import Any
 
 from flowctl.portable.converters import unknown_fields
 from flowctl.portable.converters.scalar_types import Converter, Mismatch
+from flowctl.portable.formats.failure_values import Failure
 from flowctl.portable.tasks import app
 from flowctl.portable.tasks.compositions import Composition
 from flowctl.portable.tasks.hooks import run_task
@@ -62,6 +63,7 @@ class TypedTask(Task):
             (parameter["name"], parameter["kind"], parameter["has_default"])
             for parameter in self.arguments
         ]
+        self._first_name = parameters[0].name if parameters else ""
         self._replacing_none = replacing_none(parameters)
         if self._replacing_none and not _takes_none(converters[self._replacing_none]):
             self._replacing_none = ""  # None can only mean that the default applies
@@ -96,10 +98,14 @@ class TypedTask(Task):
     def _load(
         self, values: dict[str, Any], offered: dict[str, Any]
     ) -> tuple[list[Any], dict[str, Any]]:
-        if not self._is_webhook:
-            return self._signature.load(values, **offered)
-        with unknown_fields.ignoring():
-            return self._signature.load(values, **offered)
+        if self._is_webhook:
+            with unknown_fields.ignoring():
+                return self._signature.load(values, **offered)
+        args, kwargs = self._signature.load(values, **offered)
+        first = args[0] if args else kwargs.get(self._first_name)
+        if isinstance(first, Failure):
+            first.is_input = True
+        return args, kwargs
 
     def _by_name(self, value: Any, form: dict[str, Any]) -> dict[str, Any]:
         if form.get("named"):

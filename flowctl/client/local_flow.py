@@ -370,7 +370,7 @@ class LocalFlow:
                 self._control,
                 composed.program,
                 [payload(None)],
-                SendOptions(key=key),
+                SendOptions(key=key, tags=composition.tags),
                 network=app.name,
                 composed=composed,
             )

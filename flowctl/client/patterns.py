@@ -31,6 +31,7 @@ from flowctl.model.addresses import reference_to
 from flowctl.model.calls.canvas import Funnel, Node, Parallel, Pipeline, Segment, Step
 from flowctl.model.calls.messages import ObjectPayload, SendOptions
 from flowctl.model.calls.values import JSON
+from flowctl.portable.formats.failure_values import Failure
 from flowctl.portable.tasks import compositions
 from flowctl.portable.tasks.compositions import Chain, Composable, Composition
 
@@ -255,21 +256,65 @@ def join_patterns(first: PatternPart, then: PatternPart) -> Pattern:
 @overload
 def parallel(*branches: Parts, errors: str = "stop") -> Pattern: ...
 @overload
-def parallel(a: Composition[A], b: Composition[B], /) -> Composition[tuple[A, B]]: ...
+def parallel(
+    a: Composition[A], b: Composition[B], /, *, errors: Literal["stop"] = "stop"
+) -> Composition[tuple[A, B]]: ...
 @overload
 def parallel(
-    a: Composition[A], b: Composition[B], c: Composition[C], /
+    a: Composition[A], b: Composition[B], c: Composition[C], /, *, errors: Literal["stop"] = "stop"
 ) -> Composition[tuple[A, B, C]]: ...
 @overload
 def parallel(
-    a: Composition[A], b: Composition[B], c: Composition[C], d: Composition[D], /
+    a: Composition[A],
+    b: Composition[B],
+    c: Composition[C],
+    d: Composition[D],
+    /,
+    *,
+    errors: Literal["stop"] = "stop",
 ) -> Composition[tuple[A, B, C, D]]: ...
 @overload
-def parallel(*branches: Composition[A]) -> Composition[tuple[A, ...]]: ...
+def parallel(
+    *branches: Composition[A], errors: Literal["stop"] = "stop"
+) -> Composition[tuple[A, ...]]: ...
 @overload
-def parallel(branches: Iterable[Composition[A]], /) -> Composition[list[A]]: ...
+def parallel(
+    branches: Iterable[Composition[A]], /, *, errors: Literal["stop"] = "stop"
+) -> Composition[list[A]]: ...
 @overload
-def parallel(first: Composable[P, A], /, *others: Composable[P, A]) -> Chain[P, list[A]]: ...
+def parallel(
+    first: Composable[P, A], /, *others: Composable[P, A], errors: Literal["stop"] = "stop"
+) -> Chain[P, list[A]]: ...
+@overload
+def parallel(
+    a: Composition[A], b: Composition[B], /, *, errors: Literal["keep"]
+) -> Composition[tuple[A | Failure, B | Failure]]: ...
+@overload
+def parallel(
+    a: Composition[A], b: Composition[B], c: Composition[C], /, *, errors: Literal["keep"]
+) -> Composition[tuple[A | Failure, B | Failure, C | Failure]]: ...
+@overload
+def parallel(
+    a: Composition[A],
+    b: Composition[B],
+    c: Composition[C],
+    d: Composition[D],
+    /,
+    *,
+    errors: Literal["keep"],
+) -> Composition[tuple[A | Failure, B | Failure, C | Failure, D | Failure]]: ...
+@overload
+def parallel(
+    *branches: Composition[A], errors: Literal["keep"]
+) -> Composition[tuple[A | Failure, ...]]: ...
+@overload
+def parallel(
+    branches: Iterable[Composition[A]], /, *, errors: Literal["keep"]
+) -> Composition[list[A | Failure]]: ...
+@overload
+def parallel(
+    first: Composable[P, A], /, *others: Composable[P, A], errors: Literal["keep"]
+) -> Chain[P, list[A | Failure]]: ...
 def parallel(*branches: Any, errors: str = "stop") -> Any:
     """Run branches in parallel with the same input; the result lists their results, in order.
 
@@ -277,15 +322,15 @@ def parallel(*branches: Any, errors: str = "stop") -> Any:
     dictionary with `type`, `message` and `traceback` (`errors="keep"`).
 
     Branches may also be tasks, or compositions with their own arguments. The result of
-    `parallel(stock.s(1), price.s(2))` is a tuple.
+    `parallel(stock.s(1), price.s(2))` is a tuple, and a failure that it keeps is a `Failure`.
     """
     branches = compositions.with_lists(branches)
     if _are_of_tasks(branches):
         return compositions.parallel(*branches, errors=errors)
     patterns = _parts(branches)
-    if not patterns and errors == "stop":
-        return _NoBranches()
     node = Parallel(branches=tuple(pattern.node for pattern in patterns), keep=_keeps(errors))
+    if not patterns:
+        return _NoBranches()
     return Pattern(
         node, _session(patterns), f"parallel({_format_parts(patterns)}{_format_errors(errors)})"
     )

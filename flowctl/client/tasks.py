@@ -66,7 +66,7 @@ class ClusterDispatcher(Dispatcher):
                 (pending,) = session.requester.send_canvases(
                     composed.program,
                     [payload(None)],
-                    SendOptions(key=key),
+                    SendOptions(key=key, tags=composition.tags),
                     network=session.settings.network,
                     composed=composed,
                 )

@@ -21,6 +21,7 @@ from flowctl import decoding
 from flowctl.clock import Clock
 from flowctl.model.calls.calls import Event
 from flowctl.model.calls.messages import Failure
+from flowctl.model.calls.pointers import read_pointer
 from flowctl.model.calls.values import JSON, MAX_YIELDED, Value
 from flowctl.model.networks.flow import SourceKind
 from flowctl.portable.celery.entries import Entry
@@ -193,7 +194,14 @@ def _from_failure_frame(item: ActiveCall, head: dict[str, Any], clock: Clock) ->
     outcome.retry_after = float(head.get("retry_after") or 0.0)
     outcome.is_requeued = bool(head.get("requeue"))
     _add_sends(outcome, head)
+    if head.get("is_input") and outcome.failure is failure and _is_handler(item):
+        outcome.failure = None
     return outcome
+
+
+def _is_handler(item: ActiveCall) -> bool:
+    pointer = read_pointer(item.message.canvas)
+    return pointer is not None and pointer.is_handler
 
 
 def _clean(text: object) -> str:

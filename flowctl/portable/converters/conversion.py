@@ -39,6 +39,7 @@ from flowctl.portable.converters.scalar_types import (
     expected,
     scalar,
 )
+from flowctl.portable.formats.failure_values import FAILURE_MARK, Failure, is_marked
 from flowctl.portable.formats.numpy_scalars import is_numpy_number
 from flowctl.portable.formats.sender_warnings import warn_sender
 from flowctl.portable.formats.unset_marks import UNSET, unmarked
@@ -110,7 +111,7 @@ class _Compiler:
     def _generic(self, hint: Any, parts: list[Converter]) -> Converter:
         origin = typing.get_origin(hint) or hint
         if origin in UNIONS:
-            return _union(parts)
+            return union_of(parts)
         if origin is tuple and parts:
             return tuple_of(parts)
         if origin in _LISTS:
@@ -125,6 +126,8 @@ class _Compiler:
     def _by_name(self, cls: Any, hint: Any, parts: list[Converter]) -> Converter:
         if isinstance(cls, type) and (of_scalar := scalar(cls)):
             return of_scalar
+        if cls is Failure:
+            return FAILURE
         if kind := _format_of(cls):
             return _unchanged(kind)
         name = getattr(cls, "__name__", repr(cls))
@@ -346,14 +349,16 @@ def _literal(values: tuple[Any, ...]) -> Converter:
     return choice(" | ".join(map(repr, values)), wire)
 
 
-def _union(members: list[Converter]) -> Converter:
+def union_of(members: list[Converter]) -> Converter:
     """Return the converter of a union.
 
     The first member that accepts a JSON value reads it, which need not be the member that wrote it.
     So `dump` also loads what it has written, and checks a value that another member would take.
+    A `Failure` has a mark, by which it precedes all members; without that, it is the last.
     """
     members = sorted(members, key=lambda member: member is ANY)
     name = " | ".join(member.name for member in members)
+    members.sort(key=lambda member: member is FAILURE)
     exact = {
         cls: [member]
         for cls, class_name in _EXACT.items()
@@ -372,7 +377,7 @@ def _union(members: list[Converter]) -> Converter:
     }
 
     def load(value: Any) -> Any:
-        candidates = exact.get(type(value), others)
+        candidates = _failure_readers(others, value) or exact.get(type(value), others)
         if len(candidates) > 1 and unknown_fields.are_ignored():
             candidates = _by_fit(candidates, value)
         return _first(name, candidates, "load", value)[1]
@@ -380,7 +385,7 @@ def _union(members: list[Converter]) -> Converter:
     def dump(value: Any) -> Any:
         candidates = exact.get(type(value)) or writers.get(type(value).__name__, others)
         member, written = _first(name, candidates, "dump", value)
-        readers = exact.get(type(written), others)
+        readers = _failure_readers(others, written) or exact.get(type(written), others)
         if member is not readers[0]:
             taker, taken = _first(name, readers, "load", written)
             if taker is not member:
@@ -391,6 +396,17 @@ def _union(members: list[Converter]) -> Converter:
         return {"anyOf": [member.schema(definitions) for member in members]}
 
     return Converter(name, dump, load, schema)
+
+
+def _failure_readers(members: list[Converter], value: Any) -> list[Converter]:
+    """Return the member of a union that reads a marked value as a `Failure`, if there is one."""
+    if not is_marked(value):
+        return []
+    for member in reversed(members):
+        with suppress(Mismatch):
+            if isinstance(member.load(value), Failure):
+                return [member]
+    return []
 
 
 def _first(
@@ -426,7 +442,9 @@ def _check_substitute(
     """
     if type(taken) is type(value) and not any(differences(value, taken)):
         return
-    if type(sent) is dict and type(value) is not dict:
+    if isinstance(taken, Failure):
+        remedy = f'the key "{FAILURE_MARK}" is reserved for flowctl'
+    elif type(sent) is dict and type(value) is not dict:
         remedy = 'give each a field such as kind: Literal["..."]'
     elif bool(_BINARY.search(member.name)) != bool(_BINARY.search(taker.name)):
         remedy = "bytes are sent as base64 text, so annotate only one of them"
@@ -443,5 +461,33 @@ def _check_substitute(
     )
 
 
+def _dump_failure(value: Any) -> Any:
+    if not isinstance(value, Failure):
+        raise expected("Failure", value)
+    return {FAILURE_MARK: True, **_plain(value.description)}
+
+
+def _load_failure(value: Any) -> Failure:
+    """Return the failure in a marked value, or in the description of an error plug."""
+    is_described = is_marked(value) or (type(value) is dict and "call_id" in value)
+    if not (is_described and value.get("type") and _are_texts(value, "type", "message")):
+        raise expected("Failure", value)
+    failure = Failure(value["type"], value["message"])
+    failure.description.update(unmarked(value))
+    failure.description.pop(FAILURE_MARK, None)
+    return failure
+
+
+def _are_texts(value: dict[str, Any], *keys: str) -> bool:
+    return all(type(value.get(key)) is str for key in keys)
+
+
+def _failure_schema(_definitions: dict[str, Any]) -> dict[str, Any]:
+    keys = ["type", "message", "call_id"]
+    texts = {key: {"type": "string"} for key in keys}
+    return {"title": "Failure", "type": "object", "properties": texts, "required": keys}
+
+
 ANY = Converter("Any", _plain, unmarked, lambda _: {})
+FAILURE = Converter("Failure", _dump_failure, _load_failure, _failure_schema)
 _OBJECT = _mapping(dict, ANY, ANY)

@@ -17,14 +17,16 @@ from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Any, Callable, Literal, TypeVar, overload
 
-from flowctl.portable.converters.conversion import ANY, list_of
+from flowctl.portable.converters.conversion import ANY, FAILURE, list_of
 from flowctl.portable.converters.record_types import check_names, convert_each
 from flowctl.portable.converters.scalar_types import Converter, Mismatch
+from flowctl.portable.formats.failure_values import Failure
 from flowctl.portable.tasks import sending
 from flowctl.portable.tasks.approvals import PROCESSOR, Approval, Approved
 from flowctl.portable.tasks.compositions import Composable, Composition, refuse_endless, refuse_text
 from flowctl.portable.tasks.hooks import Hooks
 from flowctl.portable.tasks.signatures import Signature
+from flowctl.portable.tasks.step_options import StepOptions, read_options
 from flowctl.portable.tasks.steps import ARGUMENTS, NOT_DEBOUNCED, NOT_JOINED, Step, kept_arguments
 from flowctl.portable.tasks.tags import add_tags
 
@@ -53,6 +55,13 @@ _OF_CELERY = {
     "retry": "raise Retry(after=...) in {}()",
     "request": "@app.task(context=True) above {}(context, ...)",
 }
+_INSTEAD_IN_STEP = {
+    "key": "give it to the send of the composition: .send(key=...)",
+    "timeout": "use `deadline`, or limit the wait for the composition: .call(timeout=...)",
+    "expires": "use `deadline`",
+    "tags": "give them to the composition that a program sends: .options(tags=...).send()",
+}
+"""What replaces the options that only a send can have."""
 
 
 @dataclass(frozen=True)
@@ -100,7 +109,7 @@ class Sender(Composable[P, R]):
         self._task = task
         self._options = options
 
-    def options(
+    def options(  # noqa: PLR0913 - they are keywords
         self,
         *,
         delay: float | str | timedelta | datetime | None = None,
@@ -110,6 +119,8 @@ class Sender(Composable[P, R]):
         expires: float | str | timedelta | datetime | None = None,
         parent: Context | None = None,
         tags: Mapping[str, object] | None = None,
+        separate: bool | None = None,
+        deadline: float | str | timedelta | datetime | None = None,
     ) -> Sender[P, R]:
         """Return a sender with options; the task itself is unchanged.
 
@@ -117,7 +128,11 @@ class Sender(Composable[P, R]):
         the task once. `timeout` limits how long `call` waits, and `stream` for each value; the call
         itself continues. Later calls of the run inherit the `priority`. A call that has not started
         when it `expires` fails. A batch function names with `parent` which of its calls sends.
-        `tags` such as `{"order": 4711}` are added to the run, for `flowctl find`.
+        `tags` such as `{"order": 4711}` are added to the run, for `flowctl find`. In a task,
+        `separate` starts a new run instead of continuing that of the sender.
+
+        A step of a composition can have `delay`, `priority` and `deadline`; only a step has the
+        last. See `Composition.options`.
         """
         if not isinstance(key, (str, type(None))):
             raise TypeError(f"the key must be text, got {key!r}")
@@ -128,6 +143,8 @@ class Sender(Composable[P, R]):
             "parent": parent,
             "priority": priority,
             "expires": expires,
+            "separate": separate,
+            "deadline": deadline,
         }
         if tags is not None:
             given["tags"] = add_tags(self._options.get("tags", ()), tags)
@@ -154,7 +171,7 @@ class Sender(Composable[P, R]):
             values = convert_each(argument, {name: converters[name].dump for name in argument})
         except Mismatch as error:
             raise TypeError(f"{task.name}(): {error}") from None
-        request = sending.Request(task, values, is_for_join=True, **self._options)
+        request = sending.Request(task, values, is_for_join=True, **self._send_options())
         return sending.dispatcher().send(request)  # type: ignore[no-any-return]
 
     def send_many(self: SingleReceiver[T, R], values: Iterable[T]) -> list[Handle[R]]:
@@ -205,6 +222,29 @@ class Sender(Composable[P, R]):
         except Mismatch as error:
             raise self._step_error(error) from None
 
+    def as_handler(
+        self, args: tuple[Any, ...], kwargs: dict[str, Any], *, always: bool
+    ) -> Composition[R]:
+        """Return a call whose first argument is a failure, or with `always` also None."""
+        name = self._task.name
+        if "deadline" in self._options:
+            raise TypeError(
+                f"{name}(): a handler cannot have a `deadline`; give its task a `timeout`"
+            )
+        call = self.after_result(args, kwargs)
+        for parameter, of_parameter in list(self._task.signature.converters.items())[:1]:
+            try:
+                of_parameter.load(FAILURE.dump(Failure("example")))
+                if always:
+                    of_parameter.load(None)
+            except Mismatch:
+                needed = "Failure | None" if always else "Failure"
+                raise TypeError(
+                    f"{name}(): the first parameter of this handler receives `{needed}`, "
+                    f"but it is `{parameter}: {of_parameter.name}`"
+                ) from None
+        return call
+
     def _step_error(self, error: Mismatch) -> TypeError:
         text = f"{self._task.name}(): {error}"
         lacks_joined = "join" in self._task.recipe_keys and "missing" in str(error)
@@ -221,12 +261,27 @@ class Sender(Composable[P, R]):
         return result, self._task.app
 
     def _as_step(self, arguments: dict[str, Any], content_type: str = "") -> Composition[R]:
-        if self._options:
-            name = next(iter(self._options))
-            raise TypeError(f"{self._task.name}(): a step cannot have options such as `{name}`")
         if "debounce" in self._task.recipe_keys:
             warnings.warn(f"{self._task.name}(): {NOT_DEBOUNCED}", stacklevel=3)
-        return Composition(Step(self._task, kept_arguments(arguments), content_type), *self.outline)
+        step = Step(self._task, kept_arguments(arguments), content_type)
+        tree = self._step_options().apply(step) if self._options else step
+        return Composition(tree, *self.outline)
+
+    def _step_options(self) -> StepOptions:
+        for name in self._options:
+            if name not in StepOptions._fields:
+                remedy = _INSTEAD_IN_STEP.get(name, "it applies only to a send")
+                raise TypeError(f"{self._task.name}(): a step cannot have `{name}`; {remedy}")
+        return read_options(**self._options)
+
+    def _send_options(self) -> dict[str, Any]:
+        if "deadline" in self._options:
+            name = self._task.name
+            raise TypeError(
+                f"{name}(): only a composition can have a `deadline`; send or return "
+                f"{name}.options(deadline=...).s(...), which does not use the plugs of the task"
+            )
+        return self._options
 
     def _later_request(self, value: Any) -> sending.Request:
         request = self._request((value,), {})
@@ -235,7 +290,7 @@ class Sender(Composable[P, R]):
     def _request(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> sending.Request:
         task = self._task
         try:
-            return sending.Request(task, task.signature.dump(args, kwargs), **self._options)
+            return sending.Request(task, task.signature.dump(args, kwargs), **self._send_options())
         except Mismatch as error:
             raise TypeError(f"{task.name}(): {error}") from None
 

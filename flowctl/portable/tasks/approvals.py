@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
+from datetime import datetime, timedelta
 from functools import cached_property
-from typing import TYPE_CHECKING, Any, Generic, TypeVar
+from typing import TYPE_CHECKING, Any, Generic, Literal, TypeVar
 
 from flowctl.portable.converters.conversion import converter
 from flowctl.portable.converters.scalar_types import Converter, Mismatch
-from flowctl.portable.tasks.compositions import Composable, Composition
+from flowctl.portable.tasks.compositions import Chain, Composable, Composition, with_options
+from flowctl.portable.tasks.step_options import read_options
 from flowctl.portable.tasks.steps import Step, kept_arguments
 
 T = TypeVar("T")
@@ -59,6 +61,16 @@ class Approval(_Base[T, R]):
         approved: Any = Approved
         result = converter(approved[self._annotation]) if self._with_approver else self.converter
         return result, self.app
+
+    def options(
+        self,
+        *,
+        deadline: float | str | timedelta | datetime | None = None,
+        delay: float | str | timedelta | datetime | None = None,
+        priority: Literal["high", "normal", "low"] | None = None,
+    ) -> Chain[[T], R]:
+        """Return it as a step with options; see `Composition.options`."""
+        return with_options(self, read_options(delay, priority, deadline))
 
     def s(self, value: T, /) -> Composition[R]:
         """Return the approval of this value, without requesting it."""

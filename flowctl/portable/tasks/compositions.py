@@ -5,6 +5,9 @@
     parallel(stock.s(1), price.s(2))    different calls in parallel
     price.map(items).then(total, 3)     then total(prices, 3); without further arguments also
                                         `| total`
+    body.catch(refund, 7)               after a failure of the body, refund(failure, 7)
+    body.always(unlock)                 after the body, unlock(failure), or unlock(None)
+    body.options(deadline="10m")        the body fails unless it has ended by then
 
 A program sends a composition, and a task returns it. It runs as a canvas, so no process waits for
 its steps.
@@ -13,13 +16,23 @@ its steps.
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from collections.abc import Iterable, Iterator, Sequence, Sized, ValuesView
+from collections.abc import Iterable, Iterator, Mapping, Sequence, Sized, ValuesView
 from datetime import datetime, timedelta
-from typing import TYPE_CHECKING, Any, Generic, Literal, TypeVar, overload
+from typing import TYPE_CHECKING, Any, Callable, Generic, Literal, TypeVar, overload
 
 from flowctl.portable.converters.scalar_types import Converter
+from flowctl.portable.formats.failure_values import Failure
 from flowctl.portable.tasks import sending
-from flowctl.portable.tasks.steps import Part, check_depth, check_size, in_parallel, in_series
+from flowctl.portable.tasks.step_options import StepOptions, read_options
+from flowctl.portable.tasks.steps import (
+    Part,
+    check_depth,
+    check_size,
+    in_parallel,
+    in_series,
+    with_handler,
+)
+from flowctl.portable.tasks.tags import add_tags
 
 if TYPE_CHECKING:
     from typing import ParamSpec, Protocol
@@ -61,8 +74,11 @@ class Composition(Generic[R_co]):
     """Calls with their arguments, which have not been sent. It is immutable.
 
     If a step fails after its retries, the composition fails with it, and continues when that step
-    is retried.
+    is retried. `catch` and `always` handle the failure instead.
     """
+
+    tags: tuple[str, ...] = ()
+    """Those of the run that its send begins."""
 
     def __init__(self, tree: Part, result: Converter, app: Any) -> None:
         self.tree = tree
@@ -76,6 +92,15 @@ class Composition(Generic[R_co]):
 
     def __bool__(self) -> bool:
         raise TypeError("a composition has no result yet; decide in the task that receives it")
+
+    def as_part(self) -> Part:
+        """Return its tree for a larger composition, or for the task that returns it."""
+        if self.tags:
+            raise TypeError(
+                "only a composition that a program sends can have `tags`; "
+                "give them last: .options(tags=...).send()"
+            )
+        return self.tree
 
     def then(
         self, task: Receiver[R_co, Q, S], /, *args: Q.args, **kwargs: Q.kwargs
@@ -92,7 +117,54 @@ class Composition(Generic[R_co]):
         return self._followed_by(other) if isinstance(other, Composition) else self.then(other)
 
     def _followed_by(self, other: Composition[S]) -> Composition[S]:
-        return Composition(in_series(self.tree, other.tree), other.result, self.app or other.app)
+        tree = in_series(self.as_part(), other.as_part())
+        return Composition(tree, other.result, self.app or other.app)
+
+    def catch(
+        self, handler: Receiver[Failure, Q, S], /, *args: Q.args, **kwargs: Q.kwargs
+    ) -> Composition[R_co | S]:
+        """Return a composition that calls a task with its failure and further arguments.
+
+        The result of the handler replaces the failure, unless the handler raises that again.
+        """
+        return self.handled_by(_handler_call(handler, args, kwargs, always=False), always=False)
+
+    def always(
+        self, handler: Receiver[Failure | None, Q, object], /, *args: Q.args, **kwargs: Q.kwargs
+    ) -> Composition[R_co]:
+        """Return a composition that calls a task at its end, with its failure or with None.
+
+        Its result or failure stays the same.
+        """
+        return self.handled_by(_handler_call(handler, args, kwargs, always=True), always=True)
+
+    def handled_by(self, call: Composition[Any], *, always: bool) -> Composition[Any]:
+        """Return it with a step that `Composable.as_handler` has made."""
+        tree = with_handler(self.as_part(), call.tree, always=always)
+        result = self.result if always else _either(self.result, call.result)
+        return Composition(tree, result, self.app or call.app)
+
+    def options(
+        self,
+        *,
+        deadline: float | str | timedelta | datetime | None = None,
+        delay: float | str | timedelta | datetime | None = None,
+        priority: Literal["high", "normal", "low"] | None = None,
+        tags: Mapping[str, object] | None = None,
+    ) -> Composition[R_co]:
+        """Return a composition with options.
+
+        It fails unless it has ended at the `deadline`, which counts from the end of the `delay`.
+        That holds its first steps back. The `priority` applies to all steps that have none. `tags`
+        such as `{"order": 4711}` are for the run that `send` begins.
+
+        Raises:
+            ValueError: an option is invalid.
+        """
+        tree = read_options(delay, priority, deadline).apply(self.tree)
+        changed: Composition[R_co] = Composition(tree, self.result, self.app)
+        changed.tags = add_tags(self.tags, tags)
+        return changed
 
     def send(self, *, key: str = "") -> Handle[R_co]:
         """Send it without waiting.
@@ -137,24 +209,59 @@ class Composable(ABC, Generic[P, R]):
     def outline(self) -> tuple[Converter, Any]:
         """The converter of its result, and its app."""
 
+    def as_handler(
+        self, args: tuple[Any, ...], kwargs: dict[str, Any], *, always: bool
+    ) -> Composition[R]:
+        """Return a call whose first argument is a failure; only a task has one."""
+        raise TypeError(
+            "a handler is one task, not a chain or an approval; that task may return a composition"
+        )
+
+    @overload
     def map(
         self: SingleReceiver[T, S],
         values: Iterable[T],
         *,
         on_failure: Literal["fail", "omit"] = "fail",
-    ) -> Composition[list[S]]:
+    ) -> Composition[list[S]]: ...
+    @overload
+    def map(
+        self: SingleReceiver[T, S], values: Iterable[T], *, on_failure: Literal["keep"]
+    ) -> Composition[list[S | Failure]]: ...
+    def map(self, values: Iterable[Any], *, on_failure: str = "fail") -> Composition[list[Any]]:
         """Return a call for each value.
 
         They run in parallel, and the result is the list of their results, in order.
 
-        With `on_failure="omit"`, the list lacks the results of failed calls.
+        With `on_failure="omit"`, the list lacks the results of failed calls. With `"keep"`, it
+        has a `Failure` in their place.
         """
         from flowctl.portable.converters.conversion import list_of  # its imports take time
 
         refuse_text(values, "map")
-        result, app = composable(self).outline
-        calls = (self.s(value).tree for value in values)
-        return Composition(in_parallel(calls, omits=_omits(on_failure)), list_of(result), app)
+        if on_failure not in ("fail", "omit", "keep"):
+            raise ValueError(
+                f'invalid on_failure {on_failure!r}: expected "fail", "omit" or "keep"'
+            )
+        step = composable(self)
+        result, app = step.outline
+        tree = in_parallel((step.s(value).as_part() for value in values), on_failure=on_failure)
+        return Composition(tree, list_of(_in_list(result, on_failure)), app)
+
+    def catch(
+        self, handler: Receiver[Failure, Q, S], /, *args: Q.args, **kwargs: Q.kwargs
+    ) -> Chain[P, R | S]:
+        """Return a chain whose calls each have this handler; see `Composition.catch`."""
+        call = _handler_call(handler, args, kwargs, always=False)
+        result = _either(self.outline[0], call.result)
+        return _Changed(self, lambda body: body.handled_by(call, always=False), result)
+
+    def always(
+        self, handler: Receiver[Failure | None, Q, object], /, *args: Q.args, **kwargs: Q.kwargs
+    ) -> Chain[P, R]:
+        """Return a chain whose calls each have this handler; see `Composition.always`."""
+        call = _handler_call(handler, args, kwargs, always=True)
+        return _Changed(self, lambda body: body.handled_by(call, always=True), self.outline[0])
 
     def __or__(self, other: SingleReceiver[R, S], /) -> Chain[P, S]:
         """Return a chain: the other task receives the result of this one."""
@@ -171,6 +278,50 @@ class Chain(Composable[P, R]):
     def call(self, /, *args: P.args, **kwargs: P.kwargs) -> R:
         """Send it with these arguments, wait, and return its result."""
         return self.s(*args, **kwargs).call()
+
+    def options(
+        self,
+        *,
+        deadline: float | str | timedelta | datetime | None = None,
+        delay: float | str | timedelta | datetime | None = None,
+        priority: Literal["high", "normal", "low"] | None = None,
+        tags: Mapping[str, object] | None = None,
+    ) -> Chain[P, R]:
+        """Return a chain whose calls each have these options; see `Composition.options`."""
+        return with_options(self, read_options(delay, priority, deadline), add_tags((), tags))
+
+
+class _Changed(Chain[P, R]):
+    """A task or chain whose calls get a handler or options."""
+
+    def __init__(
+        self,
+        inner: Composable[P, Any],
+        change: Callable[[Composition[Any]], Composition[Any]],
+        result: Converter,
+    ) -> None:
+        self._inner = inner
+        self._change = change
+        self._result = result
+        self._depth = 1 + inner._depth  # noqa: SLF001
+        check_depth(self._depth)
+
+    def s(self, /, *args: P.args, **kwargs: P.kwargs) -> Composition[R]:
+        return self._change(self._inner.s(*args, **kwargs))
+
+    def after_result(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Composition[R]:
+        return self._change(self._inner.after_result(args, kwargs))
+
+    @property
+    def outline(self) -> tuple[Converter, Any]:
+        return self._result, self._inner.outline[1]
+
+
+def with_options(step: Composable[P, R], options: StepOptions, tags: Any = ()) -> Chain[P, R]:
+    """Return a chain whose calls each have options."""
+    return _Changed(
+        step, lambda calls: calls.options(**options._asdict(), tags=tags), step.outline[0]
+    )
 
 
 class _InSeries(Chain[P, R]):
@@ -206,8 +357,9 @@ class _InSeries(Chain[P, R]):
 class _SameInput(Chain[..., Any] if TYPE_CHECKING else Chain):  # type: ignore[misc]
     """Tasks that run in parallel with the same arguments."""
 
-    def __init__(self, branches: Sequence[Composable[Any, Any]]) -> None:
+    def __init__(self, branches: Sequence[Composable[Any, Any]], on_failure: str) -> None:
         self._branches = branches
+        self._on_failure = on_failure
         self._depth = 1 + max(branch._depth for branch in branches)  # noqa: SLF001
         check_depth(self._depth)
 
@@ -220,10 +372,21 @@ class _SameInput(Chain[..., Any] if TYPE_CHECKING else Chain):  # type: ignore[m
     @property
     def outline(self) -> tuple[Converter, Any]:
         outlines = [branch.outline for branch in self._branches]
-        return _as_list(_tuple_of([result for result, _ in outlines])), outlines[0][1]
+        results = [_in_list(result, self._on_failure) for result, _ in outlines]
+        return _as_list(_tuple_of(results)), outlines[0][1]
 
     def _collect(self, calls: Sequence[Composition[Any]]) -> Composition[Any]:
-        return Composition(in_parallel(call.tree for call in calls), *self.outline)
+        tree = in_parallel((call.as_part() for call in calls), on_failure=self._on_failure)
+        return Composition(tree, *self.outline)
+
+
+def _handler_call(
+    handler: Any, args: tuple[Any, ...], kwargs: dict[str, Any], *, always: bool
+) -> Composition[Any]:
+    if isinstance(handler, Composition):
+        method = "always" if always else "catch"
+        raise TypeError(f"a handler is a task; give its arguments after it: {method}(task, ...)")
+    return composable(handler).as_handler(args, kwargs, always=always)
 
 
 def composable(value: Any) -> Composable[Any, Any]:
@@ -277,21 +440,23 @@ def parallel(*branches: Any, errors: str = "stop") -> Any:
     """Return compositions, or tasks with the same arguments, that run in parallel.
 
     The result of single compositions is a tuple; that of a list of them, or of tasks, is a list.
+    With `errors="keep"`, it has a `Failure` in the place of each failed branch.
     """
-    if errors != "stop":
-        raise TypeError('tasks have no `errors`; use task.map(values, on_failure="omit")')
+    if errors not in ("stop", "keep"):
+        raise ValueError(f'invalid errors {errors!r}: expected "stop" or "keep"')
+    on_failure = "keep" if errors == "keep" else "fail"
     branches = with_lists(branches)
     parts = flattened(branches)
     if parts and not any(isinstance(part, Composition) for part in parts):
-        return _SameInput([composable(part) for part in parts])
+        return _SameInput([composable(part) for part in parts], on_failure)
     if others := [part for part in parts if not isinstance(part, Composition)]:
         raise TypeError(
             f"parallel() got compositions and {others[0]!r}; add its arguments: .s(...)"
         )
-    result = _tuple_of([part.result for part in parts])
+    result = _tuple_of([_in_list(part.result, on_failure) for part in parts])
     is_list = any(isinstance(branch, (list, tuple)) for branch in branches)
     app = next((part.app for part in parts if part.app), None)
-    tree = in_parallel(part.tree for part in parts)
+    tree = in_parallel((part.as_part() for part in parts), on_failure=on_failure)
     return Composition(tree, _as_list(result) if is_list else result, app)
 
 
@@ -299,6 +464,19 @@ def _tuple_of(results: list[Converter]) -> Converter:
     from flowctl.portable.converters.conversion import tuple_of  # its imports take time
 
     return tuple_of(results)
+
+
+def _either(first: Converter, second: Converter) -> Converter:
+    from flowctl.portable.converters.conversion import union_of  # its imports take time
+
+    return first if first is second else union_of([first, second])
+
+
+def _in_list(result: Converter, on_failure: str) -> Converter:
+    """Return the converter of the place of a branch in the list of results."""
+    from flowctl.portable.converters.conversion import FAILURE  # its imports take time
+
+    return _either(result, FAILURE) if on_failure == "keep" else result
 
 
 def _as_list(converter: Converter) -> Converter:
@@ -327,9 +505,3 @@ def flattened(parts: Sequence[Any]) -> list[Any]:
     return [
         item for part in parts for item in (part if isinstance(part, (list, tuple)) else (part,))
     ]
-
-
-def _omits(on_failure: str) -> bool:
-    if on_failure not in ("fail", "omit"):
-        raise ValueError(f'invalid on_failure {on_failure!r}: expected "fail" or "omit"')
-    return on_failure == "omit"

@@ -45,6 +45,8 @@ class Request(NamedTuple):
     tags: tuple[str, ...] = ()
     is_for_join: bool = False
     """Whether it has only one argument, which waits for the others in the join of the task."""
+    separate: bool = False
+    """In a task: whether it starts a new run."""
 
 
 def with_positions(requests: Sequence[Request]) -> list[Request]:

@@ -18,6 +18,7 @@ from flowctl.portable.converters.conversion import ANY, UNIONS, converter
 from flowctl.portable.converters.definitions import inline_root
 from flowctl.portable.converters.record_types import check_names, convert_each, hints
 from flowctl.portable.converters.scalar_types import Converter, Mismatch
+from flowctl.portable.formats.failure_values import Failure
 from flowctl.portable.formats.unset_marks import UNSET
 from flowctl.portable.tasks.compositions import Composition
 
@@ -228,7 +229,7 @@ def _first_argument(hint: Any) -> Any:
 
 
 def _item_of(hint: Any) -> Any:
-    """Return the type of the items in the list of a batch, without exceptions.
+    """Return the type of the items in the list of a batch, without exceptions but `Failure`.
 
     >>> _item_of(typing.List[typing.Union[int, ValueError]]), _item_of(list)
     (<class 'int'>, typing.Any)
@@ -248,7 +249,7 @@ def _union_members(hint: Any) -> tuple[Any, ...]:
 
 def _is_exception(hint: Any) -> bool:
     is_class = isinstance(hint, type) and typing.get_origin(hint) is None
-    return is_class and issubclass(hint, BaseException)
+    return is_class and issubclass(hint, BaseException) and hint is not Failure
 
 
 def _has_positional_wrapper(

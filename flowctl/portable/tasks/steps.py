@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from datetime import datetime
 from typing import Any, Callable, Iterable, Iterator, NamedTuple, Union
 
 from flowctl.portable.formats.references import KEY, ids_in
@@ -25,6 +26,9 @@ NOT_JOINED = (
     " before this task, and plug the task that returns it to this one with argument=..."
 )
 
+Time = Union[float, datetime]
+"""Seconds from the start of a part, or a moment."""
+
 
 class Step(NamedTuple):
     """One call of a task or an approval."""
@@ -36,6 +40,8 @@ class Step(NamedTuple):
     result.
     """
     content_type: str = ""
+    delay: Time = 0.0
+    priority: str = ""
 
     @property
     def size(self) -> int:
@@ -62,11 +68,30 @@ class Branches(NamedTuple):
     parts: tuple[Part, ...]
     size: int
     depth: int
-    omits: bool
-    """Whether the list of results is passed on without those of failed parts."""
+    on_failure: str
+    """What a failed part does: `fail` the whole, or `omit` or `keep` its place in the list."""
 
 
-Part = Union[Step, Series, Branches]
+class Guard(NamedTuple):
+    """A body, and the step that handles its failure; see `with_handler`."""
+
+    parts: tuple[Part, ...]
+    size: int
+    depth: int
+    always: bool
+    """Whether the handler also runs after a result."""
+
+
+class Deadline(NamedTuple):
+    """One part that must have ended at a time; see `with_deadline`."""
+
+    parts: tuple[Part, ...]
+    size: int
+    depth: int
+    at: Time
+
+
+Part = Union[Step, Series, Branches, Guard, Deadline]
 
 
 def kept_arguments(arguments: Any) -> Any:
@@ -91,7 +116,7 @@ def _as_series(part: Part) -> Series:
     return part if isinstance(part, Series) else Series((part,), part.size, part.depth + 1)
 
 
-def in_parallel(parts: Iterable[Part], *, omits: bool = False) -> Branches:
+def in_parallel(parts: Iterable[Part], *, on_failure: str = "fail") -> Branches:
     """Return parts as branches; an endless source is read only up to the limit of steps."""
     branches = []
     size = 0
@@ -101,7 +126,20 @@ def in_parallel(parts: Iterable[Part], *, omits: bool = False) -> Branches:
         check_size(size)
     depth = max((part.depth + 1 for part in branches), default=0)
     check_depth(depth)
-    return Branches(tuple(branches), size, depth, omits)
+    return Branches(tuple(branches), size, depth, on_failure)
+
+
+def with_handler(body: Part, handler: Part, *, always: bool) -> Guard:
+    """Return a part with the step of a `catch` or an `always`."""
+    check_size(body.size + 1)
+    check_depth(body.depth + 1)
+    return Guard((body, handler), body.size + 1, body.depth + 1, always)
+
+
+def with_deadline(body: Part, at: Time) -> Deadline:
+    """Return a part that fails unless it has ended at a time."""
+    check_depth(body.depth + 1)
+    return Deadline((body,), body.size, body.depth + 1, at)
 
 
 def check_size(steps: int) -> None:
@@ -151,17 +189,13 @@ def describe(
     stored: dict[str, None] = {}
 
     def node_of(part: Part) -> dict[str, Any]:
-        if isinstance(part, Series):
-            return {"node": "pipeline", "steps": [node_of(inner) for inner in part.parts]}
-        if isinstance(part, Branches):
-            branches = [node_of(inner) for inner in part.parts]
-            return {
-                "node": "parallel",
-                "branches": branches,
-                "keep": part.omits,
-                "omit": part.omits,
-            }
-        node = {"node": "step", "socket": socket_of(part)}
+        if not isinstance(part, Step):
+            return _pattern(part, [node_of(inner) for inner in part.parts])
+        node: dict[str, Any] = {"node": "step", "socket": socket_of(part)}
+        if part.delay:
+            node["delay"] = _written(part.delay)
+        if part.priority:
+            node["priority"] = part.priority
         if part.value is None and not part.content_type:
             return node
         body = write(part)
@@ -172,3 +206,24 @@ def describe(
 
     program = node_of(_as_series(part) if isinstance(part, Step) else part)
     return {"program": program, "values": [{KEY: value_id} for value_id in stored]}
+
+
+def _pattern(part: Series | Branches | Guard | Deadline, inner: list[Any]) -> dict[str, Any]:
+    """Return the node of a part, from the nodes of its inner parts."""
+    if isinstance(part, Series):
+        return {"node": "pipeline", "steps": inner}
+    if isinstance(part, Guard):
+        return {"node": "guard", "body": inner[0], "handler": inner[1], "always": part.always}
+    if isinstance(part, Deadline):
+        return {"node": "deadline", "body": inner[0], "at": _written(part.at)}
+    return {
+        "node": "parallel",
+        "branches": inner,
+        "keep": part.on_failure != "fail",
+        "omit": part.on_failure == "omit",
+        "catch": part.on_failure == "keep",
+    }
+
+
+def _written(time: Time) -> float | str:
+    return time.isoformat() if isinstance(time, datetime) else time

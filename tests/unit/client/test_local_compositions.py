@@ -319,7 +319,7 @@ def test_a_task_cannot_send_a_composition(flow, shop):
         (lambda shop: shop.price.s(1), "expected str"),
         (lambda shop: shop.price.s("tea").then(shop.charge), 'missing argument "order_id"'),
         (lambda shop: shop.price.s("tea").then(shop.charge, amount=1), "result of the previous"),
-        (lambda shop: shop.price.options(delay=1).s("tea"), "cannot have options"),
+        (lambda shop: shop.price.options(key="k").s("tea"), "cannot have `key`"),
         (lambda shop: shop.price.s("tea") | len, "expected a task"),
         (lambda shop: parallel(shop.price.s("tea"), shop.price), "add its arguments"),
         (lambda shop: bool(shop.price.s("tea")), "no result yet"),
