@@ -90,6 +90,7 @@ def application(
         Route("/v1/approvals/{name}/reject", approvals.decide, methods=["POST"]),
         *rollout_routes(session),
         Route("/v1/runs", calls.cancel_runs, methods=["DELETE"]),
+        Route("/v1/runs/{name}/summary", calls.run_summary),
         Route("/v1/errors/explain", reading.explanations),
         Route("/v1/find", reading.find),
         Route("/v1/logs", reading.logs),

@@ -38,8 +38,9 @@ from flowctl.model.cluster.access import Right, Role, Token
 from flowctl.model.ids import CallId
 from flowctl.model.networks.flow import Socket
 from flowctl.portable.formats.references import MARK
+from flowctl.portable.tasks.run_summaries import RunSummary
 from flowctl.render.basics.table import VERSION, builtin
-from flowctl.services.calls import calls, cancellations, http_bodies, queued
+from flowctl.services.calls import calls, cancellations, http_bodies, queued, run_summaries
 from flowctl.services.calls.known_access import KnownAccess
 from flowctl.services.calls.outcomes import MissingCall
 from flowctl.services.calls.replies import PendingCall
@@ -243,6 +244,32 @@ class CallHandlers:
             chunks = hide_links_in_chunks(chunks)
         first = await asyncio.to_thread(next, chunks, b"")  # its errors still decide the status
         return StreamingResponse(chain([first], chunks), headers=headers, media_type=kind)
+
+    async def run_summary(self, request: Request) -> Response:
+        """Return the status and the progress of the run of a call; 404 if there is none."""
+        call_id = call_id_of(request)
+
+        def read() -> RunSummary:
+            token = token_of(self._session, request)
+            if not token.sockets:
+                check(token, Right.READ, next(iter(token.networks), ""))
+            return self._summary(token, call_id)
+
+        return json_response(await asyncio.to_thread(read))
+
+    def _summary(self, token: Token, call_id: CallId) -> RunSummary:
+        control = self._session.control
+        limited = control.limit_to(token)
+        recorded = control.store.traffic.calls.find([call_id])
+        for call in recorded:
+            _check_record(control, token, call)
+        if recorded or not token.sockets:  # only a record shows that a run is a caller's own
+            with suppress(NotFound):
+                return run_summaries.read(limited, call_id)
+        summary = run_summaries.without_record(limited, call_id)
+        if not summary.has_ended:
+            self._missing(call_id).refuse_unknown(control)
+        return summary
 
     async def values(self, request: Request) -> Response:
         """Return the values of a stream as server-sent events.

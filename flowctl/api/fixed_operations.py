@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from flowctl.model.calls.approvals import MAX_COMMENT
+from flowctl.model.calls.runs import RunStatus
 from flowctl.model.calls.tags import MAX_TERM
 from flowctl.model.networks import webhooks
 from flowctl.model.states import CallStatus
@@ -84,6 +85,12 @@ def _of_calls() -> dict[str, Schema]:
                 _TAG | {"required": True},
                 _query("only_tagged", {"type": "boolean"}, "Cancel only the tagged calls"),
                 _query("force", {"type": "boolean"}, "Also end other values of the tags"),
+            ),
+        },
+        "/v1/runs/{id}/summary": {
+            "parameters": [_path("id", "ID of a run, or of one of its calls", _ID)],
+            "get": _read_operation(
+                "summarize_run", "Show the status and progress of a run", {"200": _RUN_SUMMARY}
             ),
         },
         "/v1/find": {
@@ -308,6 +315,14 @@ def header(name: str, description: str, **constraints: object) -> Schema:
     return {"name": name, "in": "header", "description": description, "schema": schema}
 
 
+def _object_of(**properties: Schema) -> Schema:
+    return {"type": "object", "properties": properties, "required": [*properties]}
+
+
+def _map_of(schema: Schema) -> Schema:
+    return {"type": "object", "additionalProperties": schema}
+
+
 def _array_of(schema: Schema) -> Schema:
     return {"type": "array", "items": schema}
 
@@ -343,6 +358,26 @@ _RAN_BY = _query(
 _LISTING: Schema = {
     "description": "The objects, as `flowctl ls -o json` prints them",
     "content": {"application/json": {"schema": {"$ref": "#/components/schemas/Listing"}}},
+}
+_COUNT: Schema = {"type": "integer", "minimum": 0}
+_RUN_SUMMARY: Schema = {
+    "description": "`waiting` counts calls by their status, and `parts` by their first socket",
+    "content": {
+        "application/json": {
+            "schema": _object_of(
+                id=_ID,
+                status=_TEXT | {"enum": [str(status) for status in RunStatus]},
+                has_ended={"type": "boolean"},
+                reason=_TEXT,
+                waiting=_map_of(_COUNT),
+                finished=_COUNT,
+                failed=_COUNT,
+                cancelled=_COUNT,
+                omitted=_COUNT,
+                parts=_map_of(_object_of(done=_COUNT, total=_COUNT, failed=_COUNT)),
+            )
+        }
+    },
 }
 
 

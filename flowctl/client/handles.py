@@ -47,6 +47,7 @@ from flowctl.services.waits import waits
 if TYPE_CHECKING:
     from flowctl.model.calls.dropped_sends import DroppedSends
     from flowctl.model.calls.tags import Tag
+    from flowctl.portable.tasks.run_summaries import RunSummary
 
 R = TypeVar("R")
 
@@ -164,6 +165,23 @@ class Handle(handles.Handle[T_co]):
     async def arun_result(self, task: DeclaredTask[R], timeout: Duration | None = None) -> R:
         """Return the same as `run_result`, from a thread."""
         return await in_thread(self.run_result, task, timeout)
+
+    def run_summary(self) -> RunSummary:
+        """Return the status of its whole run, and how many of its parts are done."""
+        from flowctl.services.calls import run_summaries  # its imports take time
+
+        try:
+            summary = run_summaries.read(self._session.control, self.id)
+        except NotFound:
+            summary = run_summaries.without_record(self._session.control, self.id)
+            if not summary.has_ended and self._is_unknown():
+                return run_summaries.unknown(self.id)
+        self._warn_of_prefix(summary.id)
+        return summary
+
+    async def arun_summary(self) -> RunSummary:
+        """Return the same as `run_summary`, without blocking the event loop."""
+        return await in_thread(self.run_summary)
 
     def _await_run(self, timeout: float | None) -> None:
         from flowctl.services.runs.run_results import RunEnd
@@ -292,14 +310,15 @@ class Handle(handles.Handle[T_co]):
         try:
             return self.call.status.value
         except NotFound:
-            control = self._session.control
-            ids = self._pending.ids
-            if calls.is_dropped(control, ids):
+            if calls.is_dropped(self._session.control, self._pending.ids):
                 return CallStatus.CANCELLED.value
-            is_foreign = isinstance(self._pending, results.RecordedCall)
-            if is_foreign and outcomes.MissingCall(ids).is_unknown(control):
-                return UNKNOWN
-            return QUEUED
+            return UNKNOWN if self._is_unknown() else QUEUED
+
+    def _is_unknown(self) -> bool:
+        """Return whether a call without a record was given by its ID, and is in no queue."""
+        is_foreign = isinstance(self._pending, results.RecordedCall)
+        missing = outcomes.MissingCall(self._pending.ids)
+        return is_foreign and missing.is_unknown(self._session.control)
 
     @property
     def progress(self) -> Any:

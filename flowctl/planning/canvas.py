@@ -93,6 +93,8 @@ class Arrive(Move):
 
     index: int
     value: Value
+    is_failure: bool = False
+    """Whether it stands for a failure that is kept or omitted."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -138,13 +140,13 @@ def fail_child(program: Node, path: Path, failure: Failure) -> Iterator[Move]:
         yield Hold(tolerant, failure)
         yield _send((*tolerant, HANDLER), node.handler, _typed(failure))
     elif _catches(node):
-        yield Arrive(tolerant, index, _typed(failure))
+        yield Arrive(tolerant, index, _typed(failure), is_failure=True)
     elif not (isinstance(node, Parallel) and node.omit):
-        yield Arrive(tolerant, index, Value(msgspec.json.encode(failure)))
+        yield Arrive(tolerant, index, Value(msgspec.json.encode(failure)), is_failure=True)
     elif failure.type == REMOVED:  # its message stays, and may be given to another task
         yield Break(path, failure)
     else:
-        yield Arrive(tolerant, index, Value(b""))
+        yield Arrive(tolerant, index, Value(b""), is_failure=True)
 
 
 def _typed(failure: Failure) -> Value:
@@ -351,6 +353,13 @@ def is_last_step(program: Node, path: Path) -> bool:
             return False
         program = program.steps[index]
     return True
+
+
+def first_socket(node: Node) -> str:
+    """Return the socket with which a node begins; empty if it begins with a list, or has none."""
+    while isinstance(node, Pipeline | Guard | Deadline) and children(node):
+        node = children(node)[0]
+    return node.socket if isinstance(node, Step) else ""
 
 
 def at(program: Node, path: Path) -> Node:

@@ -48,6 +48,7 @@ class Arrival:
     body: bytes
     cause: CallId
     owner: CallId
+    is_failure: bool
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,6 +78,8 @@ class CanvasChanges:
     """Started roots, with the number of calls that they start."""
     nodes: list[tuple[CallId, str, int, datetime | None]] = field(default_factory=list)
     """Started patterns: canvas, position, length of the list, and deadline."""
+    lists: list[tuple[Canvas, Path, int]] = field(default_factory=list)
+    """Those of them that have a list, with its length."""
     held: list[tuple[CallId, Hold]] = field(default_factory=list)
     """The guards whose handlers start, each with its canvas."""
     finished: dict[RunId, list[CallId]] = field(default_factory=dict)
@@ -114,7 +117,7 @@ class CanvasChanges:
         elif isinstance(move, Close):
             self._close(canvas, move)
         elif isinstance(move, Arrive):
-            arrival = Arrival(move.index, move.value.body, cause, owner)
+            arrival = Arrival(move.index, move.value.body, cause, owner, move.is_failure)
             self.arrivals[canvas.id, move.path].append(arrival)
         elif isinstance(move, End):
             self._end(canvas, move.value, cause, owner)
@@ -147,6 +150,8 @@ class CanvasChanges:
     def _open(self, canvas: Canvas, move: Open) -> None:
         deadline = None if move.deadline is None else moment_of(move.deadline, self.now)
         self.nodes.append((canvas.id, path_text(move.path), move.total, deadline))
+        if move.total:
+            self.lists.append((canvas, move.path, move.total))
         if not move.path:
             self.roots[canvas.id] = move.starts
             return

@@ -12,11 +12,11 @@ from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.values import Value
 from flowctl.model.summaries import RunRow
 from flowctl.presenters.selection import Page, Selection
-from flowctl.render.basics.table import MOST_COUNTED, Sheet, Table, page_footer, tables
+from flowctl.render.basics.table import MOST_COUNTED, Sheet, Table, builtin, page_footer, tables
 from flowctl.render.calls import call_tables as traffic_views
 from flowctl.render.calls.traces import trace_document
 from flowctl.render.networks import flow_tables as flow_views
-from flowctl.services.calls import calls, queued, run_states
+from flowctl.services.calls import calls, queued, run_states, run_summaries
 from flowctl.services.control import Control
 from flowctl.services.object_names import scope
 from flowctl.services.records import call_pages, events, tags
@@ -93,14 +93,18 @@ def _describe_run(control: Control, name: str) -> Sheet:
     tagged = tags.of_run(control, row.id)
     reasons = first_of(traffic_views.omissions(run_calls))
     properties = flow_views.properties(traffic_views.RUNS, row, now)
+    parts = run_summaries.parts(control, row.id)
+    if parts:
+        properties = (*properties, ("parts", run_summaries.describe_parts(parts)))
+    document = trace_document(
+        run_calls, waits=waits.explain(control, run_calls), tags=tagged, state=state
+    )
     return Sheet(
         kind="run",
         name=row.id,
         properties=tuple((key, reasons if key == "partial" else text) for key, text in properties)
         + traffic_views.tags_property(tagged),
-        document=trace_document(
-            run_calls, waits=waits.explain(control, run_calls), tags=tagged, state=state
-        ),
+        document=document | {"parts": builtin(parts)},
         tables=(("Calls", traffic_views.calls(run_calls, now)),),
     )
 

@@ -37,6 +37,7 @@ if TYPE_CHECKING:
     from flowctl.state.calls.left_values import LeftValues
     from flowctl.state.calls.open_canvases import OpenCanvases
     from flowctl.state.calls.outbox import Outbox
+    from flowctl.state.calls.part_counts import PartCounts
     from flowctl.state.calls.partitions import Partitions
     from flowctl.state.calls.previous_release import PreviousQueues
     from flowctl.state.calls.retried_calls import RetriedCalls
@@ -118,6 +119,8 @@ class Traffic:
     """Recorded calls and their results."""
     runs: Runs = _repository("state.calls.runs", "Runs")
     """The state of runs."""
+    parts: PartCounts = _repository("state.calls.part_counts", "PartCounts")
+    """The progress of their lists."""
     previous_queues: PreviousQueues = _repository("state.calls.previous_release", "PreviousQueues")
     """Queues in which messages of 0.6.0 may wait."""
     outbox: Outbox = _repository("state.calls.outbox", "Outbox")

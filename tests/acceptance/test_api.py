@@ -125,6 +125,8 @@ def test_request_wait_time_is_bounded(api: Api, web: str, shop: Stage) -> None:
     place = late.json()["remedy"].partition("GET ")[2]
     accepted = api("POST", at("gated"), web, json=2, headers=LATER)
     assert accepted.status_code == api("GET", place, web).status_code == 202
+    summary = api("GET", f"/v1/runs/{accepted.json()['call']}/summary", web).json()
+    assert (summary["status"] in ("queued", "running"), summary["has_ended"]) == (True, False)
     shop.open_gate()
     for number, address in enumerate((place, accepted.headers["location"]), 1):
         found = until(

@@ -10,10 +10,11 @@ from msgspec import structs
 from flowctl.model.calls.runs import RunStatus
 from flowctl.model.cluster.access import Role
 from flowctl.model.cluster.stored_values import StoredValue
+from flowctl.portable.tasks.run_summaries import Parts
 from flowctl.state.accounts.account_rules import RULES
 from tests import stores
 from tests.accounts import OWNER, Team
-from tests.canvases import failure_commit, launch_commit, pipeline, step
+from tests.canvases import failure_commit, launch_commit, parallel, pipeline, step, success_commit
 from tests.servers.postgres import PostgresServer
 
 
@@ -87,6 +88,19 @@ def test_a_caller_sees_the_end_of_a_failed_chain_but_not_that_of_a_hidden_output
         states = store.traffic.runs.states(["chain", "plugged"])
     assert states["chain"].status is RunStatus.FAILED
     assert states["plugged"].status is RunStatus.UNKNOWN
+
+
+def test_a_caller_sees_the_parts_of_its_own_runs(team: Team) -> None:
+    recorder = team.owner.traffic.recorder
+    for run_id, name in (("own", "parse.rows"), ("foreign", "store.save")):
+        launch = launch_commit(parallel(step(), step()), 5, run_id, run_id=run_id)
+        launch.call = structs.replace(launch.call, socket=name)
+        first, _ = recorder.commit([launch]).next_steps[run_id]
+        recorder.commit([success_commit(first)])
+    with team.store("till") as store:
+        assert store.traffic.runs.state("own").status is RunStatus.RUNNING
+        assert store.traffic.parts.of_run("own") == {"a.mark": Parts(1, 2)}
+        assert store.traffic.parts.of_run("foreign") == {}
 
 
 def test_a_caller_sees_only_its_sockets_also_after_a_renaming(team: Team) -> None:

@@ -105,7 +105,7 @@ def outcome_of(call: ActiveCall, decision: Decision, now: datetime) -> CallEnd:
         outcome.failure = Failure(type="timeout", message=f"nobody decided{waited}")
         return outcome
     outcome.printed = decision.sentence + "\n"
-    details = {"by": decision.who, "comment": decision.comment}
+    details = {"by": decision.by, "comment": decision.comment}
     if decision.verdict is Verdict.REJECTED:
         message = decision.sentence.removeprefix(f"{Verdict.REJECTED} ")
         outcome.failure = Failure(type="rejected", message=message, details=details)

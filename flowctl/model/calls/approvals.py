@@ -43,11 +43,18 @@ class Decision(Struct, frozen=True, kw_only=True):
     who: str
     comment: str
     at: datetime
+    person: str = ""
+    """The person for whom the program of `who` has decided; nobody has verified this name."""
+
+    @property
+    def by(self) -> str:
+        """Who decided. A name that a program has given never equals that of an account."""
+        return f"{self.person} (via {self.who})" if self.person else self.who
 
     @property
     def sentence(self) -> str:
         """Who decided what, with the comment."""
-        return f"{self.verdict} by {self.who}" + (f": {self.comment}" if self.comment else "")
+        return f"{self.verdict} by {self.by}" + (f": {self.comment}" if self.comment else "")
 
 
 class ApprovalRequest(Struct, frozen=True):

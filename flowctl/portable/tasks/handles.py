@@ -10,6 +10,8 @@ from typing import TYPE_CHECKING, Any, Generic, Protocol, Union
 if TYPE_CHECKING:
     from typing_extensions import TypeVar
 
+    from flowctl.portable.tasks.run_summaries import RunSummary
+
     T_co = TypeVar("T_co", covariant=True, default=Any)  # a bare `Handle` stays valid
 else:
     from typing import TypeVar
@@ -74,6 +76,17 @@ class Handle(ABC, Generic[T_co]):
     @abstractmethod
     async def arun_result(self, task: DeclaredTask[R], timeout: Timeout = None) -> R:
         """Return the same as `run_result`, from a thread."""
+
+    @abstractmethod
+    def run_summary(self) -> RunSummary:
+        """Return the status of its whole run, and how many of its parts are done.
+
+        It does not wait, and its cost does not grow with the calls that have finished.
+        """
+
+    @abstractmethod
+    async def arun_summary(self) -> RunSummary:
+        """Return the same as `run_summary`, without blocking the event loop."""
 
     @abstractmethod
     def stream(self, timeout: Timeout = None, *, start: int = 0) -> Iterator[Any]:

@@ -25,20 +25,25 @@ from flowctl.model.calls.approvals import (
     link_digest,
 )
 from flowctl.model.calls.held_calls import HeldCall, HeldQuery, HoldReason
+from flowctl.model.calls.tags import Selector
 from flowctl.model.calls.values import Value
 from flowctl.model.cluster.access import Right, Role, Token
 from flowctl.model.cluster.journal import Author
-from flowctl.model.ids import is_id
+from flowctl.model.ids import CallId, is_id
+from flowctl.model.networks.flow import Socket
 from flowctl.services import change_log
 from flowctl.services.calls import calls
 from flowctl.services.control import Control
+from flowctl.services.networks.renamed_queues import present_sockets
 from flowctl.services.object_names import scope
 from flowctl.services.queues import stored_calls
 from flowctl.text.approval_links import hide_links_in_body
 from flowctl.text.formatting import one_line, printable
 
 MAX_NAME = 80
-"""Characters of the name that the user of a link gives."""
+"""Characters of the name that the user of a link, or a program, gives."""
+_AT_ONCE = 500
+"""IDs in one query."""
 
 
 def pending(
@@ -59,6 +64,20 @@ def pending(
         undecided = [call for part in queries for call in _undecided(control, part, limit + offset)]
         return list(map(_approval, sorted(undecided, key=lambda call: call.since)[offset:][:limit]))
     return list(map(_approval, _undecided(control, query, limit, offset)))
+
+
+def pending_at(
+    control: Control, socket: Socket, *, tags: Selector, run_id: str, limit: int
+) -> list[Approval]:
+    """Return the oldest calls that wait at one approval: of all runs, or of some."""
+    if limit < 1:
+        raise InvalidInput(f"invalid limit {limit}: expected 1 or more")
+    ids = control.store.traffic.approvals.undecided(socket.queue, tags, run_id, limit)
+    held = []
+    for start in range(0, len(ids), _AT_ONCE):
+        query = HeldQuery(ids=ids[start : start + _AT_ONCE], reason=HoldReason.APPROVAL)
+        held += _undecided(control, query, _AT_ONCE)
+    return list(map(_approval, held))
 
 
 def _undecided(control: Control, query: HeldQuery, limit: int, offset: int = 0) -> list[HeldCall]:
@@ -143,7 +162,49 @@ def decide(control: Control, name: str, verdict: Verdict, comment: str = "") -> 
     return approval
 
 
-def _record(control: Control, approval: Approval, verdict: Verdict, comment: str) -> None:
+def find_at(control: Control, socket: Socket, call_id: str) -> Approval:
+    """Return the call with this whole ID that waits at one approval.
+
+    The ID of a run is not accepted: a repeated request would decide about its next call.
+
+    Raises:
+        NotFound: this approval has no such call.
+        Refused: the call has a decision, or has ended.
+    """
+    if is_id(call_id):
+        query = HeldQuery(socket=socket.queue, ids=[call_id], reason=HoldReason.APPROVAL)
+        if undecided := _undecided(control, query, 1):
+            return _approval(undecided[0])
+        recorded = control.store.traffic.calls.find([CallId(call_id)])
+        if (socket.network, socket.name) in present_sockets(control, recorded).values():
+            raise _not_waiting(control, call_id)
+    raise NotFound(
+        "approval",
+        call_id,
+        message=f"no call {call_id!r} waits at {socket.name}, so nothing was decided",
+        remedy="pass the whole `id` of a value that `pending()` returns",
+    )
+
+
+def decide_for(
+    control: Control, approval: Approval, verdict: Verdict, person: str | None, comment: str
+) -> None:
+    """Decide with the rights of the account, for a person whom its program names.
+
+    Raises:
+        Denied: the account lacks the right `approve`.
+    """
+    control.refuse_readonly()
+    control.may_write(Right.APPROVE, approval.network)
+    name = printable(" ".join((person or "").split()))
+    if person is not None and not 0 < len(name) <= MAX_NAME:
+        raise InvalidInput(f"`by` must be a name of 1 to {MAX_NAME} characters")
+    _record(control, approval, verdict, comment, name)
+
+
+def _record(
+    control: Control, approval: Approval, verdict: Verdict, comment: str, person: str = ""
+) -> None:
     """Store a decision and its entry in the history, in one transaction."""
     if len(comment) > MAX_COMMENT:
         raise InvalidInput(f"the comment has more than {MAX_COMMENT:,} characters")
@@ -152,7 +213,12 @@ def _record(control: Control, approval: Approval, verdict: Verdict, comment: str
     if approval.expires_at and approval.expires_at <= now:
         raise Refused(f"call {approval.id[:12]} of {approval.socket} has expired")
     decision = Decision(
-        call_id=approval.id, verdict=verdict, who=control.who, comment=comment, at=now
+        call_id=approval.id,
+        verdict=verdict,
+        who=control.who,
+        comment=comment,
+        at=now,
+        person=person,
     )
     verb = "approve" if verdict is Verdict.APPROVED else "reject"
 
@@ -163,7 +229,7 @@ def _record(control: Control, approval: Approval, verdict: Verdict, comment: str
             verb,
             f"flowctl {verb} {approval.id}",
             (f"call/{approval.id}",),
-            f"call of {approval.socket} {verdict}",
+            f"call of {approval.socket} {verdict}" + (f" for {person}" if person else ""),
             network=approval.network,
         )
 

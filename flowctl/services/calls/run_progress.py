@@ -13,7 +13,8 @@ from flowctl.model.calls.plug_messages import SKIPPED
 from flowctl.model.calls.runs import RunState, RunStatus
 from flowctl.model.ids import CallId
 from flowctl.model.states import CallStatus
-from flowctl.services.calls import run_states
+from flowctl.portable.tasks.run_summaries import Parts
+from flowctl.services.calls import run_states, run_summaries
 from flowctl.services.calls.outcomes import MissingCall
 from flowctl.services.calls.stalled_calls import Places, StallWatch
 from flowctl.services.cluster import health
@@ -38,6 +39,7 @@ class RunProgress:
         self._stall = StallWatch(control)
         self._read_at = -inf
         """The monotonic time before which the state is not read again."""
+        self._parts: dict[str, Parts] = {}
         self.state: RunState | None = None
         """What the last `check` has found; None while the run has no record."""
 
@@ -64,7 +66,8 @@ class RunProgress:
             return self._awaits_retry(state)
         if names := state.queues(RunStatus.QUEUED):
             self._stall.check(lambda: _consumers(self._control, names))
-        return ConditionState(False, state.reason)
+        sentences = (state.reason, run_summaries.describe_parts(self._parts))
+        return ConditionState(False, "; ".join(filter(None, sentences)))
 
     def _read(self) -> RunState:
         control = self._control
@@ -77,6 +80,8 @@ class RunProgress:
             )
         else:
             return self.state
+        if self.state.compositions or self._parts:
+            self._parts = run_summaries.parts(control, self.state.id)
         if self.state.open >= _MANY_CALLS:
             self._read_at = control.clock.monotonic() + self.state.open * _PAUSE_PER_CALL
         return self.state

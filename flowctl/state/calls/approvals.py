@@ -24,6 +24,7 @@ from flowctl.model.calls.approvals import ApprovalRequest, Decision, Verdict
 from flowctl.model.calls.held_calls import HoldReason
 from flowctl.model.calls.inputs import keep_whole
 from flowctl.model.calls.messages import Outgoing
+from flowctl.model.calls.tags import Selector
 from flowctl.model.ids import CallId
 from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.state.calls.call_rows import OUTCOME, WITH_INPUT, call_row
@@ -40,6 +41,7 @@ from flowctl.state.db.database import Database, Repository, reading, writing
 from flowctl.state.db.fields import micros
 from flowctl.state.db.rows import delete, load, select, server_time, update
 from flowctl.state.db.traffic_tables import IS_UNRUN, CallRow, DecisionRow, HeldCallRow
+from flowctl.state.records.tags import runs_tagged
 
 MOST_RELEASED = 500
 """Calls that one transaction releases."""
@@ -121,6 +123,18 @@ class Approvals(Repository):
         return _decisions(self.database, ids)
 
     @reading
+    def undecided(self, socket: QueueName, tags: Selector, run_id: str, limit: int) -> list[CallId]:
+        """Return the oldest calls of a socket without a decision: of all runs, or of some."""
+        row = HeldCallRow
+        decision = DecisionRow.select(SQL("1")).where(DecisionRow.call_id == row.call_id)
+        where = [row.socket == socket, row.reason == HoldReason.APPROVAL, ~fn.EXISTS(decision)]
+        if run_id:
+            where.append(row.run_id == run_id)
+        where += runs_tagged(self.database, tags, row.run_id)
+        rows = select(self.database, [row.call_id], *where, order=[row.seq], limit=limit)
+        return [CallId(id_) for (id_,) in rows]
+
+    @reading
     def ids_with(self, prefix: str) -> list[CallId]:
         """Return up to two held calls whose IDs begin so."""
         row = HeldCallRow
@@ -176,8 +190,8 @@ class Approvals(Repository):
 
 
 def _row(decision: Decision) -> tuple[object, ...]:
-    call_id, verdict, who, comment, at = structs.astuple(decision)
-    return call_id, str(verdict), who, comment, micros(at), 0
+    call_id, verdict, who, comment, at, person = structs.astuple(decision)
+    return call_id, str(verdict), who, comment, micros(at), person, 0
 
 
 def _decisions(database: Database, ids: Collection[str]) -> dict[CallId, Decision]:

@@ -61,6 +61,7 @@ from flowctl.state.calls.canvas_rows import (
     slot_id,
 )
 from flowctl.state.calls.outbox import load_unsent, put
+from flowctl.state.calls.part_counts import PartCounter
 from flowctl.state.calls.run_rows import finished_runs
 from flowctl.state.db.bulk_sql import chunks, insert_new, upsert
 from flowctl.state.db.canvas_tables import CanvasNodeRow, CanvasSlotRow
@@ -89,6 +90,7 @@ class Canvases:
     def __init__(self, database: Database, cache: CanvasCache | None = None) -> None:
         self._database = database
         self.rows = CanvasRows(database, cache)
+        self._parts = PartCounter()
         self._created: dict[CallId, Canvas] = {}
         self._former_rounds: dict[CallId, Canvas] = {}
         """The rounds of loops that new canvases replace, by the IDs of these."""
@@ -226,6 +228,7 @@ class Canvases:
             outgoing += changes.outgoing
             answers += changes.answers
             changes = following
+        self._parts.write(self._database)
         put(self._database, outgoing)
         return outgoing, answers
 
@@ -317,6 +320,8 @@ class Canvases:
                 moves = complete_list(tree.program, path, value)
                 changes.follow(tree, moves, last.cause, last.owner)
             self._write_nodes(changes)
+        for started in changes.lists:
+            self._parts.start(*started)
 
     def _write_nodes(self, changes: CanvasChanges) -> None:
         rows = [(*node, 0, deadline and micros(deadline)) for *node, deadline in changes.nodes]
@@ -340,23 +345,27 @@ class Canvases:
             bodies = fit_results(self._database, locked[canvas].tree, place[1], results)
             for value, body in zip(values, bodies, strict=True):
                 id_ = slot_id(canvas, place[1], value.index)
-                places[id_] = place
+                places[id_] = place, value
                 rows.append((id_, canvas, path, value.index, body))
         names = ("id", "canvas", "path", "position", "body")
-        new = Counter(
-            places[id_] for id_ in upsert(self._database, "canvas_slot", names, rows, KEEP_ROW)
-        )
+        new = defaultdict[Place, list[Arrival]](list)
+        for id_ in upsert(self._database, "canvas_slot", names, rows, KEEP_ROW):
+            place, value = places[id_]
+            new[place].append(value)
         return [
             (place, arrivals[place][-1])
-            for place, count in sorted(new.items())
-            if self._count(place, count)
+            for place in sorted(new)
+            if self._count(locked[place[0]].tree, place[1], new[place])
         ]
 
-    def _count(self, place: Place, count: int) -> bool:
-        """Count values; return whether they were the last missing ones of a list."""
-        where = [CanvasNodeRow.canvas == place[0], CanvasNodeRow.path == path_text(place[1])]
-        update(self._database, CanvasNodeRow, where, arrived=CanvasNodeRow.arrived + count)
+    def _count(self, canvas: Canvas, path: Path, values: Sequence[Arrival]) -> bool:
+        """Count new values; return whether they were the last missing ones of a list."""
+        where = [CanvasNodeRow.canvas == canvas.id, CanvasNodeRow.path == path_text(path)]
+        update(self._database, CanvasNodeRow, where, arrived=CanvasNodeRow.arrived + len(values))
         rows = select(self._database, [CanvasNodeRow.arrived, CanvasNodeRow.total], *where)
+        if any(arrived <= total for arrived, total in rows):  # else the list was full before
+            for value in values:
+                self._parts.end(canvas, (*path, value.index), has_failed=value.is_failure)
         return any(arrived == total for arrived, total in rows)
 
     def _drain(self, canvas: CallId, path: Path) -> list[bytes]:

@@ -31,7 +31,8 @@ _KEY = ("run_id", "call_id")
 _QUEUED = (*_KEY, "queue", "parent", "cleans_up")
 _COUNTED = ("run_id", "writer", "calls")
 _LOSES_ALL_CALLS = """SELECT {0} AS run_id
-WHERE EXISTS (SELECT 1 FROM finished_count WHERE run_id = {0})
+WHERE (EXISTS (SELECT 1 FROM finished_count WHERE run_id = {0})
+    OR EXISTS (SELECT 1 FROM part_count WHERE run_id = {0}))
 AND (SELECT COUNT(*) FROM (SELECT 1 FROM call WHERE run_id = {0} LIMIT {1} + 1) AS kept) <= {1}"""
 
 
@@ -80,9 +81,14 @@ def count_finished(
     Do so once in a transaction, so that all lock the rows in the same order.
     """
     if (runs := [*finished_runs(calls), *further]) and not database.is_older:
-        writer = crc32(database.publisher.encode())
+        writer = writer_of(database)
         rows = [(run_id, writer, count) for run_id, count in sorted(Counter(runs).items())]
         insert_rows(database, "finished_count", _COUNTED, rows, ADD_FINISHED)
+
+
+def writer_of(database: Database) -> int:
+    """Return the number that distinguishes the counts of this process from those of others."""
+    return crc32(database.publisher.encode())
 
 
 def forget_calls(database: Database, calls: Sequence[CallInRun]) -> None:
@@ -93,4 +99,5 @@ def forget_calls(database: Database, calls: Sequence[CallInRun]) -> None:
     close_calls(database, calls)
     deleted = Counter(run_id for run_id, _ in calls)
     emptied = look_up(database, _LOSES_ALL_CALLS, sorted(deleted.items()))
-    delete_keys(database, "finished_count", "run_id", [run_id for (run_id,) in emptied])
+    for table in ("finished_count", "part_count"):
+        delete_keys(database, table, "run_id", [run_id for (run_id,) in emptied])

@@ -71,8 +71,11 @@ _RETRIES = "SELECT replays, run_id FROM call WHERE replays = {0} AND replays <> 
 _EVENTS = f"""SELECT object, action, at FROM event WHERE object = {{0}} AND (action = '{AWAITED}'
 OR action = 'sent again' AND substr(note, 1, {len(AS_NEW_CALL)}) = '{AS_NEW_CALL}')"""
 _DROPPED = "SELECT id FROM dropped WHERE id = {0}"
-_VISIBLE = f"""SELECT run_id, id, network, socket, status, outputs, {FAILS_WITH_STEP},
+_VISIBLE = f"""SELECT run_id, id, network, socket,
+CASE WHEN status = 'waiting' AND started_at IS NOT NULL THEN 'running' ELSE status END,
+outputs, {FAILS_WITH_STEP},
 CASE WHEN replays = '' THEN parent ELSE '' END FROM call WHERE run_id = {{0}}"""
+"""A caller sees no steps, so the call that waits for them counts as running."""
 # With EXISTS, Postgres may read the open calls of all runs.
 _OPEN_FIRES = f"""SELECT call_id FROM (
     SELECT call_id FROM fire WHERE socket = {{0}} AND call_id <> '' ORDER BY due_at DESC LIMIT {{1}}

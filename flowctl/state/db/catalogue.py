@@ -720,6 +720,30 @@ FINISHED_COUNT = Declaration(
     older_schema="'' AS run_id, 0 AS writer, 0 AS calls",
 )
 
+_ADD_TO_PARTS = "INSERT, UPDATE (done, total, failed)"
+PART_COUNT = Declaration(
+    table=traffic_tables.PartCountRow,
+    network=Indirect("It is that of any call of the run."),
+    names={"socket": Name.SOCKET},
+    rights=Rights(
+        rows=refers("part_count.run_id", "call", "run_id"),
+        writes={
+            "send": _ADD_TO_PARTS,
+            "operate": "DELETE",
+            "develop": "DELETE",
+            "administer": "DELETE",
+            "agent": _ADD_TO_PARTS,
+            "scheduler": f"{_ADD_TO_PARTS}, DELETE",
+        },
+        callers=Callers(),
+    ),
+    scope=_READ_BY_ID,
+    renaming=_RECORDED_NAMES,
+    deletion=ByCode("networks/network_deletion.py", "A run may continue in another network."),
+    retention=ByCode("calls/run_rows.py", "Counts are deleted with the last call of their run."),
+    backup=Backup.RESTORED,
+)
+
 PREVIOUS_QUEUE = Declaration(
     table=traffic_tables.PreviousQueueRow,
     network=InFullName("queue"),

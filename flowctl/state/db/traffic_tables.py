@@ -158,6 +158,20 @@ class FinishedCountRow(Table):
         primary_key = CompositeKey("run_id", "writer")
 
 
+class PartCountRow(Table):
+    """How many parts of a run each process has started and ended; see `part_counts.py`."""
+
+    run_id = TextField()
+    socket = TextField()
+    writer = BigIntegerField()
+    done = BigIntegerField()
+    total = BigIntegerField()
+    failed = BigIntegerField()
+
+    class Meta:
+        primary_key = CompositeKey("run_id", "socket", "writer")
+
+
 class PreviousQueueRow(Table):
     """Queues that 0.6.0 has used; `served_until` is the same in all rows."""
 
@@ -261,6 +275,7 @@ class DecisionRow(Table):
     at = TimeColumn()
     is_released = BigIntegerField()
     """1 once its call has left the held calls."""
+    person = TextField()
 
 
 class DroppedRow(Table):

@@ -20,6 +20,22 @@ CREATE TABLE finished_count (
 ${sqlite} WITHOUT ROWID
 ;
 
+-- The branches of the lists of a run, by the socket with which they begin and the process that counted them.
+CREATE TABLE part_count (
+    run_id ${text} NOT NULL,
+    socket ${text} NOT NULL,
+    writer BIGINT NOT NULL,
+    done BIGINT NOT NULL,
+    total BIGINT NOT NULL,
+    failed BIGINT NOT NULL,
+    PRIMARY KEY (run_id, socket, writer)
+)
+${sqlite} WITHOUT ROWID
+;
+
+-- The person for whom the program of the account `who` has decided.
+ALTER TABLE decision ADD COLUMN person ${text} NOT NULL DEFAULT '';
+
 -- The queues that earlier releases have used, whose workers write neither table. `served_until` is in the year 3000 while they may run.
 CREATE TABLE previous_queue (
     queue ${text} NOT NULL PRIMARY KEY,

@@ -27,6 +27,7 @@ from flowctl.state.db.traffic_tables import (
     CallRow,
     FinishedCountRow,
     HeldCallRow,
+    PartCountRow,
     RunTagRow,
     SlotRow,
     TimerRow,
@@ -92,8 +93,9 @@ def _purge(database: Database, network: str) -> dict[str, int]:
 def _forget_counts(database: Database, is_deleted: Any) -> None:
     """Delete the counts of the runs that are about to lose all their records."""
     runs = CallRow.select(CallRow.run_id).where(is_deleted)
-    kept = CallRow.select(SQL("1")).where(CallRow.run_id == FinishedCountRow.run_id, ~is_deleted)
-    delete(database, FinishedCountRow, FinishedCountRow.run_id.in_(runs), ~fn.EXISTS(kept))
+    for table in (FinishedCountRow, PartCountRow):
+        kept = CallRow.select(SQL("1")).where(CallRow.run_id == table.run_id, ~is_deleted)
+        delete(database, table, table.run_id.in_(runs), ~fn.EXISTS(kept))
 
 
 def _purged(kind: type) -> list[table_life.Declaration]:

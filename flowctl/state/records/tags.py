@@ -206,13 +206,20 @@ def rename_network(database: Database, old: str, new: str) -> None:
 
 def calls_tagged(database: Database, selector: Selector, others: Sequence[Any]) -> list[Any]:
     """Return the conditions that a call's run matches a selector, and the call meets `others`."""
-    search = _Search(database, selector)
     # Hidden from the planner, which would read all calls of a network by its index.
     where = [Case(None, [(reduce(and_, others), 1)], 0) == 1] if others else []
+    return where + runs_tagged(database, selector, CallRow.run_id)
+
+
+def runs_tagged(database: Database, selector: Selector, run_id: Any) -> list[Any]:
+    """Return the conditions that the run in the column `run_id` matches a selector."""
+    if not selector:
+        return []
+    search = _Search(database, selector)
     matches = search.all_matches_if_few()
     if matches is not None:
-        return [*where, CallRow.run_id.in_(sorted({match.run_id for match in matches}))]
-    return where + [search.run_condition(term, CallRow.run_id) for term in selector]
+        return [run_id.in_(sorted({match.run_id for match in matches}))]
+    return [search.run_condition(term, run_id) for term in selector]
 
 
 def _insert(database: Database, rows: Sequence[TagRow], at: datetime) -> None:

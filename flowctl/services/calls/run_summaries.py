@@ -1,0 +1,80 @@
+"""The status and the progress of a run, for its sender; the cost is that of `run_states.py`."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from contextlib import suppress
+
+from flowctl.errors import StateDenied
+from flowctl.model.addresses import NO_QUEUE, is_trash
+from flowctl.model.calls.runs import OpenCalls, RunState, RunStatus
+from flowctl.model.ids import CallId, RunId
+from flowctl.portable.tasks.run_summaries import Parts, RunSummary
+from flowctl.services.calls import calls, run_states
+from flowctl.services.control import Control
+from flowctl.services.queues import stored_calls
+
+
+def read(control: Control, call_id: str) -> RunSummary:
+    """Return the summary of the run of a call.
+
+    Raises:
+        NotFound: the run has no record; its first call may be queued.
+    """
+    state = run_states.read(control, call_id)
+    return _summarize(state, parts(control, state.id))
+
+
+def without_record(control: Control, call_id: str) -> RunSummary:
+    """Return the summary of a run whose first call was sent, and has no record yet."""
+    if calls.is_dropped(control, [CallId(call_id)]):
+        return _summarize(RunState(id=RunId(call_id), cancelled=1), {})
+    return _summarize(_before_first_record(control, CallId(call_id)), {})
+
+
+def unknown(call_id: str) -> RunSummary:
+    """Return the summary for an ID that no call has."""
+    return RunSummary(call_id, RunStatus.UNKNOWN.value, reason="it is neither queued nor on record")
+
+
+def parts(control: Control, run_id: str) -> dict[str, Parts]:
+    """Return the parts of a run. If its state was read before, and has ended, these are final."""
+    with suppress(StateDenied):  # an account that may only call, in the database of 0.6.0
+        return control.store.traffic.parts.of_run(run_id)
+    return {}
+
+
+def describe_parts(by_socket: Mapping[str, Parts]) -> str:
+    """Return parts in one line.
+
+    >>> describe_parts({"tasks.document": Parts(33, 36, 1), "tasks.page": Parts(90, 97)})
+    'tasks.document 33 of 36 (1 failed), tasks.page 90 of 97'
+    """
+    return ", ".join(f"{socket} {counted}" for socket, counted in by_socket.items())
+
+
+def _before_first_record(control: Control, call_id: CallId) -> RunState:
+    status = RunStatus.QUEUED
+    with suppress(StateDenied):  # an account that may only call
+        timer = stored_calls.timer_of(control, call_id)
+        if timer and not is_trash(timer.queue):
+            status = RunStatus.DELAYED
+        elif stored_calls.held_queue(control, call_id):
+            status = RunStatus.HELD
+    first = OpenCalls(status=status, queue=NO_QUEUE, count=1, call=call_id)
+    return RunState(id=RunId(call_id), waits=(first,))
+
+
+def _summarize(state: RunState, by_socket: dict[str, Parts]) -> RunSummary:
+    return RunSummary(
+        id=state.id,
+        status=state.status.value,
+        has_ended=state.has_ended,
+        reason=state.reason,
+        waiting={status.value: count for status in RunStatus if (count := state.count(status))},
+        finished=state.finished,
+        failed=state.failed,
+        cancelled=state.cancelled,
+        omitted=state.omitted,
+        parts=by_socket,
+    )

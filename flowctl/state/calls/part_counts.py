@@ -1,0 +1,104 @@
+"""Counts the parts of runs: the branches of their lists, by the socket with which each begins.
+
+`canvas_node` has the same numbers for each list, but only until its canvas ends. `part_count` has
+their sums, so reading them costs the same for any number of lists. As in `finished_count`, each
+process has separate rows.
+"""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+
+from flowctl.model.calls.canvas import Canvas
+from flowctl.model.calls.pointers import Path, read_path
+from flowctl.model.ids import CallId
+from flowctl.planning.canvas import at, first_socket
+from flowctl.portable.tasks.run_summaries import Parts
+from flowctl.state.calls.canvas_rows import CanvasRows
+from flowctl.state.calls.run_rows import writer_of
+from flowctl.state.db.bulk_sql import Row, insert_rows, look_up
+from flowctl.state.db.database import Database, Repository, reading
+
+_NUMBERS = ("done", "total", "failed")
+_COLUMNS = ("run_id", "socket", "writer", *_NUMBERS)
+_ADD = "ON CONFLICT (run_id, socket, writer) DO UPDATE SET " + ", ".join(
+    f"{name} = part_count.{name} + excluded.{name}" for name in _NUMBERS
+)
+_OF_RUN = "SELECT socket, done, total, failed FROM part_count WHERE run_id = {0}"
+_STORED_LISTS = """SELECT canvas, path, total, arrived FROM canvas_node WHERE total > 0
+AND canvas IN (SELECT id FROM call WHERE run_id = {0} AND status IN ('waiting', 'failed'))"""
+_ARRIVED = "SELECT position FROM canvas_slot WHERE canvas = {0} AND path = {1}"
+
+
+class PartCounter:
+    """Collects the parts that start and end in one transaction."""
+
+    def __init__(self) -> None:
+        self._numbers = defaultdict[tuple[str, str], Counter[str]](Counter)
+        """By run and socket."""
+
+    def start(self, canvas: Canvas, path: Path, total: int) -> None:
+        """Count the parts of a list that has started."""
+        for index in range(total):
+            self._count(canvas, (*path, index), "total")
+
+    def end(self, canvas: Canvas, part: Path, *, has_failed: bool) -> None:
+        """Count a part whose outcome has arrived in its list."""
+        self._count(canvas, part, "done")
+        if has_failed:
+            self._count(canvas, part, "failed")
+
+    def _count(self, canvas: Canvas, part: Path, name: str) -> None:
+        if socket := first_socket(at(canvas.program, part)):
+            self._numbers[canvas.run_id, socket][name] += 1
+
+    def take(self) -> list[Row]:
+        """Return run, socket and the `_NUMBERS` of all that was collected, and forget it."""
+        rows: list[Row] = [
+            (*key, *(self._numbers[key][name] for name in _NUMBERS))
+            for key in sorted(self._numbers)  # so that transactions lock them in the same order
+        ]
+        self._numbers.clear()
+        return rows
+
+    def write(self, database: Database) -> None:
+        """Add what was collected to the stored counts."""
+        # A sender may be upgraded before the database.
+        if (counts := self.take()) and not database.is_older:
+            writer = writer_of(database)
+            rows = [(run_id, socket, writer, *numbers) for run_id, socket, *numbers in counts]
+            insert_rows(database, "part_count", _COLUMNS, rows, _ADD)
+
+
+class PartCounts(Repository):
+    """The progress of the lists of runs."""
+
+    @reading
+    def of_run(self, run_id: str) -> dict[str, Parts]:
+        """Return the parts of a run by their sockets."""
+        if self.database.is_older:
+            rows = self._of_stored_canvases(run_id)
+        else:
+            rows = look_up(self.database, _OF_RUN, [(run_id,)])
+        sums = defaultdict[str, Counter[str]](Counter)
+        for socket, *numbers in rows:
+            sums[socket].update(dict(zip(_NUMBERS, numbers, strict=True)))
+        for counted in sums.values():  # 0.6.0 does not count the lists that it starts
+            counted["total"] = max(counted["total"], counted["done"])
+        return {socket: Parts(**sums[socket]) for socket in sorted(sums)}
+
+    def _of_stored_canvases(self, run_id: str) -> list[Row]:
+        """Return rows as `_OF_RUN` does, from the lists that the database of 0.6.0 still has."""
+        lists = look_up(self.database, _STORED_LISTS, [(run_id,)])
+        trees = CanvasRows(self.database).trees(CallId(row[0]) for row in lists)
+        counter = PartCounter()
+        for canvas_id, text, total, arrived in lists:
+            if canvas := trees.get(canvas_id):
+                path = read_path(text) or ()
+                counter.start(canvas, path, total)
+                slots = look_up(self.database, _ARRIVED, [(canvas_id, text)])
+                # A full list has no slots any more.
+                ended = range(total) if arrived >= total else [index for (index,) in slots]
+                for index in ended:
+                    counter.end(canvas, (*path, index), has_failed=False)
+        return [row[1:] for row in counter.take()]
