@@ -56,7 +56,7 @@ from flowctl.portable.tasks.attempts import Retry
 from flowctl.portable.tasks.compositions import Composition
 from flowctl.portable.tasks.handles import DeclaredTask
 from flowctl.recipe.load.embedding import entry
-from flowctl.services.calls import approvals, calls, canvases, outcomes
+from flowctl.services.calls import approvals, calls, canvases, handled_failures, outcomes
 from flowctl.services.calls.replies import PendingCall, PendingNetwork, to_pending_call
 from flowctl.services.control import Control
 from flowctl.services.local import imported_code, run_recipe
@@ -269,6 +269,7 @@ class LocalFlow:
         """Return the calls that failed after all retries; they no longer fail the test.
 
         If a step has failed the composition that a task returned, only the step is among them.
+        Caught failures are not.
         """
         failed = self._calls(CallStatus.FAILED)
         self._seen.update(call.run_id for call in failed)
@@ -288,15 +289,22 @@ class LocalFlow:
             return
         known_runs = set(self._seen)
         for call in self.failures():
-            plugs = self._networks[call.network].plugs
-            is_handled = any(p.kind is PlugKind.ERROR and p.source == call.socket for p in plugs)
-            if call.run_id in known_runs or is_handled:
+            if call.run_id in known_runs or self._is_handled(call):
                 continue
-            if error := self._flow.error(call.id):
+            # A composition passes on the exception of a caught step.
+            origin = call.failure.call_id if call.failure else ""
+            if error := self._flow.error(origin or call.id):
                 error.add_note(f"in a call of {call.socket}; if expected, read failures()")
                 raise error
             with self._with_cause():
                 calls.refuse_failed(call)
+
+    def _is_handled(self, call: Call) -> bool:
+        """Return whether a failed call, or the composition around it, has an error plug."""
+        plugs = self._networks[call.network].plugs
+        if any(plug.kind is PlugKind.ERROR and plug.source == call.socket for plug in plugs):
+            return True
+        return bool(handled_failures.handlers(self._control, [call]))
 
     def _warn_of_retries(self) -> None:
         if not self._networks:

@@ -356,6 +356,8 @@ class RunRow(Struct, frozen=True):
     """Calls that have not ended, also those without a record."""
     waits: str = ""
     """Why it has not ended."""
+    caught: int = 0
+    """See `RunState.caught`."""
 
     def with_state(self, state: RunState | None) -> RunRow:
         """Return this row with the status and the counts of its run, if these are known."""
@@ -366,6 +368,7 @@ class RunRow(Struct, frozen=True):
             status=state.status,
             finished=state.finished,
             failed=state.failed,
+            caught=state.caught,
             open=state.open,
             waits=state.reason,
         )

@@ -113,7 +113,7 @@ def _record_as_failed(finished: Finished, at: datetime) -> None:
 def _warn_of_plugs(route: CallRoute, finished: Finished, at: datetime) -> None:
     """Warn in a step's output and events if a plug would have taken its failure or rejection."""
     call = finished.call
-    if not (call.status is CallStatus.FAILED or call.is_rejected):
+    if call.is_caught or not (call.status is CallStatus.FAILED or call.is_rejected):
         return
     kind = PlugKind.REJECT if call.is_rejected else PlugKind.ERROR
     if targets := [plug.spec.target for plug in route.outbound if plug.spec.kind is kind]:

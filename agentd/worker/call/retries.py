@@ -6,6 +6,7 @@ import builtins
 from collections.abc import Sequence
 
 from flowctl.model.calls.messages import Failure, Message
+from flowctl.model.calls.pointers import read_pointer
 from flowctl.model.networks.limits import Retry
 from flowctl.portable.tasks import attempts
 from flowctl.portable.tasks.durations import LONGEST_DELAY
@@ -38,6 +39,14 @@ _ALIASES = {
 """Aliases of built-in exceptions in the standard library."""
 
 
+def is_poll(message: Message, classes: Sequence[str], retry_after: float) -> bool:
+    """Return whether an attempt has ended with `Retry(after=...)` below a deadline."""
+    if not (retry_after and _RETRY in classes) or _FAIL in classes:
+        return False
+    pointer = read_pointer(message.canvas)
+    return pointer is not None and pointer.has_deadline
+
+
 def next_attempt(
     rule: Retry,
     message: Message,
@@ -49,18 +58,20 @@ def next_attempt(
     """Return the seconds until the next attempt, or None where there is none."""
     if failure.type == "interrupted":  # by a forced stop, which is no fault of the call
         return 0.0
-    if failure.type in _CRASHES and message.attempt < CRASH_ATTEMPTS:
+    attempt = max(1, message.attempt - message.polls)
+    if failure.type in _CRASHES and attempt < CRASH_ATTEMPTS:
         return 0.0
     is_requested = _RETRY in classes
     most = rule.max or (attempts.DEFAULT_RETRIES if is_requested else 0)
-    if message.attempt > most or failure.type in _FINAL or _FAIL in classes:
+    is_last = attempt > most and not is_poll(message, classes, retry_after)
+    if is_last or failure.type in _FINAL or _FAIL in classes:
         return None
     if is_requested:
         if retry_after:
             return min(retry_after, LONGEST_DELAY)
     elif rule.on and not is_covered(failure.type, classes or classes_of(failure.type), rule.on):
         return None
-    delay = Backoff(rule.backoff, rule.cap).delay(message.attempt)
+    delay = Backoff(rule.backoff, rule.cap).delay(attempt)
     jittered = min(rule.cap, delay + min(_JITTER * delay, _MAX_JITTER) * jitter)
     return max(jittered, min(retry_after, _LONGEST_WAIT))
 

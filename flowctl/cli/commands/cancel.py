@@ -133,7 +133,7 @@ def _report(
     session: Session, control: Control, requested: CallId | Cancelled, silent: tuple[str, ...]
 ) -> None:
     if isinstance(requested, Cancelled):
-        cancelled = cancellations.run_outcome(requested, silent)
+        cancelled = cancellations.run_outcome(control, requested, silent)
         show_done(
             session.flags,
             "run",
@@ -147,6 +147,7 @@ def _report(
     document = {
         **record,
         "unconfirmed": list(ended.unconfirmed),
+        "cleans_up": ended.cleans_up,
         "older_workers": [],  # always empty; programs may read the key
     }
     show_done(session.flags, "call", ended.id, cancelled_call(ended), document)

@@ -36,8 +36,8 @@ class CallFilter(Struct, frozen=True, kw_only=True):
     text: str = ""
     """Part of the ID or of the failure message."""
     all_records: bool = False
-    """Whether to include the relays of compositions, and among failed calls those that fail with a
-    step.
+    """Whether to include the relays of compositions, and among failed calls those that are caught
+    or fail with a step.
     """
     ascending: bool = False
     """Whether the oldest calls come first, unless `sort` is given."""
@@ -119,6 +119,8 @@ class Cancelled(Struct, frozen=True, kw_only=True):
     """The cancelled calls, if the rest of the run continues."""
     left: int = 0
     """With `only`: their outputs that continue, because they wait behind a plug or in a join."""
+    cleans_up: bool = False
+    """Whether a composition still waits for the tasks of its `catch` or `always`."""
 
 
 class CancelledCall(Struct, frozen=True, kw_only=True):
@@ -129,3 +131,5 @@ class CancelledCall(Struct, frozen=True, kw_only=True):
     """Its record; None if its message is still queued."""
     unconfirmed: tuple[str, ...] = ()
     """Workers that did not confirm the cancellation in time: one of them may still run the call."""
+    cleans_up: bool = False
+    """Whether it is a composition that still waits for the tasks of its `catch` or `always`."""

@@ -12,9 +12,9 @@ from typing import Annotated
 
 from msgspec import Struct
 
-from flowctl.model.addresses import SocketName
-from flowctl.model.calls.messages import OMITTED, REJECTED, RESULT_PLUG, Failure
-from flowctl.model.calls.pointers import CAUGHT_MARK
+from flowctl.model.addresses import SocketName, has_socket
+from flowctl.model.calls.messages import OMITTED, REJECTED, REMOVED, RESULT_PLUG, Failure
+from flowctl.model.calls.pointers import is_in_caught_part
 from flowctl.model.calls.timing import WorkerTimes
 from flowctl.model.calls.values import Value
 from flowctl.model.ids import CallId, RunId
@@ -67,7 +67,7 @@ class Call(Struct, frozen=True):
     unknown.
     """
     canvas: Annotated[str, Trait.FROM_MESSAGE] = ""
-    """For a step: its position, in the format of `Pointer.text`."""
+    """For a step, and for a pattern in a caught part: its position, as `Pointer.text`."""
 
     @property
     def is_unrun(self) -> bool:
@@ -92,9 +92,13 @@ class Call(Struct, frozen=True):
 
     @property
     def is_caught(self) -> bool:
-        """Whether it is a step without a result, and a task of its composition deals with that."""
+        """Whether it is a step without a result, and a task of its composition deals with that.
+
+        A step whose task was removed is not caught: its composition waits for it.
+        """
+        is_removed = self.failure is not None and self.failure.type == REMOVED
         has_no_result = self.status in (CallStatus.FAILED, CallStatus.CANCELLED)
-        return has_no_result and CAUGHT_MARK in self.canvas.rpartition(":")[2]
+        return has_no_result and not is_removed and is_in_caught_part(self.canvas)
 
     @property
     def fails_with_step(self) -> bool:
@@ -116,7 +120,8 @@ class Call(Struct, frozen=True):
         The outcome of such a round is that of its parent, the first call of the loop.
         """
         has_finished = self.status is CallStatus.FINISHED
-        return has_finished and bool(self.canvas and self.outputs) and not self.size
+        is_step = bool(self.canvas) and has_socket(self.socket)
+        return has_finished and is_step and bool(self.outputs) and not self.size
 
     @property
     def is_relay(self) -> bool:
@@ -130,15 +135,22 @@ class Call(Struct, frozen=True):
 
 
 def own_failures(calls: Sequence[Call]) -> list[Call]:
-    """Return the failed calls of a run, without those that only fail with a step.
+    """Return the failed calls of a run, without those that are caught or only fail with a step.
 
     If the record of that step was deleted, the outermost of them stands for it.
     """
-    failed = [call for call in calls if call.status is CallStatus.FAILED]
+    failed = [call for call in calls if call.status is CallStatus.FAILED and not call.is_caught]
     if original := [call for call in failed if not call.fails_with_step]:
         return original
     recorded = {str(call.id) for call in calls}
     return [call for call in failed if call.failed_step and call.failed_step not in recorded][:1]
+
+
+def count_caught(calls: Sequence[Call]) -> int:
+    """Return the number of steps that have failed or were dropped in caught parts."""
+    return sum(
+        call.is_caught and has_socket(call.socket) and not call.fails_with_step for call in calls
+    )
 
 
 class Result(Value, frozen=True, kw_only=True):

@@ -208,6 +208,8 @@ class Message(Value, frozen=True, kw_only=True):
     together: str = ""
     """If several arguments were sent as one call: their names, separated by commas."""
     attempt: int = 1
+    polls: int = 0
+    """The earlier attempts that were polls below a deadline, which are no failures."""
     hops: int = 0
     """Rises with each plug on the way to it; a limit on the number ends endless cycles."""
     round: int = 0

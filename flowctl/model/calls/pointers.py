@@ -15,6 +15,7 @@ Path = tuple[int, ...]
 CAUGHT_MARK = "+"
 _MARKS = f"?!{CAUGHT_MARK}^*@"
 """The marks in the text of a pointer, in the order of its flags. 0.6.0 knows the first two."""
+MARKS_AFTER_CAUGHT = _MARKS.partition(CAUGHT_MARK)[2]
 
 
 class Pointer(Struct, frozen=True):
@@ -59,6 +60,11 @@ def read_pointer(text: str) -> Pointer | None:
     if not canvas or path is None:
         return None
     return Pointer(CallId(canvas), path, *_flags(place[len(numbers) :]))
+
+
+def is_in_caught_part(pointer_text: str) -> bool:
+    """Return `Pointer.is_caught` without parsing the whole text."""
+    return pointer_text.rstrip(MARKS_AFTER_CAUGHT).endswith(CAUGHT_MARK)
 
 
 @lru_cache(maxsize=64)

@@ -56,6 +56,7 @@ class SentCall(NamedTuple):
     id: CallId
     queue: QueueName
     parent: str
+    cleans_up: bool = False
 
 
 class OpenCalls(Struct, frozen=True, kw_only=True):
@@ -81,6 +82,8 @@ class RunState(Struct, frozen=True, kw_only=True):
     cancelled: int = 0
     omitted: int = 0
     """Calls that make the run partial."""
+    caught: int = 0
+    """Steps that have failed or were dropped in caught parts; they do not affect the status."""
     waits: tuple[OpenCalls, ...] = ()
     """The open calls, except the `compositions`."""
     compositions: int = 0
@@ -96,7 +99,7 @@ class RunState(Struct, frozen=True, kw_only=True):
     @property
     def ended(self) -> int:
         """The number of calls that have finished, have failed or were cancelled."""
-        return self.finished + self.failed + self.cancelled + self.omitted
+        return self.finished + self.failed + self.cancelled + self.omitted + self.caught
 
     @property
     def has_ended(self) -> bool:

@@ -13,7 +13,7 @@ from msgspec.structs import replace
 
 from flowctl import decoding
 from flowctl.model.calls.call_queries import Cancelled, CancelledCall
-from flowctl.model.calls.calls import Call, Result, own_failures
+from flowctl.model.calls.calls import Call, Result, count_caught, own_failures
 from flowctl.model.calls.canvas import BOUND, FAILURE
 from flowctl.model.calls.inputs import ARGUMENTS
 from flowctl.model.calls.messages import Message
@@ -67,6 +67,11 @@ def _time(value: Any, _now: datetime) -> str:
 
 def failure_text(call: Call) -> str:
     """Return the exception of a call in one line; empty if it did not fail."""
+    text = _exception_text(call)
+    return f"caught: {text}" if text and call.is_caught else text
+
+
+def _exception_text(call: Call) -> str:
     # The task returned a composition, and has failed only because a step of that has.
     if call.fails_with_step:
         return f"with its step {call.failed_step[:12]}" if call.failed_step else "with a step"
@@ -75,15 +80,23 @@ def failure_text(call: Call) -> str:
 
 def describe_cancellation(gone: Cancelled) -> str:
     """Return a sentence about the cancellation of a run and what it affects."""
-    if gone.only is not None:  # only tagged calls were cancelled, not the whole run
-        return _describe_tagged(gone)
+    text = _describe_whole_run(gone) if gone.only is None else _describe_tagged(gone)
+    return f"{text}; {_describe_clean_up(gone.run_id)}" if gone.cleans_up else text
+
+
+def _describe_clean_up(run_id: str) -> str:
+    return f"its clean-up still runs: flowctl wait run {run_id}"
+
+
+def _describe_whole_run(gone: Cancelled) -> str:
     met = ((gone.calls, "call"), (gone.values, "waiting value"), (gone.canvases, "canvas pattern"))
     known = ", ".join(plural(count, noun) for count, noun in met if count)
     if gone.unconfirmed:
         return _describe_unconfirmed(f"run {gone.run_id}", gone.unconfirmed) + (
             known and f" ({known})"
         )
-    return f"run {gone.run_id} cancelled{known and f': {known}'}; none of its calls will start"
+    text = f"run {gone.run_id} cancelled{known and f': {known}'}"
+    return text if gone.cleans_up else f"{text}; none of its calls will start"
 
 
 def _describe_tagged(gone: Cancelled) -> str:
@@ -103,6 +116,8 @@ def cancelled_call(gone: CancelledCall) -> str:
     what = f"call {gone.id}" + (f" of {call.socket}" if call else "")
     if gone.unconfirmed:
         return _describe_unconfirmed(what, gone.unconfirmed)
+    if call and gone.cleans_up:
+        return f"{what} cancelled; {_describe_clean_up(call.run_id)}"
     if call and call.status is CallStatus.CANCELLED and call.duration:
         return f"{what} cancelled while it was running"
     return f"{what} cancelled: no worker will start it"
@@ -189,7 +204,7 @@ RUNS = (
         right=True,
         title="DURATION",
     ),
-    *attributes("finished running", right=True, wide=True),
+    *attributes("finished running caught", right=True, wide=True),
     Field("waits", show=_short, wide=True),
 )
 runs = partial(build, "runs", RUNS, name=lambda run: str(run.id))
@@ -208,6 +223,7 @@ def summarize_run(values: Sequence[Call]) -> RunRow:
         socket=first.socket,
         calls=len(values),
         failed=len(own_failures(values)),
+        caught=count_caught(values),
         running=sum(call.status in ACTIVE for call in values),
         began_at=min(begins, default=None),
         seconds=(max(ends) - min(begins)).total_seconds() if begins and ends else None,

@@ -96,7 +96,8 @@ def _title_line(call: Call) -> Line:
     took = "" if call.duration is None else f"  in {duration(call.duration)}"
     attempt = f"  attempt {call.attempt}" if call.attempt > 1 else ""
     status = (call.status.value, tone_of("status", call.status.value))
-    return line((call.socket, Tone.NAME), "  ", status, took, (attempt, Tone.WARN))
+    caught = ("  caught" if call.is_caught else "", Tone.DIM)
+    return line((call.socket, Tone.NAME), "  ", status, caught, took, (attempt, Tone.WARN))
 
 
 def _call_details(call: Call, tags: str) -> Iterator[Line]:

@@ -11,7 +11,7 @@ from dataclasses import dataclass, replace
 from msgspec import structs
 
 from flowctl.model.addresses import QueueName, processor_of, queue_of
-from flowctl.model.calls.calls import Call
+from flowctl.model.calls.calls import Call, count_caught
 from flowctl.model.states import CallStatus
 from flowctl.render.basics.lines import Span
 from flowctl.render.basics.tones import Tone
@@ -54,6 +54,8 @@ class Hop:
     """That of the call that needs most attention."""
     is_partial: bool = False
     """Whether a gather or join lacks a value here."""
+    caught: int = 0
+    """Its calls that have failed or were dropped in a caught part of a composition."""
     waits_for: str = ""
     """What its waiting calls wait for, unless they are values in a join."""
 
@@ -67,6 +69,8 @@ class Hop:
             return Span("◌ partial", Tone.WARN)
         if self.waits_for and self.status is CallStatus.WAITING:
             return Span(f"◇ waiting for {self.waits_for}", Tone.WAITING)
+        if self.caught and self.status is CallStatus.FINISHED:
+            return Span("◌ caught", Tone.WARN)
         text, tone = _OUTCOMES[self.status]
         return Span(f"{text} in {took}" if took and self.status in _TIMED else text, tone)
 
@@ -82,11 +86,12 @@ class Hop:
         """A description for the header."""
         took = duration(self.seconds) if self.seconds is not None else "an unknown time"
         failed = f", {self.failed:,} failed" if self.failed else ""
+        caught = f", {self.caught:,} caught" if self.caught else ""
         if self.is_plug:
             at_most = " at most" if self.calls > 1 else ""
             return f"{plural(self.calls, 'message')}, waited {took}{at_most}"
         in_total = " in total" if self.calls > 1 else ""
-        return f"{plural(self.calls, 'call')}{failed}, ran {took}{in_total}"
+        return f"{plural(self.calls, 'call')}{failed}{caught}, ran {took}{in_total}"
 
 
 def hops(
@@ -98,7 +103,8 @@ def hops(
     """
     by_key: dict[tuple[str, bool], Hop] = {}
     sent = send_times(calls)
-    for call in sorted(map(_by_its_function, calls), key=_moment):
+    for recorded in sorted(calls, key=_moment):
+        call = _by_its_function(recorded)
         if call.plug:
             waited = wait(call, sent.get(call.id))
             before = by_key.get((call.plug, True), Hop(call.plug, True))
@@ -106,7 +112,9 @@ def hops(
         name = call.socket if sockets else processor_of(call.socket)
         before = by_key.get((name, False), Hop(name, False, status=call.status))
         waits_for = _waits_for(call, approvals) or before.waits_for
-        by_key[name, False] = replace(_with(before, call, call.duration), waits_for=waits_for)
+        hop = _with(before, call, call.duration)
+        caught = before.caught + count_caught([recorded])
+        by_key[name, False] = replace(hop, waits_for=waits_for, caught=caught)
     return list(by_key.values())
 
 
@@ -119,8 +127,8 @@ def _waits_for(call: Call, approvals: Collection[QueueName]) -> str:
 
 
 def _by_its_function(call: Call) -> Call:
-    """Return a task that only fails with a step as finished, so that the path shows one failure."""
-    if call.fails_with_step:
+    """Return a call that is caught or fails with a step as finished: the path shows one failure."""
+    if call.fails_with_step or call.is_caught:
         return structs.replace(call, status=CallStatus.FINISHED, failure=None)
     return call
 

@@ -61,9 +61,11 @@ def trace_text(
         lines.append(f"{line}  in run {branch.item.run_id[:12]}" if is_other else line)
     took = f", {duration(row.seconds)}" if row.seconds is not None else ""
     failed = f", {row.failed:,} failed" if row.failed else ""
+    caught = f", {row.caught:,} caught" if row.caught else ""
     partial = ", partial" if row.partial else ""
     head = f"run {row.id}  {printable(tags_text(tags))}".rstrip()
-    return "\n".join([head, *lines, f"{plural(row.calls, 'call')}{failed}{partial}{took}"]) + "\n"
+    totals = f"{plural(row.calls, 'call')}{failed}{caught}{partial}{took}"
+    return "\n".join([head, *lines, totals]) + "\n"
 
 
 def _large(result: bytes) -> str:

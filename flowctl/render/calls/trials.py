@@ -53,6 +53,7 @@ def call_tree(calls: Sequence[CallRecords], width: int = 0) -> list[Line]:
 
 def _call_line(rails: str, call: Call) -> Line:
     status = call.status.value
+    caught = "  caught" if call.is_caught else ""
     took = "" if call.duration is None else f"  {duration(call.duration)}"
     attempt = f"  attempt {call.attempt}" if call.attempt > 1 else ""
     plug = f"  via {call.plug}" if call.plug else ""
@@ -61,6 +62,7 @@ def _call_line(rails: str, call: Call) -> Line:
         (call.socket, Tone.NAME),
         "  ",
         (status, tone_of("status", status)),
+        (caught, Tone.DIM),
         took,
         (attempt, Tone.WARN),
         (plug, Tone.DIM),
@@ -95,7 +97,7 @@ def _outcome_section(call: Call, result: Value | None) -> Iterator[tuple[str, li
         yield "failure", [failure_text(call)], Tone.DIM
     elif call.failure:
         trace = call.failure.traceback.rstrip("\n").splitlines() or [failure_text(call)]
-        tone = Tone.BAD if call.status is CallStatus.FAILED else Tone.DIM
+        tone = Tone.BAD if call.status is CallStatus.FAILED and not call.is_caught else Tone.DIM
         if call.is_omitted:
             tone = Tone.WARN
         yield "failure", [printable(row) for row in trace], tone

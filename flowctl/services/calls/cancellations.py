@@ -57,7 +57,7 @@ def cancel_run(control: Control, name: str) -> Cancelled:
         NotFound: it is not even an ID.
     """
     cancelled = request_run(control, name)
-    return run_outcome(cancelled, await_workers(control, [cancelled]))
+    return run_outcome(control, cancelled, await_workers(control, [cancelled]))
 
 
 def request(control: Control, name: str, *, interrupts: bool = True) -> CallId:
@@ -189,9 +189,15 @@ def _is_over(control: Control, call: Call) -> bool:
     return has_ended and not control.store.traffic.canvases.find([call.id])
 
 
-def run_outcome(gone: Cancelled, silent: tuple[str, ...]) -> Cancelled:
+def run_outcome(control: Control, gone: Cancelled, silent: tuple[str, ...]) -> Cancelled:
     """Return what became of a run after its cancellation; `silent` is from `await_workers`."""
-    return replace(gone, unconfirmed=silent)
+    traffic = control.store.traffic
+    if gone.only is None:
+        state = traffic.runs.state(gone.run_id)
+        cleans_up = bool(state and state.compositions)  # the cancellation has ended all others
+    else:
+        cleans_up = any(_cleans_up(control, call) for call in traffic.calls.find(gone.only))
+    return replace(gone, unconfirmed=silent, cleans_up=cleans_up)
 
 
 def outcome(control: Control, call_id: CallId, silent: tuple[str, ...] = ()) -> CancelledCall:
@@ -206,7 +212,9 @@ def outcome(control: Control, call_id: CallId, silent: tuple[str, ...] = ()) -> 
     is_held = bool(stored_calls.held_queue(control, call_id))
     with suppress(NotFound):
         call = control.store.traffic.calls.get(call_id)
-    if call and call.status in _TOO_LATE and not _ends_later(control, call, is_held=is_held):
+    cleans_up = call is not None and _cleans_up(control, call)
+    awaits_release = call is not None and call.status is CallStatus.WAITING and is_held
+    if call and call.status in _TOO_LATE and not (awaits_release or cleans_up):
         raise Refused(
             f"call {call_id} of {call.socket} was not cancelled in time; status: {call.status}",
             remedy=(
@@ -216,11 +224,9 @@ def outcome(control: Control, call_id: CallId, silent: tuple[str, ...] = ()) -> 
         )
     if call and _is_over(control, call):
         silent = ()
-    return CancelledCall(id=call_id, call=call, unconfirmed=silent)
+    return CancelledCall(id=call_id, call=call, unconfirmed=silent, cleans_up=cleans_up)
 
 
-def _ends_later(control: Control, call: Call, *, is_held: bool) -> bool:
-    """Return whether a cancelled call still waits: to be released, or for its clean-up."""
-    if call.status is not CallStatus.WAITING:
-        return False
-    return is_held or control.store.traffic.canvases.is_closed(call.id)
+def _cleans_up(control: Control, call: Call) -> bool:
+    """Return whether the call of a cancelled composition still waits for its handlers."""
+    return call.status is CallStatus.WAITING and control.store.traffic.canvases.is_closed(call.id)

@@ -45,7 +45,7 @@ from flowctl.model.calls.messages import (
     Payload,
     SendOptions,
 )
-from flowctl.model.calls.pointers import Pointer
+from flowctl.model.calls.pointers import Pointer, read_pointer
 from flowctl.model.calls.replay_plans import repeat_id, retry_id
 from flowctl.model.calls.tickets import late_ticket
 from flowctl.model.calls.values import Value
@@ -55,7 +55,7 @@ from flowctl.model.networks.collectors import Collector
 from flowctl.model.networks.flow import Socket
 from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.services import waiting
-from flowctl.services.calls import replaced_inputs, reported_failures, schedules
+from flowctl.services.calls import replaced_inputs, reported_failures, schedules, sent_compositions
 from flowctl.services.control import Control
 from flowctl.services.networks import renamed_queues
 from flowctl.services.object_names import scope
@@ -255,7 +255,7 @@ def replay(control: Control, name: str, edited: Payload | None = None) -> Repeat
 
     Raises:
         NotFound: there is no such call, or its socket is gone.
-        Refused: its input is not on record, or it is a canvas that is not in a recipe.
+        Refused: its input is not on record, or it is a canvas whose definition is not stored.
     """
     control.refuse_readonly()
     old = control.store.traffic.calls.get(name)
@@ -263,7 +263,7 @@ def replay(control: Control, name: str, edited: Payload | None = None) -> Repeat
     control.may_write(Right.SEND, network)
     reported_failures.refuse_left_steps(control, old)
     if _is_pattern(old):
-        raise _not_in_recipe(old)
+        return _replay_composition(control, old, edited)
     reported_failures.refuse_relay(old)
     if old.status is CallStatus.RUNNING and edited is None:
         raise Refused(f"call {old.id} is running", remedy="wait until it has ended")
@@ -280,6 +280,21 @@ def replay(control: Control, name: str, edited: Payload | None = None) -> Repeat
     ends = tuple(collector.socket for collector in around)
     is_step = bool(control.store.traffic.calls.find_steps([old]))
     return structs.replace(repeat_of(old, message), ends_before=ends, is_step=is_step)
+
+
+def _replay_composition(control: Control, old: Call, edited: Payload | None) -> Repeat:
+    """Start a composition again that a program has sent; it is stored while it can be retried."""
+    stored = control.store.traffic.canvases.find([old.id])
+    if not (stored and stored[0].is_composition):
+        raise _not_in_recipe(old)
+    if edited:
+        raise Refused(
+            f"call {old.id} is a composition, which has no input",
+            remedy="send it again with other arguments",
+        )
+    call_id = sent_compositions.send_again(control, old, stored[0], read_input(control, old))
+    note(control, "replayed", [(old, AS_NEW_CALL + call_id)])
+    return Repeat(old=old, id=call_id, run_id=RunId(call_id))
 
 
 def retry(
@@ -396,6 +411,8 @@ def _send_from_records(
         message = structs.replace(message, parent=call.parent, plug=call.plug, argument=argument)
         if pointer := pointers.get(call.id):
             message = _in_canvas(control, call, message, pointer)
+        elif reported_failures.is_failed_handler(call):  # its canvas has ended without it
+            message = _as_same_step(control, call, message, call.canvas)
         elif socket.spec.stream or passed[call.id].count:  # its values and gathers belong to it
             message = _as_same_call(control, call, message)
         if message.id != call.id and not once:  # simultaneous retries run once
@@ -420,8 +437,15 @@ def _in_canvas(control: Control, call: Call, message: Message, pointer: Pointer)
     retries = control.store.traffic.retries
     if pointer.canvas == call.id:  # the canvas could not use its input, and starts again
         return structs.replace(message, canvas=retries.abandon_canvas(call.id))
-    position = call.canvas or pointer.text()
-    return structs.replace(_as_same_call(control, call, message), canvas=position)
+    return _as_same_step(control, call, message, call.canvas or pointer.text())
+
+
+def _as_same_step(control: Control, call: Call, message: Message, position: str) -> Message:
+    """Reopen a failed step, and return a message that continues it."""
+    pointer = read_pointer(position)
+    cleans_up = pointer is not None and pointer.cleans_up
+    same_call = _as_same_call(control, call, message)
+    return structs.replace(same_call, canvas=position, cleans_up=cleans_up)
 
 
 def _as_same_call(control: Control, call: Call, message: Message) -> Message:
@@ -439,9 +463,12 @@ def retriable(
     chosen, gone = by_removed_socket(control, chosen)
     awaited = control.store.traffic.retries.find_awaited(chosen)
     chosen, stranded = _by_missing_letter(control, chosen, {call.id for call in awaited})
+    caught = [call for call in reports if call.is_caught]
+    reports = [call for call in reports if not call.is_caught]
     rejected = [call for call in reports if call.is_rejected]
     reports = [call for call in reports if not call.is_rejected]
     kinds = (
+        (caught, "with caught failures"),
         (rejected, "of rejected approvals"),
         (ended, "of cancelled runs"),
         (gone, "of removed sockets"),

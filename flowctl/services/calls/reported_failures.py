@@ -22,10 +22,11 @@ from flowctl.model.addresses import (
     short_name_of,
     socket_prefix,
 )
+from flowctl.model.calls.call_events import BY_USER
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.canvas import COMPLETE, START, Breakage, Canvas, result_id
-from flowctl.model.calls.messages import INCOMPLETE, PURGED, REMOVED, RESULT_PLUG, Message
-from flowctl.model.calls.pointers import Pointer
+from flowctl.model.calls.messages import DEADLINE, INCOMPLETE, PURGED, REMOVED, RESULT_PLUG, Message
+from flowctl.model.calls.pointers import Pointer, read_pointer
 from flowctl.model.calls.values import NULL
 from flowctl.model.ids import CallId, alone
 from flowctl.model.states import CallStatus
@@ -48,6 +49,7 @@ def refuse_reports(control: Control, calls: Sequence[Call], *, is_edited: bool) 
     Raises:
         Refused: one of the calls is such a report.
     """
+    _refuse_caught(calls)
     steps_by_report = _retriable_steps(control, calls)
     if detached := _detached_steps(
         control, [call for call in calls if call.id not in steps_by_report]
@@ -74,6 +76,7 @@ def refuse_reports(control: Control, calls: Sequence[Call], *, is_edited: bool) 
             )
         if not steps:
             refuse_left_steps(control, call)
+            _refuse_final(control, call)
             raise Refused(
                 f"call {call.id} reports the failure of a canvas that has no failed step to retry",
                 remedy=f"{_give_up_first(call)}; see flowctl trace {call.id}",
@@ -84,6 +87,49 @@ def refuse_reports(control: Control, calls: Sequence[Call], *, is_edited: bool) 
                 "so its input cannot be changed",
                 remedy=f"name that call instead: {steps[0].id}",
             )
+
+
+def _refuse_caught(calls: Sequence[Call]) -> None:
+    for call in calls:
+        if call.is_caught:
+            raise Refused(
+                f"the failure of call {call.id} was caught, and its composition has continued",
+                remedy=f"flowctl replay {call.run_id} starts the run again",
+            )
+
+
+def _refuse_final(control: Control, call: Call) -> None:
+    """Refuse a composition that has a final failure, or has failed with one that has."""
+    causes = control.store.traffic.calls.find([call.failed_step or call.id])
+    for cause in final_failures(control, causes):
+        reason = "its deadline has passed" if _has_type(cause, DEADLINE) else "it has cleaned up"
+        raise Refused(
+            f"call {call.id} of {call.socket} cannot continue, because {reason}",
+            remedy=f"flowctl replay {_first_to_repeat(call)} starts it again as a new run",
+        )
+
+
+def _first_to_repeat(call: Call) -> str:
+    """Return the call whose replay repeats this one with all that follows; a step runs alone."""
+    return call.run_id if call.canvas else call.id
+
+
+def may_be_final(call: Call) -> bool:
+    """Return whether a call has a failure that a deadline or a handler may have given it."""
+    if call.status is not CallStatus.FAILED or call.fails_with_step:
+        return False
+    is_passed_on = _names_another(call) and not _has_type(call, BY_USER.type, REMOVED, PURGED)
+    return is_passed_on or _has_type(call, DEADLINE)
+
+
+def final_failures(control: Control, calls: Sequence[Call]) -> list[Call]:
+    """Return the compositions that have failed by a deadline, or with what a handler passed on."""
+    candidates = [call for call in calls if may_be_final(call)]
+    if not candidates:
+        return []
+    canvases = control.store.traffic.canvases.find([call.id for call in candidates])
+    compositions = {canvas.id for canvas in canvases if canvas.is_composition}
+    return [call for call in candidates if call.id in compositions]
 
 
 def refuse_left_steps(control: Control, call: Call) -> None:
@@ -233,14 +279,20 @@ def _retriable_steps(control: Control, calls: Sequence[Call]) -> dict[CallId, li
 def _detached_steps(control: Control, calls: Sequence[Call]) -> list[CallId]:
     """Return the failed steps for which no canvas waits.
 
-    A retry of one would skip the later steps, and follow plugs.
+    A retry of one would skip the later steps, and follow plugs. A handler has to clean up even so.
     """
     traffic = control.store.traffic
     if not (steps := traffic.calls.find_steps(calls)):
         return []
     breakages = traffic.retries.breakages(causes=[step.id for step in steps])
     awaited = {breakage.cause for breakage in breakages} - traffic.retries.find_omitted(steps)
-    return [step.id for step in steps if step.id not in awaited]
+    return [step.id for step in steps if step.id not in awaited and not is_failed_handler(step)]
+
+
+def is_failed_handler(call: Call) -> bool:
+    """Return whether a call is the task of a `catch` or `always`, and nothing takes its failure."""
+    pointer = read_pointer(call.canvas)
+    return pointer is not None and pointer.is_handler and not pointer.keep
 
 
 def composing_calls(control: Control, steps: Sequence[Call]) -> list[Call]:

@@ -2,7 +2,8 @@
 
 Nothing else would tell a person of them. They are those of a composition or canvas that cannot use
 a value, or whose step was removed or purged; of a gather or join that cannot get its values; and of
-a call whose outcome could not be recorded. One counts until it is retried, or given up.
+a call whose outcome could not be recorded. One counts until it is retried, or given up. The final
+failure of a composition, by a deadline or after its handlers, counts until it is replayed.
 """
 
 from __future__ import annotations
@@ -10,6 +11,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Sequence
 
+from flowctl.model.calls.call_events import AS_NEW_CALL
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.messages import REMOVED
 from flowctl.model.calls.pointers import read_pointer
@@ -32,7 +34,17 @@ def find(control: Control, network: str = "") -> list[Call]:
     calls, _ = replays.by_cancelled_run(control, replays.not_replayed(control, calls))
     steps = reported_failures.failed_steps(control, calls)
     own = [call for call in calls if all(step.id == call.id for step in steps.get(call.id, ()))]
-    return _without_handled(control, own)
+    return _without_handled(control, _without_replayed(control, own))
+
+
+def _without_replayed(control: Control, calls: Sequence[Call]) -> list[Call]:
+    """Return the calls without those final failures that were replayed, alone or with their run."""
+    final = reported_failures.final_failures(control, calls)
+    ids = sorted({id_ for call in final for id_ in (call.id, call.run_id)})
+    notes = control.store.traffic.calls.replay_notes(ids)
+    replayed = {id_ for id_, note in notes if note.startswith(AS_NEW_CALL)}
+    ended = {call.id for call in final if replayed & {call.id, call.run_id}}
+    return [call for call in calls if call.id not in ended]
 
 
 def _is_tolerated(call: Call) -> bool:

@@ -170,7 +170,7 @@ def _sent_calls(control: Control, run_id: RunId) -> tuple[list[Call], list[Call]
             agent="",
             outputs=0,
         )
-        (dropped if is_cancelled(network) else live).append(call)
+        (dropped if is_cancelled(network) and not sent.cleans_up else live).append(call)
     return live, dropped
 
 
@@ -207,7 +207,7 @@ def _lost_places(control: Control, unfinished: Sequence[Call]) -> Iterator[RunPl
     retried: Collection[CallId] = ()
     with suppress(StateDenied):  # an account that may only call
         retried = control.store.traffic.retries.find_retries(lost) if lost else ()
-    ended = [call for call in lost if call.id not in retried]
+    ended = [call for call in lost if call.id not in retried and not call.is_caught]
     failed = own_failures(ended)
     dead = _dead_letters(control, failed) if failed else set()
     for call in failed:

@@ -246,7 +246,8 @@ class _Planner:
         socket = address_of(call.network, call.socket)
         reached = self._plan.reached[socket]
         reached.calls += 1
-        reached.failed += call.status is CallStatus.FAILED and not call.fails_with_step
+        is_own = not (call.fails_with_step or call.is_caught)
+        reached.failed += call.status is CallStatus.FAILED and is_own
         reached.runs += (socket, call.run_id) not in self._reached_runs
         self._reached_runs.add((socket, call.run_id))
 

@@ -8,7 +8,7 @@ from flowctl.model.calls.calls import Call, own_failures
 from flowctl.model.calls.plug_messages import SKIPPED
 from flowctl.model.networks.flow import Socket
 from flowctl.model.states import CallStatus
-from flowctl.services.calls import calls, run_states
+from flowctl.services.calls import calls, reported_failures, run_states
 from flowctl.services.calls.run_progress import RunProgress
 from flowctl.services.control import Control
 from flowctl.services.networks import renamed_queues
@@ -72,6 +72,9 @@ def only_call(control: Control, name: str, socket: Socket) -> Call:
             remedy="name the task that collects them",
         )
     _refuse_failures(traced)
+    for call in of_socket:
+        if call.is_caught:
+            calls.refuse_failed(call)
     calls.refuse_unrecorded(control, socket)
     raise Refused(
         f"run {name} has ended without a call of {socket.name}", remedy=f"flowctl trace {name}"
@@ -81,8 +84,11 @@ def only_call(control: Control, name: str, socket: Socket) -> Call:
 def _refuse_failures(run_calls: list[Call]) -> None:
     """Raise `CallFailed` for the first failed call, or else for the first cancelled one."""
     retried = {call.replays for call in run_calls}
-    latest = [call for call in run_calls if call.id not in retried]
+    latest = [call for call in run_calls if call.id not in retried and not call.is_caught]
     cancelled = [call for call in latest if call.status is CallStatus.CANCELLED]
-    for call in (*own_failures(latest), *cancelled):
-        if has_socket(call.socket):
-            calls.refuse_failed(call)
+    failed = own_failures(latest)
+    of_sockets = [call for call in failed if has_socket(call.socket)]
+    # A composition that a program has sent has no socket.
+    final = [call for call in failed if reported_failures.may_be_final(call)]
+    for call in (*of_sockets, *final, *(call for call in cancelled if has_socket(call.socket))):
+        calls.refuse_failed(call)

@@ -65,7 +65,7 @@ def cancel(
     else:
         requested = [cancellations.request_run(control, run.id) for run in runs]
     silent = cancellations.await_workers(control, requested)
-    return [cancellations.run_outcome(gone, silent) for gone in requested]
+    return [cancellations.run_outcome(control, gone, silent) for gone in requested]
 
 
 def other_work(runs: Sequence[OpenRun]) -> str:
@@ -212,7 +212,8 @@ def _request_calls(control: Control, run: OpenRun, every: Sequence[OpenRun]) -> 
     tagged = run.tagged or frozenset()
     ended = {call.id for call in run.calls if not tagged_calls.may_run(call)}
     elsewhere = {call.id for other in every if other is not run for call in other.calls}
-    failed = [call for call in run.calls if call.id in tagged and call.status is CallStatus.FAILED]
+    uncaught = [call for call in run.calls if call.id in tagged and not call.is_caught]
+    failed = [call for call in uncaught if call.status is CallStatus.FAILED]
     ids = removed_failures.cancel(control, failed) if failed else []
     # A failure may have been given up while its retry was queued.
     lost = [call for call in run.calls if call.id in tagged and call.failure]

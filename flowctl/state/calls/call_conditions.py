@@ -1,28 +1,32 @@
 """SQL conditions for the calls of a `CallFilter`.
 
 A call *fails with a step* if its failure only repeats that of a step of its composition. Listings
-of failures omit such repetitions, unless the filter has `all_records` or a `call_id`.
+of failures omit such repetitions and caught failures, unless the filter has `all_records` or a
+`call_id`.
 """
 
 from __future__ import annotations
 
 from typing import Any
 
-from peewee import SQL
+from peewee import SQL, Case
 
 from flowctl.model.addresses import address_of
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.state.calls import previous_release
+from flowctl.state.db.caught_calls import has_caught_failure
 from flowctl.state.db.database import Database
 from flowctl.state.db.rows import within
 from flowctl.state.db.traffic_tables import FAILS_WITH_STEP, IS_UNFINISHED, CallRow
 from flowctl.state.networks.name_changes import calls_under_all_names
 from flowctl.state.records.tags import calls_tagged
 
-HAS_OWN_FAILURE = f"(status = 'failed' AND NOT {FAILS_WITH_STEP})"
-OWN_STATUS = f"CASE WHEN {FAILS_WITH_STEP} THEN 'finished' ELSE status END"
-"""The status by the outcome of the function alone."""
+_COUNTS_ELSEWHERE = SQL(FAILS_WITH_STEP) | has_caught_failure()
+"""The call has failed, but its step or its composition decides whether the run has."""
+HAS_OWN_FAILURE = SQL("status = 'failed'") & ~_COUNTS_ELSEWHERE
+OWN_STATUS = Case(None, [(_COUNTS_ELSEWHERE, SQL("'finished'"))], SQL("status"))
+"""The status for rates, in which only own failures count as failures."""
 
 
 def conditions_of(database: Database, call_filter: CallFilter) -> list[Any]:
@@ -72,11 +76,11 @@ def _period(call_filter: CallFilter) -> list[Any]:
 
 
 def _own_work(call_filter: CallFilter) -> list[Any]:
-    """Return the condition that omits relays, and among failures those that repeat a step's."""
+    """Return the condition that omits relays, and among failures those that do not count."""
     if call_filter.all_records or call_filter.call_id:
         return []
     is_failed = call_filter.status == (CallStatus.FAILED,)
-    return [SQL(f"NOT {FAILS_WITH_STEP}") if is_failed else previous_release.NOT_RELAY]
+    return [~_COUNTS_ELSEWHERE if is_failed else previous_release.NOT_RELAY]
 
 
 def _ran_by(call_filter: CallFilter) -> list[Any]:

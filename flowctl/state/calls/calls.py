@@ -16,6 +16,7 @@ from msgspec import structs
 from peewee import JOIN, SQL, Case, fn
 
 from flowctl.errors import InvalidInput, NotFound, StateDenied
+from flowctl.model.addresses import has_socket
 from flowctl.model.calls.call_queries import SORTED_AT_ONCE, CallFilter, InputRate
 from flowctl.model.calls.calls import Call, Result
 from flowctl.model.calls.inputs import restore
@@ -207,7 +208,8 @@ class Calls(Repository):
     @reading
     def find_steps(self, calls: Sequence[Call]) -> list[Call]:
         """Return those of these calls that are steps, each with its position."""
-        return [call for call in previous_release.with_positions(calls, self.find) if call.canvas]
+        placed = previous_release.with_positions(calls, self.find)
+        return [call for call in placed if call.canvas and has_socket(call.socket)]
 
     @reading
     def first_rounds(self, calls: Sequence[Call]) -> dict[CallId, CallId]:
@@ -312,7 +314,7 @@ class Calls(Repository):
         query = CallRow.select(
             CallRow.run_id,
             _count_where(NOT_RELAY),
-            _count_where(SQL(HAS_OWN_FAILURE)),
+            _count_where(HAS_OWN_FAILURE),
             _count_where(CallRow.status.in_(ACTIVE)),
             fn.MIN(fn.COALESCE(*began)),
             fn.MAX(fn.COALESCE(*last)),
@@ -343,7 +345,7 @@ class Calls(Repository):
         Calls received more than a minute before it are not counted: their number is unbounded, and
         this is read every second.
         """
-        keys = (CallRow.socket, CallRow.plug, SQL(OWN_STATUS))
+        keys = (CallRow.socket, CallRow.plug, OWN_STATUS)
         ran = fn.COALESCE(fn.SUM(CallRow.duration), 0.0)
         first = fn.MIN(CallRow.finished_at)
         query = CallRow.select(*keys, fn.COUNT(SQL("*")), ran, first)

@@ -50,6 +50,7 @@ from flowctl.state.calls.join_runs import write_across_runs
 from flowctl.state.calls.join_values import Contribution, find_answered, slot_of, take
 from flowctl.state.calls.outbox import load_unsent, put
 from flowctl.state.db.bulk_sql import look_up
+from flowctl.state.db.caught_calls import has_caught_failure
 from flowctl.state.db.database import Database, Repository, idempotent_writing, reading, snapshot
 from flowctl.state.db.fields import moment
 from flowctl.state.db.place_locks import lock_places, lock_socket_names
@@ -296,7 +297,8 @@ def _is_in_run(state: str) -> Any:
     status = other.status.concat("")
     run = other.select().where(other.run_id == CallRow.run_id)
     if state == "failed":
-        return fn.EXISTS(run.columns(SQL("1")).where(status == CallStatus.FAILED.value))
+        has_failed = (status == CallStatus.FAILED.value) & ~has_caught_failure(other)
+        return fn.EXISTS(run.columns(SQL("1")).where(has_failed))
     # Whatever waits elsewhere, as for a decision or for an answer, may continue.
     slot = SlotRow.alias("value")
     in_run = slot.select(SQL("1")).where(slot.call_id == other.id, _is_of_one_run(slot, other))

@@ -16,6 +16,15 @@ from flowctl.state.db.traffic_tables import CallRow
 
 _OF_CANVASES = ("TooLarge", "segment", REMOVED, PURGED)
 """A canvas cannot use a value, or the message of its step has reached no worker."""
+FINAL_MARK = " (final)"
+"""Ends the `error` of a composition that has failed itself, with a failure of any type."""
+_IS_FINAL = f"substr(error, length(error) - {len(FINAL_MARK) - 1}) = '{FINAL_MARK}'"
+_HAS_TYPE = " OR ".join(
+    f"substr(error, 1, {len(type_) + 1}) = '{type_}:'"
+    for type_ in ("record", INCOMPLETE, *_OF_CANVASES)
+)
+_MAY_BE_SILENT = f"status = 'failed' AND ({_HAS_TYPE} OR {_IS_FINAL})"
+"""The condition of the index `call_silent`; SQLite needs queries to repeat it."""
 
 
 class SilentFailures(Repository):
@@ -23,7 +32,7 @@ class SilentFailures(Repository):
 
     @reading
     def newest(self, network: str, limit: int) -> list[CallId]:
-        """Return the newest ones of a network, or of all; this reads all failed calls.
+        """Return the newest ones of a network, or of all.
 
         A canvas of a recipe is also returned if a step has failed with one of these types. A gather
         that lacks the value of a call is left out: that call was cancelled, or has a dead letter.
@@ -32,12 +41,11 @@ class SilentFailures(Repository):
         is_incomplete = _begins(f"{INCOMPLETE}:")
         lacks_call = _begins(f"{INCOMPLETE}: {MISSING_VALUE_OF_CALL}")
         is_silent = _begins("record:") | (is_incomplete & ~lacks_call)
+        is_silent |= SQL(_IS_FINAL) & is_canvas
         for failure_type in _OF_CANVASES:
             is_silent |= _begins(f"{failure_type}:") & is_canvas
-        # The first is the condition of the index of failures, and the last keeps SQLite from
-        # reading all calls of the network by their index.
-        where = [SQL("status = 'failed'"), is_silent]
-        if network:
+        where = [SQL(_MAY_BE_SILENT), is_silent]
+        if network:  # by its index, SQLite would read all calls of the network
             where.append(CallRow.network.concat("") == network)
         order = (CallRow.finished_at.desc(),)
         rows = select(self.database, [CallRow.id], *where, order=order, limit=limit)

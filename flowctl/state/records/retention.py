@@ -22,6 +22,7 @@ from flowctl.model.cluster.retention import NO_LETTERS, Age, DeadLetterSockets
 from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.state.db import catalogue, table_life
 from flowctl.state.db.canvas_tables import CanvasFailureRow, CanvasNodeRow, CanvasRow
+from flowctl.state.db.caught_calls import has_caught_failure
 from flowctl.state.db.database import Repository, reading, writing
 from flowctl.state.db.rows import count, delete, expire, insert, load, update, within
 from flowctl.state.db.tables import SocketRow
@@ -160,6 +161,7 @@ def _runs_with_dead_letters(letters: DeadLetterSockets) -> Any:
     return failed.select(failed.run_id).where(
         SQL(IS_UNFINISHED),
         failed.status == CallStatus.FAILED,
+        ~has_caught_failure(failed),
         socket.in_(sorted(letters.possible)),
         has_letter | needs_state,
     )

@@ -9,7 +9,7 @@ from flowctl.features.monitoring.services import checks
 from flowctl.services.control import Control
 
 _REST_FACTOR = 20
-"""A search reads all failed calls, so the next one follows only after so many times as long."""
+"""A search may examine many runs, so the next one follows only after so many times as long."""
 
 
 class FailedRunMeter:
