@@ -118,6 +118,11 @@ def _warn_of_other_arguments(call: dict[str, Any], socket: str, key: str, body: 
             log.warning("a key of %s is used again with other arguments, which are dropped", socket)
 
 
+def _further_fields(request: sending.Request, nonce: str = "") -> tuple[Any, ...]:
+    """Return the fields of the worker's `Send` from `task_id` on."""
+    return "", False, request.tags, False, nonce, bool(request.separate)
+
+
 def _is_power_of_two(number: int) -> bool:
     return number & (number - 1) == 0
 
@@ -150,7 +155,7 @@ class Sends(sending.Dispatcher):
         """Keeps the running call from ending while a thread reads the wire for an answer."""
         self._values = setup.get("values")
         self._counts_sends = bool(setup.get("counts_sends"))
-        """False with a worker of 0.6.0, which does not know the frame."""
+        """False with a worker of 0.6.0, which knows neither that frame nor separate runs."""
         self._place: dict[str, str] = setup.get("place") or {}
         self._key_scopes: dict[str, str] = setup.get("key_scopes") or {}
         self._pid = os.getpid()
@@ -195,8 +200,8 @@ class Sends(sending.Dispatcher):
                     "send batches to a task that sends their items"
                 )
             call["sent_bytes"] = total
-            tags = ("", False, request.tags) if request.tags else ()
-            call.setdefault("sends", []).append((*fields, *tags))
+            further = _further_fields(request) if request.tags or request.separate else ()
+            call.setdefault("sends", []).append((*fields, *further))
         # In case the executor is killed; a frame for each send would slow a large fan-out.
         if self._counts_sends and _is_power_of_two(index + 1):
             report_collected(call, is_final=False)
@@ -249,7 +254,7 @@ class Sends(sending.Dispatcher):
             fields, _size = self._fields(call, request)
             # Not its position: the send at that position of the next attempt is another one.
             nonce = random_digits()
-            sends.append((*fields, "", False, request.tags, False, nonce))
+            sends.append((*fields, *_further_fields(request, nonce)))
             handles.append(self._handle(parent_id, nonce, fields))
         send_at_once(call, parent_id, sends)
         return handles
@@ -264,6 +269,10 @@ class Sends(sending.Dispatcher):
             raise RuntimeError(
                 f"a task cannot answer the join of {request.task.name}(); "
                 "return the value over a plug"
+            )
+        if request.separate and not self._counts_sends:
+            raise RuntimeError(
+                "this worker is too old to start a separate run; run `flowctl restart` for it"
             )
         socket = self._socket(request.task)
         delay = to_delay(request.delay)

@@ -1,4 +1,4 @@
-"""The project of docs/guides/django.md passes its test, in a database whose connection can close."""
+"""The project of docs/guides/django.md passes its tests, in a database whose connection can close."""
 
 from __future__ import annotations
 
@@ -34,4 +34,4 @@ def test_documented_project_passes_its_test(tmp_path: Path) -> None:
         cwd=project, timeout=TIMEOUT, text=True, capture_output=True,
         env=os.environ | added_packages(tmp_path / "packages", PACKAGES), check=False,
     )  # fmt: skip
-    assert "1 passed" in done.stdout, done.stdout + done.stderr
+    assert "4 passed" in done.stdout, done.stdout + done.stderr

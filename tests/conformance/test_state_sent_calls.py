@@ -13,8 +13,9 @@ from flowctl.clock import SystemClock
 from flowctl.model.calls.call_columns import call_of
 from flowctl.model.calls.call_queries import CallFilter, RunCount
 from flowctl.model.calls.commits import Finished
-from flowctl.model.calls.messages import Message
-from flowctl.model.calls.values import NULL
+from flowctl.model.calls.inputs import ARGUMENTS
+from flowctl.model.calls.messages import Message, SendOptions
+from flowctl.model.calls.values import NULL, Value
 from flowctl.model.cluster.access import Role
 from flowctl.model.ids import CallId
 from flowctl.model.states import CallStatus
@@ -81,10 +82,57 @@ def test_a_delayed_call_is_listed_at_the_time_of_its_start(store: Store) -> None
     assert [call.id for call in listed] == [ended.id]
 
 
+def relay(call_id: str, *keys: str) -> Finished:
+    """Return the outcome of a call that started a run with each of these keys, and one child."""
+    done = outcome(call_id, "")
+    sends = tuple(Send("parse.rows", key, 0.0, "{}", nonce="n", is_separate=True) for key in keys)
+    sender = Message.first(CallId(call_id), NULL)
+    for call, sent in sent_calls(sender, sends, "shop", QUEUES, SystemClock().now()):
+        done.sent += (call,)
+        done.outgoing += (sent,)
+    return done
+
+
+@pytest.mark.quick
+def test_a_separate_call_starts_one_run(store: Store) -> None:
+    batch = [relay("a", "", "k"), relay("b", "k")]
+    run_ids = [call.id for call in batch[0].separate_calls]
+    for _ in range(2):  # as after a lost answer
+        store.traffic.recorder.commit(batch)
+    states = store.traffic.runs.states(["a", "b", *run_ids])
+    assert [[calls.count for calls in state.waits] for state in states.values()] == [[1]] * 4
+    assert [store.traffic.calls.get(call_id).outputs for call_id in "ab"] == [1, 1]
+    for run_id in run_ids:
+        assert [event.note for event in store.events.list("call", run_id)] == [
+            "by call a of parse.rows"
+        ]
+
+
+def test_a_freed_key_gives_its_new_id_to_the_run(store: Store) -> None:
+    stores.apply(store, stores.shop())
+    store.traffic.recorder.commit([first := relay("a", "k")])
+    store.traffic.cancels.cancel_run(first.separate_calls[0].run_id)
+    store.traffic.recorder.commit([second := relay("b", "k")])
+    (call,) = second.separate_calls
+    (sent,) = second.separate_messages
+    assert call.id != first.separate_calls[0].id
+    assert {call.run_id, sent.message.id, sent.message.run_id} == {call.id}
+
+
+def test_a_separate_call_inherits_nothing() -> None:
+    options = SendOptions(priority="high", cleans_up=True, due="2026-01-01", traceparent="t")
+    sender = Message.first(CallId("a"), NULL, options)
+    send = Send("parse.rows", "", 0.0, "{}", is_separate=True)
+    [(call, sent)] = sent_calls(sender, (send,), "shop", QUEUES, now := SystemClock().now())
+    assert sent.message == Message.first(call.id, Value(b"{}", ARGUMENTS), sent_at=now)
+
+
 def test_the_account_of_an_agent_may_commit_them(shared_postgres: PostgresServer) -> None:
     with closing(Team(shared_postgres)) as team:
         stores.apply(team.owner, stores.shop())
         team.add("host", Role.AGENT)
         with team.store("host") as store:
             store.traffic.recorder.commit([outcome("a", "k", delay=60), outcome("b", "k", "")])
+            store.traffic.recorder.commit([started := relay("c", "separate")])
+        assert team.owner.traffic.runs.state(started.separate_calls[0].id)
         assert [RunCount.of(team.owner.traffic.calls.run(run)).outputs for run in "ab"] == [1, 1]

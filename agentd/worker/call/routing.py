@@ -267,7 +267,7 @@ def add_sends(finished: Finished, route: CallRoute, message: Message, outcome: C
     finished.may_repeat = any(send.task_id for send in sends)
     if finished.may_repeat:
         finished.further_calls = further_calls(sends, calls, route.network)
-    outputs = finished.call.outputs + len(calls)
+    outputs = finished.call.outputs + sum(bool(call.parent) for call, _ in calls)
     finished.call = msgspec.structs.replace(finished.call, outputs=outputs)
 
 

@@ -50,6 +50,8 @@ class Send(Struct, frozen=True, array_like=True):
     """It is a task of `django.tasks`."""
     nonce: str = ""
     """Replaces its position in the ID of its call, if it does not wait for an outcome."""
+    is_separate: bool = False
+    """It starts a run, and takes nothing from its sender except the ID."""
 
     def __post_init__(self) -> None:
         if self.tags:
@@ -75,7 +77,7 @@ def sent_calls(
     """Return the record and the message of each send; `queues` are those of the network's sockets.
 
     Queues are never taken from the executor, so that code reaches only its network. Without a
-    parent, each message starts a run.
+    parent, each message starts a run, as a separate one does.
 
     Raises:
         NoTarget: the network has no such socket.
@@ -98,7 +100,7 @@ def sent_calls(
         )
         if send.task_id and (send.is_repeat or call_id == parent_id or call_id in calls):
             call_id = CallId(new_id())  # Celery runs a task as often as it is sent
-        make = parent.child if parent else Message.first
+        make = parent.child if parent and not send.is_separate else Message.first
         message = make(call_id, Value(send.arguments.encode(), ARGUMENTS), sent_at=at)
         if send.key or send.tags:
             message = structs.replace(message, keyed=bool(send.key), tags=send.tags)

@@ -7,8 +7,9 @@ from collections.abc import Sequence
 from agentd.worker.call.active_call import ActiveCall
 from agentd.worker.call.canvas_steps import bound_input
 from flowctl.model.calls.commits import Finished
+from flowctl.model.calls.messages import Message
 from flowctl.model.calls.tags import TagRow, given_rows, input_rows
-from flowctl.model.networks.flow import Argument
+from flowctl.model.networks.flow import Argument, Socket
 
 
 def arriving_tags(call: ActiveCall, arguments: Sequence[Argument]) -> list[TagRow]:
@@ -25,8 +26,17 @@ def arriving_tags(call: ActiveCall, arguments: Sequence[Argument]) -> list[TagRo
     return rows + input_rows(socket, [(message, bound_input(call, arguments))], arguments)
 
 
+def first_tags(socket: Socket, messages: Sequence[Message]) -> list[TagRow]:
+    """Return the tags of messages that start runs at a socket, and of their inputs."""
+    rows = [row for message in messages for row in given_rows(message, socket.network, socket.name)]
+    arguments = socket.task.arguments if socket.task else ()
+    return rows + input_rows(socket, [(message, message) for message in messages], arguments)
+
+
 def sent_tags(finished: Finished) -> list[TagRow]:
-    """Return the tags that a function gave to its sends, which may wait long for their workers."""
+    """Return the tags that a function gave to the sends in its run, which may wait for long."""
     call = finished.call
-    sent = (outgoing.message for outgoing in finished.outgoing if outgoing.message.tags)
-    return [row for message in sent for row in given_rows(message, call.network, call.socket)]
+    separate = {first.id for first in finished.separate_calls}
+    messages = (outgoing.message for outgoing in finished.outgoing)
+    tagged = (message for message in messages if message.tags and message.id not in separate)
+    return [row for message in tagged for row in given_rows(message, call.network, call.socket)]

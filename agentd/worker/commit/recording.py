@@ -3,16 +3,19 @@
 from __future__ import annotations
 
 import logging
+from collections import defaultdict
 from collections.abc import Iterable
+from contextlib import suppress
 
 import msgspec
 
 from agentd.worker.call.active_call import ActiveCall
-from agentd.worker.call.tags import sent_tags
+from agentd.worker.call.tags import first_tags, sent_tags
 from agentd.worker.commit.batches import Commit
 from flowctl.errors import FlowError, Unavailable
+from flowctl.model.addresses import QueueName, split_queue
 from flowctl.model.calls.commits import Committed, Finished
-from flowctl.model.calls.messages import Failure, Outgoing
+from flowctl.model.calls.messages import Failure, Message, Outgoing
 from flowctl.model.calls.tags import TagRow
 from flowctl.model.states import CallStatus
 from flowctl.services.control import Control
@@ -21,10 +24,20 @@ log = logging.getLogger(__name__)
 
 
 def record(control: Control, commits: list[Commit], sent: list[Outgoing]) -> Committed:
-    """Commit outcomes, one by one if the database refuses them together."""
-    recorder = control.store.traffic.recorder
+    """Commit outcomes, and record the tags of what they send."""
     senders = [commit.finished for commit in commits if commit.finished.sent]
     record_tags(control, [row for finished in senders for row in sent_tags(finished)])
+    committed = _commit(control, commits, sent)
+    # Only the commit tells which runs start, and with which IDs.
+    winners = [sender for sender in senders if sender.call.id in committed.won or not sender.record]
+    if started := [first for sender in winners for first in sender.separate_messages]:
+        record_started_tags(control, started)
+    return committed
+
+
+def _commit(control: Control, commits: list[Commit], sent: list[Outgoing]) -> Committed:
+    """Commit outcomes, one by one if the database refuses them together."""
+    recorder = control.store.traffic.recorder
     try:
         return recorder.commit([commit.finished for commit in commits], sent=sent)
     except Unavailable:
@@ -36,7 +49,7 @@ def record(control: Control, commits: list[Commit], sent: list[Outgoing]) -> Com
             return recorder.commit([_unrecordable(finished, error)])
     total = Committed(set())
     for commit in commits:
-        single = record(control, [commit], sent)
+        single = _commit(control, [commit], sent)
         total.won |= single.won
         total.next_steps |= single.next_steps
         total.answers += single.answers
@@ -53,6 +66,21 @@ def record_tags(control: Control, rows: list[TagRow]) -> None:
         raise
     except FlowError as error:
         log.error("tags cannot be recorded: %s", error)
+
+
+def record_started_tags(control: Control, started: Iterable[Outgoing]) -> None:
+    """Write the tags of runs that a task has started, so that they are found while they wait.
+
+    Their messages keep the tags, so an error only delays these until a worker receives them.
+    """
+    by_queue = defaultdict[QueueName, list[Message]](list)
+    for sent in started:
+        by_queue[sent.queue].append(sent.message)
+    for queue, messages in by_queue.items():
+        network, name = split_queue(queue)
+        with suppress(FlowError):
+            socket = control.store.flows.socket(name, network)
+            record_tags(control, first_tags(socket, messages))
 
 
 def record_keyed_tags(control: Control, calls: Iterable[ActiveCall]) -> None:

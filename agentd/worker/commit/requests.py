@@ -29,7 +29,7 @@ from agentd.worker.call.sent_calls import (
     target_of,
 )
 from agentd.worker.call.tags import sent_tags
-from agentd.worker.commit.recording import record_tags
+from agentd.worker.commit.recording import record_started_tags, record_tags
 from flowctl import decoding
 from flowctl.errors import Denied, FlowError, Refused, StateDenied, Unavailable
 from flowctl.model.addresses import queue_prefix
@@ -264,7 +264,9 @@ def _commit_sends(
     record_tags(control, sent_tags(sender))
     if inputs := input_entries(sender, sends):
         control.store.traffic.entries.write(network, inputs)
-    return control.store.traffic.outbox.add_sent(sender)
+    new = control.store.traffic.outbox.add_sent(sender)
+    record_started_tags(control, [sent for sent in new if not sent.message.parent])
+    return new
 
 
 def _celery_control(control: Control, call: ActiveCall, head: Any) -> object:

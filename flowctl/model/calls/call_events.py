@@ -95,7 +95,9 @@ class Attempt(Struct, frozen=True, array_like=True):
     is_step: bool = False
     """Whether it is a step of a canvas."""
     links: tuple[tuple[str, str], ...] = ()
-    """If it starts a composition: each socket in it with one that it leads to."""
+    """Pairs of sockets of which one leads to the other: in the composition that it starts, and from
+    its own to those at which it starts separate runs.
+    """
 
     @property
     def has_run(self) -> bool:

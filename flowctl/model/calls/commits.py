@@ -78,6 +78,17 @@ class Finished(Struct, kw_only=True):
     chord_call: Callable[[str], tuple[Call, Outgoing]] | None = None
     """Returns the call to send for a chord that `entries` complete."""
 
+    @property
+    def separate_calls(self) -> list[Call]:
+        """Those in `sent` that start runs."""
+        return [call for call in self.sent if not call.parent]
+
+    @property
+    def separate_messages(self) -> list[Outgoing]:
+        """The messages of `separate_calls`."""
+        ids = {call.id for call in self.separate_calls}
+        return [sent for sent in self.outgoing if sent.message.id in ids]
+
 
 class Passed(Struct, frozen=True):
     """The values that a stream has passed on."""

@@ -366,5 +366,14 @@ def _attempt(outcome: Finished, row: Row) -> Attempt:
         outcome.input_size,
         call.version,
         bool(outcome.pointer or (outcome.launch and outcome.launch.canvas.outer)),
-        links_of(outcome.launch.canvas) if outcome.launch else (),
+        _links(outcome) if outcome.launch or outcome.sent else (),
     )
+
+
+def _links(outcome: Finished) -> tuple[tuple[str, str], ...]:
+    """Return `Attempt.links`."""
+    links: set[tuple[str, str]] = set()
+    if outcome.launch:
+        links.update(links_of(outcome.launch.canvas))
+    links.update((outcome.call.socket, first.socket) for first in outcome.separate_calls)
+    return tuple(sorted(links))

@@ -1,6 +1,7 @@
 """Records the calls that functions sent as queued, in the commit of their senders.
 
-So they count in their run at once, and a key that is on record is not sent a second time.
+So they count in their run at once, and a key that is on record is not sent a second time. A
+*separate* call starts a run. It has no parent, and is no output; only an event names its sender.
 
 A *sender* is the outcome of the sending call. Its `sent` has the new records, and its `outgoing`
 their messages. A *repeat* is a send whose ID is taken, as by the same idempotency key. It is
@@ -12,13 +13,14 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
-from typing import Any
+from typing import Any, TypeVar
 
 from msgspec import structs
 
 from flowctl.model.calls import dropped_sends, keyed_inputs
-from flowctl.model.calls.calls import Call
+from flowctl.model.calls.calls import Call, Event
 from flowctl.model.calls.commits import Finished
+from flowctl.model.calls.messages import Message
 from flowctl.model.ids import CallId, descendant_id
 from flowctl.model.states import CallStatus
 from flowctl.portable.celery.entries import Entry, sends_id
@@ -27,16 +29,19 @@ from flowctl.state.calls.call_rows import FIRST, write_calls
 from flowctl.state.db.bulk_sql import look_up, upsert
 from flowctl.state.db.database import Database
 from flowctl.state.db.fields import micros
-from flowctl.state.db.rows import update
+from flowctl.state.db.rows import update, write_events
 from flowctl.state.db.traffic_tables import CallRow
 from flowctl.text.approval_links import hide_links
 from flowctl.text.formatting import first_of
 
+SENT = "sent"
+"""The action of the event that names the sender of a separate call."""
 _STATUS = 'SELECT id, status FROM "call" WHERE id = {0}'
 _SENT = """SELECT parent, id FROM "call"
 WHERE parent = {0} AND parent <> '' AND plug = '' AND replays = ''"""
 _WITHOUT_RESULT = (CallStatus.FAILED, CallStatus.CANCELLED)
 _DELAYED = "SELECT message_id FROM timer WHERE message_id = {0}"
+_Sent = TypeVar("_Sent", Call, Message)
 
 
 def record_sent_calls(database: Database, senders: Sequence[Finished]) -> None:
@@ -67,6 +72,28 @@ def record_sent_calls(database: Database, senders: Sequence[Finished]) -> None:
             _send_again(database, sender, repeats)
         else:
             _drop(database, sender, repeats)
+    _note_senders(database, senders)
+
+
+def _note_senders(database: Database, senders: Sequence[Finished]) -> None:
+    """Write an event for each separate call; it belongs to the run of its sender."""
+    events = [
+        Event(
+            id=0,
+            at=database.clock.now(),
+            kind="call",
+            object=first.id,
+            action=SENT,
+            note=f"by call {sender.call.id} of {sender.call.socket}",
+            network=first.network,
+            run_id=sender.call.run_id,
+        )
+        for sender in senders
+        if sender.call.status is not CallStatus.QUEUED  # else no call has sent them
+        for first in sender.separate_calls
+    ]
+    if events:
+        write_events(database, events)
 
 
 def count_sent_earlier(database: Database, outcomes: Sequence[Finished]) -> Counter[str]:
@@ -86,6 +113,7 @@ def _drop(database: Database, sender: Finished, repeats: set[CallId]) -> None:
     network = sender.call.network
     now = database.clock.now()
     with_other_input = reused_keys.other_inputs(database, network, _keyed_inputs(sender, repeats))
+    dropped_outputs = sum(bool(call.parent) for call in sender.sent if call.id in repeats)
     sender.sent = tuple(call for call in sender.sent if call.id not in repeats)
     sender.outgoing = tuple(sent for sent in sender.outgoing if sent.message.id not in repeats)
     if sender.call.status is not CallStatus.QUEUED:  # else no call has sent them
@@ -94,7 +122,7 @@ def _drop(database: Database, sender: Finished, repeats: set[CallId]) -> None:
             attempt=sender.call.attempt, count=len(repeats), reason=reason
         )
         sender.events += (dropped.event(sender.call, now),)
-    changed: dict[str, Any] = {"outputs": sender.call.outputs - len(repeats)}
+    changed: dict[str, Any] = {"outputs": sender.call.outputs - dropped_outputs}
     warning = _warning(database, repeats)
     if with_other_input:
         warning += f"warning: {keyed_inputs.other_arguments(with_other_input)}\n"
@@ -160,13 +188,19 @@ def _reuse_keys(database: Database, sender: Finished) -> None:
 
 
 def _replace_ids(sender: Finished, ids: Mapping[CallId, CallId]) -> None:
-    sender.sent = tuple(structs.replace(call, id=ids.get(call.id, call.id)) for call in sender.sent)
+    sender.sent = tuple(_with_id(call, ids.get(call.id, call.id)) for call in sender.sent)
     sender.outgoing = tuple(
-        structs.replace(sent, message=structs.replace(sent.message, id=ids[sent.message.id]))
+        structs.replace(sent, message=_with_id(sent.message, ids[sent.message.id]))
         if sent.message.id in ids
         else sent
         for sent in sender.outgoing
     )
+
+
+def _with_id(sent: _Sent, call_id: CallId) -> _Sent:
+    """Return a record or a message with another ID, which a run that it starts gets too."""
+    run_id = sent.run_id if sent.parent else call_id
+    return structs.replace(sent, id=call_id, run_id=run_id)
 
 
 def note_sends(database: Database, network: str, calls: Collection[tuple[str, str]]) -> set[str]:

@@ -2,7 +2,8 @@
 
 No recipe declares that the function of `receive` calls `price.send()`. The call of `price` shows
 it: it has a parent, but came over no plug. So the *pair* (`receive`, `price`) is stored. The
-*links* of a composition, each a socket and one that follows it, are stored as pairs too.
+*links* of a composition, each a socket and one that follows it, are stored as pairs too. So
+are those to the first calls of separate runs, which have no parent.
 """
 
 from __future__ import annotations
