@@ -235,6 +235,7 @@ def _step_message(canvas: Canvas, move: Send, now: datetime) -> Outgoing:
 
 
 def _pattern(canvas: Canvas, move: Open, now: datetime) -> Call:
+    pointer = pointer_of(canvas, move.path)
     return Call(
         id=place_id(canvas.id, move.path),
         run_id=RunId(canvas.run_id),
@@ -253,4 +254,5 @@ def _pattern(canvas: Canvas, move: Open, now: datetime) -> Call:
         finished_at=None,
         duration=None,
         outputs=move.starts,
+        canvas=pointer.text() if pointer.is_caught else "",
     )

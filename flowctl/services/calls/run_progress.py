@@ -113,10 +113,15 @@ class RunProgress:
 
     def _describe_end(self, state: RunState) -> str:
         if state.status is RunStatus.DONE:
-            return self._sentence("done", None)
+            caught = f" ({plural(state.caught, 'failure')} caught)" if state.caught else ""
+            return self._sentence(f"done{caught}", None)
         statuses = (CallStatus.FAILED, CallStatus.CANCELLED)
         lost = self._control.store.traffic.calls.with_status(state.id, statuses)
-        unrun = (call.failure for call in lost if call.is_unrun and not call.is_omitted)
+        unrun = (
+            call.failure
+            for call in lost
+            if call.is_unrun and not (call.is_omitted or call.is_caught)
+        )
         failure = next((why for why in unrun if why and why.type != SKIPPED.type), None)
         return self._sentence(_outcome(state, lost), failure)
 

@@ -19,8 +19,9 @@ from flowctl.model.addresses import NO_QUEUE, QueueName, has_socket, network_of,
 from flowctl.model.calls.call_events import AS_NEW_CALL, AWAITED
 from flowctl.model.calls.canvas import place_id
 from flowctl.model.calls.held_calls import HoldReason
-from flowctl.model.calls.messages import OMITTED, Outgoing
+from flowctl.model.calls.messages import OMITTED, REMOVED, Outgoing
 from flowctl.model.calls.plug_messages import SKIPPED
+from flowctl.model.calls.pointers import is_in_caught_part
 from flowctl.model.calls.runs import OpenCalls, RunState, RunStatus, SentCall
 from flowctl.model.ids import CallId, RunId, in_network
 from flowctl.model.states import TERMINAL, CallStatus
@@ -62,9 +63,11 @@ _HAS_NO_RECORD = "NOT EXISTS (SELECT 1 FROM call WHERE id = queued_call.call_id)
 _UNRECORDED = f"""SELECT COUNT(*), MIN(call_id), run_id, queue, cleans_up,
     {_place_of("queued_call.call_id")}
 FROM queued_call WHERE run_id = {{0}} AND {_HAS_NO_RECORD} GROUP BY 3, 4, 5, 6, 7"""
-_QUEUED = f"""SELECT call_id, queue, parent FROM queued_call
+_QUEUED = f"""SELECT call_id, queue, parent, cleans_up FROM queued_call
 WHERE run_id = {{0}} AND {_HAS_NO_RECORD} ORDER BY call_id LIMIT {{1}}"""
-_LOST = f"""SELECT run_id, id, network, socket, status, substr(error, 1, 20), finished_at FROM call
+# `older_schema.py` replaces the column `canvas` only in this spelling.
+_LOST = f"""SELECT run_id, id, network, socket, status, substr(error, 1, 20), finished_at,
+"own"."canvas" FROM "call" AS "own"
 WHERE run_id = {{0}} AND {IS_UNFINISHED} AND status IN ('failed', 'cancelled')
 AND substr(error, 1, {len(SKIPPED.type) + 1}) <> '{SKIPPED.type}:'"""
 _RETRIES = "SELECT replays, run_id FROM call WHERE replays = {0} AND replays <> ''"
@@ -74,7 +77,8 @@ _DROPPED = "SELECT id FROM dropped WHERE id = {0}"
 _VISIBLE = f"""SELECT run_id, id, network, socket,
 CASE WHEN status = 'waiting' AND started_at IS NOT NULL THEN 'running' ELSE status END,
 outputs, {FAILS_WITH_STEP},
-CASE WHEN replays = '' THEN parent ELSE '' END FROM call WHERE run_id = {{0}}"""
+CASE WHEN replays = '' THEN parent ELSE '' END, "own"."canvas"
+FROM "call" AS "own" WHERE run_id = {{0}}"""
 """A caller sees no steps, so the call that waits for them counts as running."""
 # With EXISTS, Postgres may read the open calls of all runs.
 _OPEN_FIRES = f"""SELECT call_id FROM (
@@ -109,6 +113,12 @@ class _Lost(NamedTuple):
     error: str
     """Only its beginning."""
     finished_at: int | None
+    canvas: str
+
+    @property
+    def is_caught(self) -> bool:
+        """See `Call.is_caught`."""
+        return is_in_caught_part(self.canvas) and not self.error.startswith(f"{REMOVED}:")
 
 
 class Runs(Repository):
@@ -278,7 +288,10 @@ class _FoundRuns:
 
     def _count_lost(self, call: _Lost) -> None:
         numbers = self.numbers[call.run_id]
-        if call.error.startswith(STEP_MARK):
+        fails_with_step = call.error.startswith(STEP_MARK)
+        if call.is_caught:
+            numbers["caught"] += has_socket(call.socket) and not fails_with_step
+        elif fails_with_step:
             self._failed_with_step.add(call.run_id)
         elif call.status == CallStatus.FAILED:
             numbers["failed"] += 1
@@ -302,6 +315,7 @@ class _FoundRuns:
             failed=numbers["failed"],
             cancelled=numbers["cancelled"],
             omitted=numbers["omitted"],
+            caught=numbers["caught"],
             waits=tuple(sorted(self._waits[run_id], key=lambda calls: (calls.queue, calls.call))),
             compositions=numbers["compositions"],
             awaited=tuple(sorted(self._awaited[run_id])),
@@ -323,7 +337,7 @@ def _broken_compositions(records: Sequence[Row]) -> set[CallId]:
     ids = {record[0] for record in records}
     return {
         call_id
-        for call_id, _, socket, status, _, fails_with_step, _ in records
+        for call_id, _, socket, status, _, fails_with_step, *_ in records
         if status in (CallStatus.FAILED, CallStatus.CANCELLED)
         and (fails_with_step or not has_socket(socket) or place_id(call_id, (0,)) in ids)
     }
@@ -334,10 +348,14 @@ def _visible_state(run_id: RunId, records: Sequence[Row]) -> RunState:
     statuses = Counter[CallStatus]()
     waits = []
     hidden = 0
+    caught = 0
     broken = _broken_compositions(records)
-    for call_id, network, socket, recorded, outputs, _, parent in records:
+    for call_id, network, socket, recorded, outputs, fails_with_step, parent, canvas in records:
         status = CallStatus(recorded)
-        statuses[status] += 1
+        if status in (CallStatus.FAILED, CallStatus.CANCELLED) and is_in_caught_part(canvas):
+            caught += has_socket(socket) and not fails_with_step
+        else:
+            statuses[status] += 1
         if call_id not in broken:
             hidden += outputs
         if parent and parent not in broken:
@@ -353,5 +371,6 @@ def _visible_state(run_id: RunId, records: Sequence[Row]) -> RunState:
         finished=statuses[CallStatus.FINISHED],
         failed=statuses[CallStatus.FAILED],
         cancelled=statuses[CallStatus.CANCELLED],
+        caught=caught,
         waits=tuple(waits),
     )
