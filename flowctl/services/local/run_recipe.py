@@ -13,6 +13,7 @@ import json
 import os
 import shutil
 import tempfile
+from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from functools import partial
@@ -41,6 +42,7 @@ from flowctl.services.cluster import health
 from flowctl.services.control import Control, open_control
 from flowctl.services.daemons import local_daemons
 from flowctl.services.daemons.host_limits import usable_cores
+from flowctl.services.local import started_runs
 from flowctl.services.networks import recipes, sockets
 from flowctl.services.queues import backlog, queues, stored_calls
 from flowctl.system.files import open_atomically
@@ -68,6 +70,8 @@ _MOVED = frozenset(
 _PREFIX = "flowctl-run-"
 _OWNER = "owner.lock"
 """A file in each temporary home, locked by the process that will delete the home."""
+_LISTED = 20
+"""Maximum number of failures in the results."""
 _empty_state: list[bytes] = []
 """The first database that this process made.
 
@@ -286,7 +290,8 @@ def execute(
     for feed in begun:
         _send(control, address_of(recipe.spec.name, feed.socket), feed.payloads, run_id)
     has_inputs = any(feed.payloads for feed in begun)
-    look = partial(_check_run, control, recipe.spec, run_id, on_progress, has_inputs=has_inputs)
+    job = started_runs.JobState(control, run_id)
+    look = partial(_check_run, control, recipe.spec, job, on_progress, has_inputs=has_inputs)
     try:
         waiting.until(look, control.clock, timeout=timeout, longest=0.25)
     except TimedOut:
@@ -308,12 +313,12 @@ def _send(control: Control, address: str, payloads: Sequence[Payload], run_id: R
 def _check_run(
     control: Control,
     spec: NetworkSpec,
-    run_id: RunId,
+    job: started_runs.JobState,
     on_progress: Callable[[Progress], None],
     *,
     has_inputs: bool,
 ) -> waiting.ConditionState:
-    state = control.store.traffic.runs.state(run_id) or RunState(id=run_id)
+    state = job.read()
     busy = sum(worker.busy for worker in control.store.fleet.workers(spec.name))
     sentence = _describe_run(control, spec, state, busy)
     on_progress(Progress(state=state, sentence=sentence, busy=busy))
@@ -358,25 +363,30 @@ def read_results(
     seconds: float,
     given: Sequence[SocketInputs] = (),
 ) -> RunResults:
-    """Return the recorded results of a run that has ended."""
+    """Return the recorded results of a run that has ended, and of those that it has started."""
     ends = sinks(spec, given)
     results: dict[str, list[Result]] = {name: [] for name in ends}
-    recorded = control.store.traffic.calls.run(run_id)
+    records = control.store.traffic.calls
+    run_ids = started_runs.find(control, run_id, seconds)
+    recorded = [call for id_ in run_ids for call in records.run(id_)]
     steps = {call.id for call in recorded if call.canvas}  # their results go to their compositions
-    for call, result in control.store.traffic.calls.results_of(run_id, ends):
-        if call.id not in steps:
-            results.setdefault(call.socket, []).append(result)
-    failures, _ = control.store.traffic.calls.page(
-        CallFilter(run_id=run_id, status=(CallStatus.FAILED,), limit=20, ascending=True)
-    )
-    held = stored_calls.count_approvals(control, run_id=run_id)
+    failures: list[Call] = []
+    undecided = Counter[str]()
+    for id_ in run_ids:
+        for call, result in records.results_of(id_, ends):
+            if call.id not in steps:
+                results.setdefault(call.socket, []).append(result)
+        failed = CallFilter(run_id=id_, status=(CallStatus.FAILED,), limit=_LISTED, ascending=True)
+        failures += records.page(failed)[0]
+        for queue, count in stored_calls.count_approvals(control, run_id=id_).items():
+            undecided[socket_of(queue)] += count
     return RunResults(
         run_id=run_id,
         count=RunCount.of(recorded),
         results={name: values for name, values in results.items() if values},
-        failures=tuple(failures),
+        failures=tuple(failures[:_LISTED]),
         omitted=tuple(call for call in recorded if call.is_omitted),
-        undecided={socket_of(socket): count for socket, count in held.items()},
+        undecided=dict(undecided),
         seconds=seconds,
     )
 

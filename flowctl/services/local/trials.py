@@ -28,7 +28,7 @@ from flowctl.model.networks.snapshots import Blobs
 from flowctl.model.summaries import CallRecords
 from flowctl.services.calls import calls, queued, replays, reported_failures
 from flowctl.services.control import Control
-from flowctl.services.local import local, run_recipe
+from flowctl.services.local import local, run_recipe, started_runs
 from flowctl.services.local.local import Capture
 from flowctl.services.networks.recipes import Recipe
 from flowctl.services.networks.typed_inputs import with_arguments
@@ -101,13 +101,14 @@ def run(
 def _records(
     control: Control, run_id: str, known: Sequence[CallRecords]
 ) -> tuple[CallRecords, ...]:
-    """Return the calls of a run with their values and output, the oldest first.
+    """Return the calls of a run and of those that it starts, with values and output, oldest first.
 
     Only those that are not `known` in their present state are read.
     """
     before = {(records.call.id, records.call.status): records for records in known}
     all_records = []
-    for listed in control.store.traffic.calls.run(run_id):
+    run_ids = started_runs.find(control, RunId(run_id))
+    for listed in control.store.traffic.calls.of_runs(run_ids):
         records = before.get((listed.id, listed.status))
         if records is None:
             call = control.store.traffic.calls.get(listed.id)

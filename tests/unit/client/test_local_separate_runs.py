@@ -7,12 +7,13 @@ from collections.abc import Iterator
 import pytest
 
 from agentd.runtime.sends import Sends
-from flowctl import App, Composition, Context
+from flowctl import App, Composition, Context, Flow
 from flowctl.client.local_flow import LocalFlow
 from flowctl.model.calls.runs import RunStatus
 from flowctl.portable.tasks.sending import Request
 from flowctl.render.calls.callpage import call_lines
 from flowctl.services.calls import queued
+from flowctl.services.local import started_runs
 from flowctl.services.runs import found_runs, tagged_cancellations
 
 app = App("separate")
@@ -43,6 +44,13 @@ def relay(orders: list[int], delay: float = 0, waits: bool = False) -> list[str]
 @app.task
 def rest() -> None:
     pass
+
+
+@app.task
+def count_down(number: int) -> float:
+    share = 2 / number
+    count_down.options(separate=True, delay=60).send(number - 1)
+    return share
 
 
 @app.task(context=True, retry=1)
@@ -138,6 +146,23 @@ def test_a_schedule_does_not_wait_for_the_runs_that_it_starts(flow: LocalFlow) -
     flow.load(scheduled)
     flow.advance("3m")
     assert len(flow.approvals(review)) == 3
+
+
+def test_a_job_reports_the_runs_that_it_starts() -> None:
+    job = Flow.run_local(app, {"tasks.count_down": [2]})
+    assert (job.calls, job.results) == (3, {"tasks.count_down": [1.0, 2.0]})
+    assert [call.failure.type for call in job.failures] == ["ZeroDivisionError"]
+
+
+def test_a_job_waits_for_the_runs_that_it_starts(flow: LocalFlow) -> None:
+    count_down.send(5)  # no part of it
+    job = started_runs.JobState(flow._control, count_down.send(2).id)
+    for _ in range(2):
+        assert not job.read().is_at_rest
+        flow.advance(61)
+    state = job.read()
+    assert (state.is_at_rest, state.finished, state.failed) == (True, 2, 1)
+    assert len(flow.failures()) == 1
 
 
 def test_a_worker_of_the_previous_release_refuses() -> None:
