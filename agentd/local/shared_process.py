@@ -26,6 +26,7 @@ from agentd.runtime.event_loop import EventLoop
 from agentd.runtime.functions import Python
 from agentd.runtime.values import Outcome
 from agentd.runtime.wire import Wire
+from flowctl.portable.formats.failure_values import Failure
 from flowctl.portable.tasks import sending
 
 log = logging.getLogger("flowctl")
@@ -87,7 +88,8 @@ class SharedPython(Python):
                 error, getattr(sys.modules.get("_pytest.outcomes"), "OutcomeException", ())
             ):
                 self.test_outcome = error
-            log.warning("%s raised an exception", name, exc_info=error)
+            if not (isinstance(error, Failure) and error.is_input):  # a handler passes it on
+                log.warning("%s raised an exception", name, exc_info=error)
             raise
         finally:
             is_after_commit.reset(token)

@@ -103,9 +103,16 @@ class BatchTask(TypedTask):
             return Outcome(BYTES, frames)
 
         async def finish_later(pending: Awaitable[Any]) -> Outcome:
-            return finish(await pending)
+            try:
+                results = await pending
+            except Failure as failure:
+                return _fail_alone(members, failure)
+            return finish(results)
 
-        results = self._call_with_lists(valid) if valid else []
+        try:
+            results = self._call_with_lists(valid) if valid else []
+        except Failure as failure:
+            return _fail_alone(members, failure)
         return finish_later(results) if inspect.isawaitable(results) else finish(results)
 
     def _bind(self, member: _Member, body: bytes) -> None:
@@ -152,6 +159,15 @@ class BatchTask(TypedTask):
         except Mismatch:
             return False
         return isinstance(error, Failure)
+
+
+def _fail_alone(members: list[_Member], failure: Failure) -> Outcome:
+    """End the only call of a batch with a raised failure; a larger batch runs again in halves."""
+    if len(members) > 1:
+        failure.is_input = False
+        raise failure
+    members[0].fail(failure)
+    return Outcome(BYTES, bytes(members[0].frames))
 
 
 def _one_for_each(results: Any, count: int) -> Any:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import linecache
 import os
 import sys
@@ -149,6 +150,7 @@ def _raised_failure(failure: Any) -> dict[str, Any]:
         "message": excerpt(failure.message, _MESSAGE),
         "traceback": excerpt(shown + trace(failure), TRACEBACK),
         "classes": ["flowctl.portable.tasks.attempts.Fail"],
+        "details": json.dumps(failure.details, ensure_ascii=False, default=repr),
         "is_input": failure.is_input,
     }
 

@@ -309,7 +309,7 @@ class Sends(sending.Dispatcher):
                 "map batches of values to a task that maps their items",
             )
         described = describe(
-            composition.tree,
+            composition.as_part(),
             lambda step: self._socket(step.target),
             lambda step: write_json(step.value, call),
         )

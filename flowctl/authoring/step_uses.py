@@ -11,9 +11,9 @@ from collections.abc import Callable, Iterator
 from textwrap import dedent
 from typing import Any
 
-_MAKE_STEPS = ("s", "map", "then")
+_MAKE_STEPS = ("s", "map", "then", "catch", "always")
 """Methods that make a step of their object."""
-_TAKE_STEPS = ("then", "parallel", "pipeline")
+_TAKE_STEPS = ("then", "catch", "always", "parallel", "pipeline")
 """Functions and methods that make steps of their arguments."""
 
 
@@ -42,7 +42,12 @@ def _steps(node: ast.AST) -> Iterator[ast.expr]:
 
 
 def _value(node: ast.expr, names: dict[str, Any]) -> object:
-    """Return what a name such as `billing.price` refers to; None for other expressions."""
+    """Return what a name such as `billing.price` refers to, also with `.options(...)`.
+
+    It is None for other expressions.
+    """
+    if isinstance(node, ast.Call) and isinstance(node.func, ast.Attribute):
+        return _value(node.func.value, names) if node.func.attr == "options" else None
     if isinstance(node, ast.Attribute):
         return inspect.getattr_static(_value(node.value, names), node.attr, None)
     return names.get(node.id) if isinstance(node, ast.Name) else None

@@ -188,6 +188,7 @@ def _from_failure_frame(item: ActiveCall, head: dict[str, Any], clock: Clock) ->
         type=str(head.get("type")),
         message=item.mask.hide(_clean(head.get("message"))),
         traceback=item.mask.hide(_clean(head.get("traceback"))),
+        details=_details(item, head["details"]) if "details" in head else None,
     )
     outcome = _failure_outcome(item, failure, clock, duration=float(head.get("duration") or 0.0))
     outcome.classes = tuple(map(str, head.get("classes") or ()))
@@ -197,6 +198,15 @@ def _from_failure_frame(item: ActiveCall, head: dict[str, Any], clock: Clock) ->
     if head.get("is_input") and outcome.failure is failure and _is_handler(item):
         outcome.failure = None
     return outcome
+
+
+def _details(item: ActiveCall, text: object) -> object:
+    """Return the details of a raised `Failure`; as text if hiding a secret has broken the JSON."""
+    hidden = item.mask.hide(_clean(text))
+    try:
+        return decoding.decode(hidden.encode(), object)
+    except (msgspec.DecodeError, RecursionError):
+        return hidden
 
 
 def _is_handler(item: ActiveCall) -> bool:

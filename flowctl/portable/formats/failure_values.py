@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+import json
 from typing import Any
 
 FAILURE_MARK = "$failure"
 """The key that distinguishes it from a result."""
+_LONGEST_DETAILS = 64 << 10
+"""Characters of their JSON."""
 
 
 class Failure(Exception):
@@ -38,6 +41,7 @@ class Failure(Exception):
                 f'Failure takes a type and a message as text, such as Failure("declined", '
                 f'"the card has expired"); got {type!r} and {message!r}'
             )
+        _check_details(details)
         super().__init__(type, message)
         self.description: dict[str, Any] = {
             "type": type,
@@ -94,6 +98,15 @@ class Failure(Exception):
 
     def __hash__(self) -> int:
         return hash((self.type, self.message, self.call_id))
+
+
+def _check_details(details: Any) -> None:
+    try:
+        size = len(json.dumps(details, allow_nan=False))
+    except (TypeError, ValueError) as error:
+        raise TypeError(f"the details of a Failure must be JSON values: {error}") from None
+    if size > _LONGEST_DETAILS:
+        raise ValueError(f"the details of a Failure have {size:,} bytes, the limit is 64 KiB")
 
 
 def is_marked(value: Any) -> bool:

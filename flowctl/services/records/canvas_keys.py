@@ -28,6 +28,9 @@ from flowctl.services.control import Control
 from flowctl.services.records import send_warnings
 from flowctl.text.formatting import first_of
 
+CATCH = "catch"
+"""The `name_of` a guard whose handler may not run."""
+
 
 def check(control: Control, call_id: CallId, sockets: Sequence[Socket]) -> bool:
     """Return whether no earlier send with this ID calls other sockets.
@@ -42,10 +45,11 @@ def check(control: Control, call_id: CallId, sockets: Sequence[Socket]) -> bool:
     """
     current = {socket.queue for socket in sockets}
     earlier = current
+    may_lack_steps = False
     with suppress(StateDenied):  # an account that may only call
         if control.store.traffic.calls.find([call_id]):
-            earlier = _queues_of_steps(control, call_id)
-    if earlier == current:
+            earlier, may_lack_steps = _queues_of_steps(control, call_id)
+    if earlier == current or (may_lack_steps and earlier < current):
         return True
     tasks = first_of(sorted(socket_of(name) for name in earlier)) if earlier else "no task"
     message = f"nothing was sent: the key belongs to run {call_id}, which calls {tasks}"
@@ -56,17 +60,20 @@ def check(control: Control, call_id: CallId, sockets: Sequence[Socket]) -> bool:
     return False
 
 
-def _queues_of_steps(control: Control, call_id: CallId) -> set[QueueName]:
-    """Return the present queues of the steps of a canvas.
+def _queues_of_steps(control: Control, call_id: CallId) -> tuple[set[QueueName], bool]:
+    """Return the present queues of the steps of a canvas, and whether others may not have run.
 
-    They are read from its tree while it is open, then from its records.
+    They are read from its tree while it is open, then from its records. These lack a handler that
+    was not needed, and the steps after a failure.
     """
     history = control.store.renaming.history()
     for canvas in control.store.traffic.canvases.find([call_id]):
         names = {node.socket for _, node in nodes(canvas.program) if isinstance(node, Step)}
-        return {history.present(_queue(canvas.network, name)) for name in names}
-    steps = _recorded_steps(control.store.traffic.calls.run(call_id), call_id)
-    return {history.present(_queue(call.network, call.socket)) for call in steps}
+        return {history.present(_queue(canvas.network, name)) for name in names}, False
+    run = control.store.traffic.calls.run(call_id)
+    steps = _recorded_steps(run, call_id)
+    may_lack_steps = any(call.socket == CATCH or call.failure for call in run)
+    return {history.present(_queue(call.network, call.socket)) for call in steps}, may_lack_steps
 
 
 def _queue(network: str, socket: SocketReference) -> QueueName:

@@ -3,9 +3,9 @@
 # pyright: strict, reportUnnecessaryTypeIgnoreComment=true
 from datetime import timedelta
 from decimal import Decimal
-from typing import Any, assert_type
+from typing import Any, NoReturn, assert_type
 
-from flowctl import App, Approved, Composition, Context, Flow, Handle, Route, parallel
+from flowctl import App, Approved, Composition, Context, Failure, Flow, Handle, Route, parallel
 
 app = App("shop", concurrency=2, env={"A": "b"})
 App("orders", env_file=[".env", {"shell": ["DATABASE_URL"]}, {"secret": "env"}])
@@ -86,6 +86,63 @@ async def compose() -> None:
     _ = invoice | total  # type: ignore[operator]
     invoice.s(1).then(total)  # type: ignore[arg-type]
     invoice.map([1]).then(total, fee="1")  # type: ignore[arg-type]
+
+
+@app.task
+def refund(failure: Failure, order: int) -> bool:
+    return failure.type == str(order)
+
+
+@app.task
+def undo(failure: Failure) -> NoReturn:
+    raise failure
+
+
+@app.task(context=True)
+async def unlock(context: Context, failure: Failure | None, *, name: str = "") -> None:
+    context.progress([name, failure is None])
+
+
+@app.task
+def escalate(failure: Failure) -> Composition[int]:
+    return mail.s(failure.message)
+
+
+@app.task
+def count(outcomes: list[Decimal | Failure]) -> int:
+    return len(outcomes)
+
+
+def handle() -> None:
+    assert_type(invoice.s(1).catch(refund, 1), Composition[Decimal | bool])
+    assert_type(invoice.s(1).catch(undo), Composition[Decimal])
+    assert_type(invoice.s(1).catch(undo) | label, Composition[str])
+    assert_type(invoice.s(1).catch(escalate), Composition[Decimal | int])
+    assert_type(invoice.s(1).catch(unlock), Composition[Decimal | None])
+    assert_type(invoice.s(1).always(unlock, name="a"), Composition[Decimal])
+    assert_type((invoice | label).catch(refund, order=1).map([1]), Composition[list[str | bool]])
+    assert_type(invoice.catch(undo).always(unlock).call(1, key=True), Decimal)
+    assert_type(invoice.s(1) | label.catch(undo), Composition[str])
+    assert_type(invoice.map([1], on_failure="keep"), Composition[list[Decimal | Failure]])
+    assert_type(invoice.map([1], on_failure="keep") | count, Composition[int])
+    pair = parallel(invoice.s(1), mail.s("a"), errors="keep")
+    assert_type(pair, Composition[tuple[Decimal | Failure, int | Failure]])
+    assert_type(parallel([invoice.s(1)], errors="keep"), Composition[list[Decimal | Failure]])
+    assert_type(parallel(label, decide, errors="keep").call(Decimal(1)), list[str | Failure])
+    assert_type(invoice.s(1).options(deadline="1h", tags={"a": 1}).send(), Handle[Decimal])
+    assert_type(invoice.s(1) | label.options(delay=5, priority="low"), Composition[str])
+    assert_type(invoice.s(1) | review.options(deadline="1d"), Composition[Decimal])
+    assert_type((invoice | label).options(deadline=5).map([1]), Composition[list[str]])
+
+    invoice.s(1).catch(label)  # type: ignore[arg-type]
+    invoice.s(1).catch(refund)  # type: ignore[call-arg]
+    invoice.s(1).catch(refund, "1")  # type: ignore[arg-type]
+    invoice.s(1).always(undo)  # type: ignore[arg-type]
+    invoice.always(undo)  # type: ignore[arg-type]
+    _ = invoice.s(1).catch(refund, 1) | label  # type: ignore[operator]
+    _ = invoice.map([1], on_failure="keep") | total  # type: ignore[operator]
+    invoice.s(1).options(priority="urgent")  # type: ignore[arg-type]
+    invoice.s(1).options(expires=5)  # type: ignore[call-arg]
 
 
 async def use(flow: Flow) -> None:

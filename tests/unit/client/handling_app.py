@@ -73,6 +73,11 @@ def undo_batch(failure: list[Failure]) -> list[Exception]:
     return list(failure)
 
 
+@app.task(batch={"size": 4})
+def raise_batch(failure: list[Failure]) -> list[None]:
+    raise failure[0]
+
+
 @app.task(retry=3)
 def give_up(failure: Failure) -> NoReturn:
     note.send("lost")
@@ -81,7 +86,7 @@ def give_up(failure: Failure) -> NoReturn:
 
 @app.task(retry=3)
 def refuse(kind: str) -> NoReturn:
-    raise Failure(kind, "not today")
+    raise Failure(kind, "not today", details={"code": 51})
 
 
 @app.task(batch={"size": 4})
@@ -97,6 +102,11 @@ def halve_all(numbers: list[int]) -> Composition[list[int | Failure]]:
 @app.task
 def count_failures(outcomes: list[dict[str, Any] | Failure]) -> int:
     return sum(isinstance(outcome, Failure) for outcome in outcomes)
+
+
+@app.task
+def halve_later(number: int) -> Composition[int]:
+    return (half.options(delay="1h") | half).s(number).options(deadline="2h", priority="low")
 
 
 @app.task
