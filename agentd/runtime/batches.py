@@ -102,18 +102,13 @@ class BatchTask(TypedTask):
                 raise Fault("TooLarge", f"the outputs have more than {_MOST_BYTES >> 20} MiB")
             return Outcome(BYTES, frames)
 
-        async def finish_later(pending: Awaitable[Any]) -> Outcome:
-            try:
-                results = await pending
-            except Failure as failure:
-                return _fail_alone(members, failure)
-            return finish(results)
-
         try:
             results = self._call_with_lists(valid) if valid else []
         except Failure as failure:
             return _fail_alone(members, failure)
-        return finish_later(results) if inspect.isawaitable(results) else finish(results)
+        if inspect.isawaitable(results):
+            return _finish_later(members, results, finish)
+        return finish(results)
 
     def _bind(self, member: _Member, body: bytes) -> None:
         head = member.head
@@ -159,6 +154,16 @@ class BatchTask(TypedTask):
         except Mismatch:
             return False
         return isinstance(error, Failure)
+
+
+async def _finish_later(
+    members: list[_Member], pending: Awaitable[Any], finish: Callable[[Any], Outcome]
+) -> Outcome:
+    try:
+        results = await pending
+    except Failure as failure:
+        return _fail_alone(members, failure)
+    return finish(results)
 
 
 def _fail_alone(members: list[_Member], failure: Failure) -> Outcome:

@@ -149,7 +149,7 @@ def _raised_failure(failure: Any) -> dict[str, Any]:
         "type": excerpt(failure.type, _MESSAGE),
         "message": excerpt(failure.message, _MESSAGE),
         "traceback": excerpt(shown + trace(failure), TRACEBACK),
-        "classes": ["flowctl.portable.tasks.attempts.Fail"],
+        "is_final": True,
         "details": json.dumps(failure.details, ensure_ascii=False, default=repr),
         "is_input": failure.is_input,
     }

@@ -89,7 +89,7 @@ def _finish(
     if outcome.scatter:
         outcome = structs.replace(outcome, result=_list(outcome.outputs or []))
     finished = routing.route_outcome(_alone(route), message, outcome, received_at, jitter)
-    finished.reraises = bool(outcome.classes) and outcome.failure is None
+    finished.reraises = outcome.reraises and outcome.failure is None
     if _is_rejected_step(finished.call, message):
         _record_as_failed(finished, outcome.finished_at)
     _warn_of_plugs(route, finished, outcome.finished_at)

@@ -92,6 +92,10 @@ class CallEnd(msgspec.Struct):
     failure: Failure | None = None
     classes: tuple[str, ...] = ()
     """Full names of the exception's class and its bases; empty if unknown."""
+    is_final: bool = False
+    """The function has raised a `flowctl.Failure`, whose type decides nothing."""
+    reraises: bool = False
+    """See `Finished.reraises`."""
     printed: str = ""
     gathers: tuple[Gather, ...] | None = None
     """The tickets of the values of its join or gather; None: those of the message."""
@@ -243,7 +247,7 @@ def _route(
     if outcome.retry or outcome.is_requeued:
         requested = outcome.retry.delay if outcome.retry else 0.0
         return _route_retry(route, message, outcome, received_at, requested)
-    if outcome.failure.type == "cancelled":
+    if outcome.failure.type == "cancelled" and not outcome.is_final:
         return _route_cancellation(route, message, outcome, received_at)
     if outcome.failure.type == "rejected" and route.processor.spec.type is ProcessorType.APPROVAL:
         return _route_rejection(route, message, outcome, received_at)
@@ -251,7 +255,7 @@ def _route(
     delay = next_attempt(
         rule, message, outcome.failure, outcome.classes, jitter, outcome.retry_after
     )
-    if delay is None or outcome.failure.type == DIVERGED:
+    if delay is None or outcome.is_final or outcome.failure.type == DIVERGED:
         return _route_failure(route, message, outcome, received_at)
     return _route_retry(route, message, outcome, received_at, delay)
 

@@ -193,10 +193,12 @@ def _from_failure_frame(item: ActiveCall, head: dict[str, Any], clock: Clock) ->
     outcome = _failure_outcome(item, failure, clock, duration=float(head.get("duration") or 0.0))
     outcome.classes = tuple(map(str, head.get("classes") or ()))
     outcome.retry_after = float(head.get("retry_after") or 0.0)
+    outcome.is_final = bool(head.get("is_final"))
     outcome.is_requeued = bool(head.get("requeue"))
     _add_sends(outcome, head)
     if head.get("is_input") and outcome.failure is failure and _is_handler(item):
         outcome.failure = None
+        outcome.reraises = True
     return outcome
 
 

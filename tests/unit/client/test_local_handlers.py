@@ -19,7 +19,6 @@ from tests.unit.client.handling_app import explain, finish, half, note, review
 def flow():
     with LocalFlow() as opened:
         yield opened
-        opened.failures()
 
 
 def test_the_result_of_a_catch_replaces_the_failure(flow):
@@ -135,7 +134,7 @@ def test_a_sent_composition_has_a_delay_tags_and_a_key(flow):
         assert flow.results(half) == [2, 1]
         assert send().result() == 1
     assert flow.results(half) == [2, 1]
-    assert [run.id for run in flow.find_runs("order=7")] == [handle.id]
+    assert flow._control.store.tags.of_run(handle.id, 10) == [("order", "7", False)]
 
 
 def test_a_returned_composition_has_options_but_no_tags(flow):
