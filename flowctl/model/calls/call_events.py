@@ -98,6 +98,10 @@ class Attempt(Struct, frozen=True, array_like=True):
     """Pairs of sockets of which one leads to the other: in the composition that it starts, and from
     its own to those at which it starts separate runs.
     """
+    is_caught: bool = False
+    """See `Call.is_caught`."""
+    is_poll: bool = False
+    """See `Finished.is_poll`."""
 
     @property
     def has_run(self) -> bool:

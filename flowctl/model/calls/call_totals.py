@@ -16,6 +16,8 @@ Totals = dict[tuple[str, str], Counter[str]]
 
 OUTCOMES = (CallStatus.FINISHED, CallStatus.FAILED, CallStatus.CANCELLED)
 """How a call ends."""
+CAUGHT = "caught"
+"""The outcome of a call whose failure a composition has caught."""
 MICROSECONDS = "microseconds"
 """The sum of the durations of ended calls."""
 BOUNDS = (0.005, 0.025, 0.1, 0.5, 2.5, 10.0, 60.0, 300.0, 1800.0)
@@ -24,10 +26,14 @@ RANGES = (*map(str, BOUNDS), "+Inf")
 """The names of the ranges, as Prometheus writes them."""
 
 
+def _outcome_of(attempt: Attempt) -> str:
+    return CAUGHT if attempt.is_caught and attempt.status == CallStatus.FAILED else attempt.status
+
+
 def totals_of(attempts: Iterable[Attempt]) -> Counter[str]:
     """Return what these attempts add to the totals of their processor or task."""
     ended = [attempt for attempt in attempts if attempt.finished]
-    totals = Counter(attempt.status for attempt in ended)
+    totals = Counter(_outcome_of(attempt) for attempt in ended if not attempt.is_poll)
     ran = [attempt for attempt in ended if attempt.has_run]
     durations = [attempt.duration for attempt in ran if attempt.status in OUTCOMES]
     totals.update(RANGES[bisect_left(BOUNDS, duration)] for duration in durations)

@@ -59,6 +59,8 @@ class Finished(Struct, kw_only=True):
     """The node of a canvas that the call executes."""
     canvas_failure: Failure | None = None
     """The failure of a step with its whole input, for the error plugs of its canvas."""
+    is_poll: bool = False
+    """Whether the attempt has requested the next one below a deadline, which is no failure."""
     reraises: bool = False
     """Whether it is a handler that has finished by raising the failure which it had received."""
     launch: Launch | None = None

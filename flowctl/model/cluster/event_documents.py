@@ -78,6 +78,10 @@ def _of_attempt(event: Event, batch: Attempts, attempt: Attempt) -> Iterator[Eve
             "error": attempt.error,
             "traceparent": attempt.traceparent,
         }
+        if attempt.is_caught:
+            ended["caught"] = True
+        if attempt.is_poll:
+            ended["poll"] = True
         yield {"at": _iso(attempt.finished), "action": "postrun", **base, **ended}
 
 

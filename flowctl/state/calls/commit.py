@@ -367,6 +367,8 @@ def _attempt(outcome: Finished, row: Row) -> Attempt:
         call.version,
         bool(outcome.pointer or (outcome.launch and outcome.launch.canvas.outer)),
         _links(outcome) if outcome.launch or outcome.sent else (),
+        is_caught=call.is_caught,
+        is_poll=outcome.is_poll,
     )
 
 

@@ -46,7 +46,7 @@ class TrafficMeter:
             if attempt.status in OUTCOMES and attempt.finished >= self._first:
                 traffic = self._inputs[network, attempt.socket, attempt.plug, attempt.version]
                 traffic.taken += 1
-                traffic.failed += attempt.status == CallStatus.FAILED
+                traffic.failed += attempt.status == CallStatus.FAILED and not attempt.is_caught
                 traffic.bytes_in += attempt.input_size
                 traffic.bytes_out += attempt.size
                 if attempt.has_run:

@@ -22,7 +22,7 @@ from prometheus_client.registry import Collector
 from flowctl.broker.base import Depth
 from flowctl.errors import BrokerUnavailable
 from flowctl.model.addresses import QueueName, SocketName, processor_of, short_name_of, socket_name
-from flowctl.model.calls.call_totals import MICROSECONDS, OUTCOMES, RANGES, Totals
+from flowctl.model.calls.call_totals import CAUGHT, MICROSECONDS, OUTCOMES, RANGES, Totals
 from flowctl.model.cluster.fleet import Agent, Worker
 from flowctl.model.networks.flow import Processor, Track
 from flowctl.model.states import GONE, AgentStatus, CallStatus
@@ -131,6 +131,8 @@ def _calls(prefix: str, labels: Sequence[str], counted: Iterable[_Counted]) -> I
         outcomes = _RECORDED[track]
         for outcome in outcomes:
             ended.add_metric((*place, outcome), totals[outcome])
+        if totals[CAUGHT]:  # most tasks are never caught, and each series costs memory
+            ended.add_metric((*place, CAUGHT), totals[CAUGHT])
         retries.add_metric(place, totals[CallStatus.RETRYING])
         if outcomes == OUTCOMES:
             counts = accumulate(totals[name] for name in RANGES)
