@@ -61,6 +61,10 @@ def order(context: Context, end: str) -> str:
 async def ship() -> str:
     return (await note.options(key="once").asend("keyed")).id
 
+@app.task
+def relay(name: str) -> str:
+    return note.options(separate=True, key=name, tags={"order": name}, delay=0.01).send(name).id
+
 @App("bank").task
 def pay() -> None: ...
 
@@ -145,6 +149,17 @@ def test_a_failed_call_sends_nothing(
     assert (call.status, call.attempt, call.outputs) == (CallStatus.FAILED, 1, 0)
     assert call.failure
     assert f"{call.failure.type}: {call.failure.message}".startswith(expected)
+
+
+def test_a_separate_run_starts_once(cluster: Cluster) -> None:
+    (sender,), results = run(cluster, "tasks.relay", "apart")
+    run_id = results[sender.id]
+    cluster.flowctl("wait", "run", run_id)
+    (repeat,), results = run(cluster, "tasks.relay", "apart")
+    assert results[repeat.id] == run_id
+    found = cluster.json("find", "order=apart")["items"]
+    assert [(run["id"], run["status"], run["calls"]) for run in found] == [(run_id, "done", 1)]
+    assert f"by call {sender.id} of tasks.relay" in cluster.flowctl("show", "call", run_id)
 
 
 def test_a_local_run_sends_too(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -9,6 +9,8 @@ import pytest
 from agentd.runtime.sends import Sends
 from flowctl import App, Composition, Context, Flow
 from flowctl.client.local_flow import LocalFlow
+from flowctl.features.monitoring.jobs.send_learner import SendLearner
+from flowctl.model.calls.call_events import BATCH, unpack
 from flowctl.model.calls.runs import RunStatus
 from flowctl.portable.tasks.sending import Request
 from flowctl.render.calls.callpage import call_lines
@@ -163,6 +165,23 @@ def test_a_job_waits_for_the_runs_that_it_starts(flow: LocalFlow) -> None:
     state = job.read()
     assert (state.is_at_rest, state.finished, state.failed) == (True, 2, 1)
     assert len(flow.failures()) == 1
+
+
+def test_the_graph_learns_of_separate_sends(flow: LocalFlow) -> None:
+    relay.call([1], delay=60)
+    store = flow._control.store
+    learner = SendLearner(flow._control)
+    for event in store.dump()["event"]:
+        if event["kind"] == BATCH:
+            learner.count(event["network"], unpack(event["note"]).attempts)
+    learner.run(flow._control.clock.now(), store.flows.sockets(app.name))
+    ids = tuple(store.flows.socket(task.socket, app.name).id for task in (relay, receive))
+    assert list(store.learned_sends.read()) == [ids]
+
+
+def test_a_step_cannot_be_separate() -> None:
+    with pytest.raises(TypeError, match="separate"):
+        receive.options(separate=True).s(1)
 
 
 def test_a_worker_of_the_previous_release_refuses() -> None:
