@@ -23,7 +23,7 @@ import msgspec
 from msgspec import structs
 
 from agentd.worker.call.collected_sends import NONE_COLLECTED, Collected, reason_for_drop
-from agentd.worker.call.retries import next_attempt
+from agentd.worker.call.retries import is_poll, next_attempt
 from agentd.worker.call.sent_calls import (
     NoTarget,
     Send,
@@ -257,7 +257,9 @@ def _route(
     )
     if delay is None or outcome.is_final or outcome.failure.type == DIVERGED:
         return _route_failure(route, message, outcome, received_at)
-    return _route_retry(route, message, outcome, received_at, delay)
+    has_polled = is_poll(message, outcome.classes, outcome.retry_after)
+    route_again = _route_poll if has_polled else _route_retry
+    return route_again(route, message, outcome, received_at, delay)
 
 
 def add_sends(finished: Finished, route: CallRoute, message: Message, outcome: CallEnd) -> None:
@@ -449,6 +451,19 @@ def _route_retry(
         outgoing=(Outgoing(queue=queue, message=again, delay=delay),),
         events=(call_event(call, "retried", note, outcome.finished_at),),
     )
+
+
+def _route_poll(
+    route: CallRoute, message: Message, outcome: CallEnd, received_at: datetime, delay: float
+) -> Finished:
+    polls = message.polls + 1
+    counted = structs.replace(message, polls=polls)
+    finished = _route_retry(route, counted, outcome, received_at, delay)
+    finished.is_poll = True
+    # A call may poll for weeks, so only polls 1, 2, 4, 8 and so on leave an event.
+    if polls.bit_count() > 1:
+        finished.events = ()
+    return finished
 
 
 def _route_failure(
