@@ -14,10 +14,11 @@ if TYPE_CHECKING:
     from flowctl.portable.formats.failure_values import Failure
     from flowctl.portable.formats.file_copies import FileCopy
     from flowctl.portable.tasks.app import App, Context, Task
-    from flowctl.portable.tasks.approvals import Approved
+    from flowctl.portable.tasks.approvals import Approved, PendingApproval
     from flowctl.portable.tasks.attempts import Fail, Retry
     from flowctl.portable.tasks.compositions import Composition
     from flowctl.portable.tasks.handles import Handle
+    from flowctl.portable.tasks.run_summaries import RunSummary
     from flowctl.portable.tasks.sending import Dispatcher
 
 __version__ = "0.7.0"
@@ -34,8 +35,10 @@ __all__ = [
     "FlowError",
     "Handle",
     "LocalFlow",
+    "PendingApproval",
     "Retry",
     "Route",
+    "RunSummary",
     "Task",
     "TimedOut",
     "__version__",
@@ -58,8 +61,10 @@ _PLACES = {
     "FlowError": "flowctl.errors",
     "Handle": "flowctl.portable.tasks.handles",
     "LocalFlow": "flowctl.client",
+    "PendingApproval": "flowctl.portable.tasks.approvals",
     "Retry": "flowctl.portable.tasks.attempts",
     "Route": "flowctl.authoring",
+    "RunSummary": "flowctl.portable.tasks.run_summaries",
     "Task": "flowctl.portable.tasks.app",
     "TimedOut": "flowctl.errors",
     "funnel": "flowctl.client",

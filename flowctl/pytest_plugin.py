@@ -55,6 +55,9 @@ class _Guard(sending.Dispatcher):
     def send(self, request: sending.Request) -> NoReturn:
         self.handle(request.task, "")
 
+    def approval_client(self, approval: Any) -> NoReturn:
+        self.handle(approval, "")
+
     def handle(self, task: Any, call_id: str) -> NoReturn:
         _refuse(
             f"{task.name}() would reach a real cluster: add the fixture local_flow to the test, "

@@ -11,18 +11,21 @@ from itertools import pairwise
 from typing import Any
 
 import flowctl
+from flowctl.portable.tasks.approvals import Approval
 from flowctl.portable.tasks.compositions import Chain
+from flowctl.portable.tasks.run_summaries import Parts
 
 SECTIONS = {
-    "Tasks": ("App", "Task", "Context", "Retry", "Fail", "Route", "Approved", "FileCopy"),
+    "Tasks": ("App", "Task", "Context", "Retry", "Fail", "Route", "FileCopy"),
+    "Approvals": ("Approval", "PendingApproval", "Approved"),
     "Compositions": ("Composition", "Chain", "parallel", "pipeline"),
-    "Results and errors": ("Handle", "FlowError", "CallFailed", "TimedOut"),
+    "Results and errors": ("Handle", "RunSummary", "Parts", "FlowError", "CallFailed", "TimedOut"),
     "Networks": ("Flow", "LocalFlow", "funnel", "segment"),
 }
-_RETURNED = {"Chain": Chain}
+_RETURNED = {"Approval": Approval, "Chain": Chain, "Parts": Parts}
 """Classes that programs receive, but do not import."""
 _CONSTRUCTED = ("App", "Retry", "Route", "Flow", "LocalFlow")
-_INTERNAL = ("after_result", "outline", "keep")
+_INTERNAL = ("after_result", "outline", "converter", "keep")
 """Methods that only other parts of flowctl call."""
 _WIDTH = 100
 _Function = ast.FunctionDef | ast.AsyncFunctionDef

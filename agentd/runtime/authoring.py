@@ -26,7 +26,8 @@ _PORTABLE = {
     **dict.fromkeys(("Fail", "Retry"), "flowctl.portable.tasks.attempts"),
     "Failure": "flowctl.portable.formats.failure_values",
     "FileCopy": "flowctl.portable.formats.file_copies",
-    "Approved": "flowctl.portable.tasks.approvals",
+    **dict.fromkeys(("Approved", "PendingApproval"), "flowctl.portable.tasks.approvals"),
+    "RunSummary": "flowctl.portable.tasks.run_summaries",
     "Composition": _COMPOSITIONS,
 }
 """The module of each public name that works here as it does everywhere."""

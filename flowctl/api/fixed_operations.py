@@ -372,6 +372,7 @@ _RUN_SUMMARY: Schema = {
                 waiting=_map_of(_COUNT),
                 finished=_COUNT,
                 failed=_COUNT,
+                caught=_COUNT,
                 cancelled=_COUNT,
                 omitted=_COUNT,
                 parts=_map_of(_object_of(done=_COUNT, total=_COUNT, failed=_COUNT)),

@@ -19,6 +19,7 @@ from typing import Any, Self, TypeVar
 
 from msgspec.structs import replace
 
+from flowctl.client.approvals import ApprovalClient
 from flowctl.client.compositions import app_of, canvas_of
 from flowctl.client.handles import Approval, Handle, Trace, approvals_of, recorded_call
 from flowctl.client.local import read_one
@@ -514,6 +515,17 @@ class _Dispatcher(sending.Dispatcher):
 
     def handle(self, task: Task[..., Any], call_id: str) -> Handle[Any]:
         return _LocalHandle(self._flow, recorded_call(call_id), *converters_of(task))
+
+    def approval_client(self, approval: DeclaredApproval[Any, Any]) -> ApprovalClient:
+        flow = self._flow
+
+        @contextmanager
+        def opening() -> Iterator[tuple[Control, Socket]]:
+            with flow._lock:
+                yield flow._control.for_user("python"), flow._socket(approval)
+                flow._run()
+
+        return ApprovalClient(approval, opening)
 
 
 def _for_test(spec: ProcessorSpec) -> ProcessorSpec:

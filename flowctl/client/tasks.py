@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import atexit
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
 from functools import partial
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from flowctl.client.handles import Handle, recorded_call
 from flowctl.client.session import ClientSession
@@ -25,6 +26,11 @@ from flowctl.portable.tasks.sending import Dispatcher, Request
 from flowctl.services.calls import calls, streams
 from flowctl.services.calls.replies import to_pending_call
 from flowctl.services.outages import needing_database, sending
+
+if TYPE_CHECKING:
+    from flowctl.client.approvals import ApprovalClient
+    from flowctl.portable.tasks.approvals import Approval
+    from flowctl.services.control import Control
 
 
 class ClusterDispatcher(Dispatcher):
@@ -108,6 +114,17 @@ class ClusterDispatcher(Dispatcher):
         """Return the handle of a call by its ID."""
         return Handle(self._session(task.app), recorded_call(call_id), None, *converters_of(task))
 
+    def approval_client(self, approval: Approval[Any, Any]) -> ApprovalClient:
+        """Return the object that lists and decides the calls of an approval."""
+        from flowctl.client.approvals import ApprovalClient  # its imports take time
+
+        @contextmanager
+        def opening() -> Iterator[tuple[Control, Socket]]:
+            session = self._session(approval.app)
+            yield session.control, _find(session, approval)
+
+        return ApprovalClient(approval, opening)
+
     def django_tasks(self) -> Any:
         """Return the connection for `django.tasks`."""
         from flowctl.client.django_tasks import TASKS
@@ -153,7 +170,9 @@ def converters_of(task: Task[..., Any]) -> tuple[Converter, Converter]:
     return task.signature.result, task.signature.yields
 
 
-def _find(session: ClientSession, task: Task[..., Any], *, is_awaited: bool = False) -> Socket:
+def _find(
+    session: ClientSession, task: Task[..., Any] | Approval[Any, Any], *, is_awaited: bool = False
+) -> Socket:
     try:
         return session.socket(task.socket, is_awaited=is_awaited)
     except NotFound as error:

@@ -68,6 +68,13 @@ def test_an_omitted_part_is_done_and_a_dead_letter_is_not(flow: LocalFlow) -> No
     assert omitting.run_summary().parts_of(work) == Parts(2, 2, 1)
 
 
+def test_a_kept_failure_is_a_failed_part_of_a_run_that_is_done(flow: LocalFlow) -> None:
+    BROKEN.add("bad")
+    summary = work.map(["good", "bad"], on_failure="keep").send().run_summary()
+    assert (summary.status, summary.failed, summary.caught) == ("done", 0, 1)
+    assert summary.parts_of(work) == Parts(2, 2, 1)
+
+
 def test_a_list_of_lists_counts_only_its_items(flow: LocalFlow) -> None:
     handle = parallel((work | after).map(["a", "b", "c"]), work.map([]), after.s(1)).send()
     assert handle.run_summary().parts == {"tasks.work": Parts(3, 3), "tasks.after": Parts(1, 1)}

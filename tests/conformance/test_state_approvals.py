@@ -122,5 +122,12 @@ def test_the_server_checks_the_right_and_enters_the_person(shared_postgres) -> N
         assert team.owner.traffic.approvals.decisions(["c1"])["c1"].who == "manager"
         changes = ["UPDATE decision SET verdict = 'rejected'", "DELETE FROM decision"]
         assert list(team.refusals("manager", changes)) == changes
+        team.owner.traffic.approvals.arrive([request("c2")])
+        with team.store("manager") as store:
+            approvals = store.traffic.approvals
+            assert approvals.undecided(SOCKET, (), "", 10) == ["c2"]
+            assert approvals.undecided(SOCKET, ("order=1",), "c2", 10) == []
+            approvals.decide(structs.replace(decision("c2"), who="admin", person="admin"))
+        assert team.owner.traffic.approvals.decisions(["c2"])["c2"].by == "admin (via manager)"
     finally:
         team.close()

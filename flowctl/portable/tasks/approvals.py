@@ -1,14 +1,15 @@
-"""An approval as a step of compositions, and as the end of plugs."""
+"""An approval: a step of compositions or the end of plugs, and the decisions about its values."""
 
 from __future__ import annotations
 
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 from functools import cached_property
-from typing import TYPE_CHECKING, Any, Generic, Literal, TypeVar
+from typing import TYPE_CHECKING, Any, Generic, Iterable, Literal, Mapping, TypeVar, Union
 
 from flowctl.portable.converters.conversion import converter
 from flowctl.portable.converters.scalar_types import Converter, Mismatch
+from flowctl.portable.tasks import sending
 from flowctl.portable.tasks.compositions import Chain, Composable, Composition, with_options
 from flowctl.portable.tasks.step_options import read_options
 from flowctl.portable.tasks.steps import Step, kept_arguments
@@ -16,6 +17,7 @@ from flowctl.portable.tasks.steps import Step, kept_arguments
 T = TypeVar("T")
 R = TypeVar("R")
 PROCESSOR = "approvals"
+Tags = Union[Mapping[str, object], Iterable[str]]
 
 if TYPE_CHECKING:
     _Base = Composable[[T], R]
@@ -33,7 +35,22 @@ class Approved(Generic[T]):
     """The call of the approval."""
     value: T
     by: str
+    """An account, `NAME (link)`, or `NAME (via ACCOUNT)` if a program has given the name."""
     comment: str
+
+
+@dataclass(frozen=True)
+class PendingApproval(Generic[T]):
+    """A value that waits for a decision."""
+
+    id: str
+    """The call of the approval, for `approve` and `reject`."""
+    value: T
+    run_id: str
+    tags: tuple[str, ...]
+    """Those of its run, such as `order=4711`."""
+    since: datetime
+    expires_at: datetime | None
 
 
 class Approval(_Base[T, R]):
@@ -85,3 +102,49 @@ class Approval(_Base[T, R]):
         if args or kwargs:
             raise TypeError(f"the approval {self.name} takes only one value")
         return Composition(Step(self), *self.outline)
+
+    def pending(
+        self, *, tags: Tags = (), run_id: str = "", limit: int = 100
+    ) -> list[PendingApproval[T]]:
+        """Return the oldest values that wait: of all runs, of those with all `tags`, or of one.
+
+        A value that does not match the annotation is left out with a warning.
+
+        Raises:
+            Denied: the account may not read payloads.
+        """
+        return self._client().pending(tags, run_id, limit)  # type: ignore[no-any-return]
+
+    def approve(self, call_id: str, /, *, by: str | None = None, comment: str = "") -> None:
+        """Let a value continue; `call_id` is the `id` of a `PendingApproval`.
+
+        `by` names the person for whom this program decides. It is recorded with the account of the
+        program, as `NAME (via ACCOUNT)`, and gives no right.
+
+        Raises:
+            NotFound: this approval has no such call, or not yet. Nothing is stored.
+            Refused: the call has a decision, or has ended.
+            Denied: the account lacks the right `approve`.
+        """
+        self._client().decide(call_id, "approved", by, comment)
+
+    def reject(self, call_id: str, /, *, by: str | None = None, comment: str = "") -> None:
+        """End the call of a value with a failure of the type `rejected`; see `approve`."""
+        self._client().decide(call_id, "rejected", by, comment)
+
+    async def apending(
+        self, *, tags: Tags = (), run_id: str = "", limit: int = 100
+    ) -> list[PendingApproval[T]]:
+        """Return the same as `pending`, without blocking the event loop."""
+        return await self._client().apending(tags, run_id, limit)  # type: ignore[no-any-return]
+
+    async def aapprove(self, call_id: str, /, *, by: str | None = None, comment: str = "") -> None:
+        """Do the same as `approve`, without blocking the event loop."""
+        await self._client().adecide(call_id, "approved", by, comment)
+
+    async def areject(self, call_id: str, /, *, by: str | None = None, comment: str = "") -> None:
+        """Do the same as `reject`, without blocking the event loop."""
+        await self._client().adecide(call_id, "rejected", by, comment)
+
+    def _client(self) -> Any:
+        return sending.dispatcher().approval_client(self)

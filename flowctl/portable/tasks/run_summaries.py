@@ -43,6 +43,9 @@ class RunSummary:
     """The numbers of the calls that run or wait, by their status, such as `approval`."""
     finished: int = 0
     failed: int = 0
+    """The calls whose failure is not caught, and that have no retry."""
+    caught: int = 0
+    """The steps that have failed or were dropped where a composition catches that."""
     cancelled: int = 0
     omitted: int = 0
     """The calls without whose value a gather or join has continued."""

@@ -85,6 +85,13 @@ class Dispatcher(ABC):
         """Return the handle of an earlier call of a task."""
         raise RuntimeError(f"call {call_id} of {task.name}() cannot be looked up without a cluster")
 
+    def approval_client(self, approval: Any) -> Any:
+        """Return the object that lists and decides the calls of an `Approval`."""
+        raise RuntimeError(
+            f"the approval {approval.name} cannot be listed or decided from here; "
+            "do it in a program or a test, not in a task"
+        )
+
     def call(self, request: Request) -> Any:
         """Send a call, and return its result."""
         return self.send(request).result(request.timeout)

@@ -74,6 +74,7 @@ def _summarize(state: RunState, by_socket: dict[str, Parts]) -> RunSummary:
         waiting={status.value: count for status in RunStatus if (count := state.count(status))},
         finished=state.finished,
         failed=state.failed,
+        caught=state.caught,
         cancelled=state.cancelled,
         omitted=state.omitted,
         parts=by_socket,
