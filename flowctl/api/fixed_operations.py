@@ -28,6 +28,7 @@ def fixed_operations() -> dict[str, Schema]:
         "/health": {"get": without_token(health)},
         "/metrics": {"get": _read_operation("metrics", "Metrics of the cluster", {"200": text})},
         **_of_webhooks(),
+        **_of_runs(),
         **_of_calls(),
         **_of_approvals(),
         **_of_rollouts(),
@@ -58,15 +59,7 @@ def _of_webhooks() -> dict[str, Schema]:
     }
 
 
-def _of_calls() -> dict[str, Schema]:
-    call = _path("id", "ID of a call", _ID)
-    results = {"200": _json("The result"), "202": accepted_response("There is no result yet")}
-    cancelled = {
-        "204": {"description": "The call is cancelled: no worker will start it"},
-        "202": accepted_response(
-            "A worker did not confirm the cancellation and may still run the call"
-        ),
-    }
+def _of_runs() -> dict[str, Schema]:
     runs = {
         "200": _json("The runs that were cancelled"),
         "202": _json("The same, but a worker did not confirm the cancellation"),
@@ -103,6 +96,19 @@ def _of_calls() -> dict[str, Schema]:
                 rows,
             )
         },
+    }
+
+
+def _of_calls() -> dict[str, Schema]:
+    call = _path("id", "ID of a call", _ID)
+    results = {"200": _json("The result"), "202": accepted_response("There is no result yet")}
+    cancelled = {
+        "204": {"description": "The call is cancelled: no worker will start it"},
+        "202": accepted_response(
+            "A worker did not confirm the cancellation and may still run the call"
+        ),
+    }
+    return {
         "/v1/calls/{id}": {
             "parameters": [call],
             "get": _read_operation("show_call", "Show a call", {"200": _json("The call")}),
