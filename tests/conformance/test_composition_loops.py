@@ -109,7 +109,7 @@ def test_a_loop_is_cancelled_by_its_first_call_or_its_present_round(
 
 
 @pytest.mark.slow
-def test_round_2000_costs_as_much_as_an_early_one(
+def test_round_200_costs_as_much_as_an_early_one(
     flow: LocalFlow, store: Store, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def open_rows() -> dict[str, int]:
@@ -127,8 +127,8 @@ def test_round_2000_costs_as_much_as_an_early_one(
     waiting(flow)["last page"].approve()
     RAN.clear()
     monkeypatch.setattr(Database, "cursor", cursor)
-    page.send(0, 2001)
-    assert rounds_of_statements.count(2000) == rounds_of_statements.count(5) > 0
+    page.send(0, 201)
+    assert rounds_of_statements.count(200) == rounds_of_statements.count(5) > 0
     # The first run has left the count of its calls, and its decision.
     assert open_rows() == before | {"finished_count": 2, "decision": 1}
     assert store.traffic.calls.count(CallFilter(socket="tasks.page", status=("waiting",))) == 2

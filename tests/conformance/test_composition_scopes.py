@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import inspect
+import sys
+from functools import partial
 from typing import Any
 
 import pytest
@@ -285,9 +288,14 @@ def test_a_key_runs_again_after_the_records_of_its_rejected_composition_are_dele
 
 
 @pytest.mark.slow
-def test_the_deepest_recursion_fails_once_and_continues_after_a_retry(flow: LocalFlow) -> None:
+def test_a_recursion_deeper_than_the_stack_fails_once_and_continues_after_a_retry(
+    flow: LocalFlow, request: pytest.FixtureRequest
+) -> None:
+    depth = 150
+    request.addfinalizer(partial(sys.setrecursionlimit, sys.getrecursionlimit()))
+    sys.setrecursionlimit(len(inspect.stack(0)) + depth)
     BROKEN.add("bottom")
-    handle = descend.send(990)
+    handle = descend.send(depth)
     assert [call.socket for call in flow.failures()] == ["tasks.work"]
     assert len(handle.call.failure.message) < 100
     BROKEN.clear()
