@@ -9,6 +9,7 @@ import pytest
 
 from flowctl import CallFailed, Failure, LocalFlow, parallel
 from flowctl.authoring.step_uses import is_step_of
+from flowctl.model.calls.tags import Tag
 from flowctl.portable.converters.conversion import converter
 from flowctl.portable.tasks.steps import steps_of
 from tests.unit.client import handling_app as tasks
@@ -134,7 +135,7 @@ def test_a_sent_composition_has_a_delay_tags_and_a_key(flow):
         assert flow.results(half) == [2, 1]
         assert send().result() == 1
     assert flow.results(half) == [2, 1]
-    assert flow._control.store.tags.of_run(handle.id, 10) == [("order", "7", False)]
+    assert flow._control.store.tags.of_run(handle.id, 10) == [Tag("order", "7")]
 
 
 def test_a_returned_composition_has_options_but_no_tags(flow):
