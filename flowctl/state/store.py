@@ -39,7 +39,7 @@ if TYPE_CHECKING:
     from flowctl.state.calls.outbox import Outbox
     from flowctl.state.calls.part_counts import PartCounts
     from flowctl.state.calls.partitions import Partitions
-    from flowctl.state.calls.previous_release import PreviousQueues
+    from flowctl.state.calls.previous_release import PreviousDaemons, PreviousQueues
     from flowctl.state.calls.retried_calls import RetriedCalls
     from flowctl.state.calls.reused_keys import ReusedKeys
     from flowctl.state.calls.runs import Runs
@@ -123,6 +123,10 @@ class Traffic:
     """The progress of their lists."""
     previous_queues: PreviousQueues = _repository("state.calls.previous_release", "PreviousQueues")
     """Queues in which messages of 0.6.0 may wait."""
+    previous_daemons: PreviousDaemons = _repository(
+        "state.calls.previous_release", "PreviousDaemons"
+    )
+    """Whether daemons of 0.6.0 run, and what they cannot read."""
     outbox: Outbox = _repository("state.calls.outbox", "Outbox")
     """Messages that the broker has not confirmed."""
     joins: Joins = _repository("state.calls.joins", "Joins")

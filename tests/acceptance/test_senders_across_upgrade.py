@@ -11,8 +11,11 @@ import pandas as pd
 import pytest
 
 from flowctl import Flow
-from flowctl.errors import SchemaMismatch
+from flowctl.errors import Refused, SchemaMismatch
 from flowctl.features.hosts.services.worker_replacement import replace_workers
+from flowctl.model.calls.canvas import Deadline, Step
+from flowctl.services.calls import canvases
+from flowctl.services.calls.calls import json_payload
 from tests.cluster import Daemon, until
 from tests.cluster_fixtures import BACKENDS, prepare_cluster
 from tests.network_driver import STEPS, Stage, stage
@@ -74,6 +77,12 @@ def sends_everything(flow: Flow) -> None:
     assert flow.last.cells(frame, timeout=60) == ["Timestamp('2030-01-31 00:00:00')", "1"]
 
 
+def refuses_new_nodes(net: Stage) -> None:
+    program = Deadline(body=Step(socket="last.size"), at=60)
+    with pytest.raises(Refused, match="uses a deadline, but the cluster still runs"):
+        canvases.send(net.control, program, [json_payload('"a"')], network=net.name)
+
+
 def replace_agent(net: Stage) -> None:
     cluster, fleet = net.cluster, net.control.store.fleet
     cluster.daemons["a1"].stop()
@@ -86,6 +95,7 @@ def test_a_client_sends_before_during_and_after_the_upgrade(net: Stage) -> None:
     with open_flow(net) as flow:
         sends_everything(flow)
         assert net.command("call", "last.size", '"abcd"') == "4\n"
+        refuses_new_nodes(net)
         with pytest.raises(SchemaMismatch, match=f"schema version {PREVIOUS.schema}"):
             flow.apply(net.cluster.home / "senders.yaml")
         flow.first.step.send("never", key="c", delay=3600).cancel()
@@ -94,6 +104,7 @@ def test_a_client_sends_before_during_and_after_the_upgrade(net: Stage) -> None:
         assert "applications need a client" in net.cluster.invoke("db", "migrate").stderr
         replace_agent(net)
         sends_everything(flow)
+        refuses_new_nodes(net)
 
         # The running call ends before its worker is replaced.
         running = flow.first.gated.send("long")

@@ -15,8 +15,9 @@ from typing import Any
 import pytest
 from msgspec import structs
 
+from flowctl.errors import Refused
 from flowctl.model.calls.call_queries import CallFilter
-from flowctl.model.calls.canvas import FAILURE
+from flowctl.model.calls.canvas import FAILURE, Deadline, Guard, Parallel
 from flowctl.model.calls.commits import Finished
 from flowctl.model.calls.messages import RESULT_PLUG, Outgoing
 from flowctl.model.calls.pointers import read_pointer
@@ -45,6 +46,15 @@ from tests.canvases import (
 from tests.previous_release import PREVIOUS
 
 ONE = pipeline(step())
+NEW_NODES = {
+    "`catch`": Guard(body=ONE, handler=step()),
+    "`always`": Guard(body=ONE, handler=step(), always=True),
+    "a deadline": Deadline(body=ONE, at=60),
+    '"keep"': Parallel(branches=(step(),), keep=True, catch=True),
+    "a delay": structs.replace(step(), delay=5),
+    "the priority": structs.replace(step(), priority="high"),
+}
+"""What the previous release cannot read."""
 
 
 def commit(store: Store, outcome: Finished) -> list[Outgoing]:
@@ -224,6 +234,11 @@ def test_a_canvas_is_sent_before_the_migration_and_ends_after_it(
         database.driver.create()
         database.run(lambda: Schema(database).migrate_to(PREVIOUS.schema), Mode.WRITE)
         store.check_for_sender()
+        check = store.traffic.previous_daemons.check_composition
+        check(program)
+        for feature, node in NEW_NODES.items():
+            with pytest.raises(Refused, match=f"uses {feature}"):
+                check(pipeline(step(), node))
         steps = commit(store, launch_commit(program, 5))
         assert commit(store, launch_commit(parallel(), 5, "empty", run_id="empty")) == []
         assert value_of(store, "empty") == []
@@ -234,6 +249,7 @@ def test_a_canvas_is_sent_before_the_migration_and_ends_after_it(
         assert store.traffic.calls.get("cancelled").status is CallStatus.CANCELLED
         assert store.traffic.cancels.are_dropped([alone(cancelled.message.id)])
         store.migrate()
+        check(pipeline(*NEW_NODES.values()))
         for sent in steps:
             commit(store, success_commit(sent))
         assert value_of(store) == evaluate(program, 5)

@@ -47,6 +47,7 @@ from agentd.worker.commit.requests import CallRequest, Serving, serve
 from agentd.worker.commit.start_counts import crash_loop_failure, start_event
 from agentd.worker.commit.streams import QueueWatch, commit_values, end_stream, stream_commits
 from agentd.worker.commit.timers import TimerThread
+from agentd.worker.commit.unreadable_compositions import fail_unreadable
 from agentd.worker.commit.work_queue import WorkQueue
 from agentd.worker.intake.consumer import Consumer
 from agentd.worker.intake.partition_demand import Demand
@@ -382,6 +383,7 @@ class Committer:
             self._retry(lambda: self._duplicates.release(c.item.message.id for c in commits))
 
     def _record(self, commits: list[Commit], sent: list[Outgoing]) -> Committed:
+        fail_unreadable(self._control, commits)
         if streams := stream_commits(self._control, commits):
             self._commit_values([commit.item for commit in streams])
             for commit in streams:

@@ -15,7 +15,7 @@ from __future__ import annotations
 
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator, Sequence
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 from functools import cached_property
 from itertools import cycle, islice
 from typing import NamedTuple
@@ -23,6 +23,7 @@ from typing import NamedTuple
 from msgspec import structs
 from peewee import SQL, fn
 
+from flowctl.errors import Refused
 from flowctl.model.addresses import (
     QueueName,
     SocketName,
@@ -37,7 +38,20 @@ from flowctl.model.addresses import (
 )
 from flowctl.model.calls.call_events import AS_NEW_CALL, BY_USER
 from flowctl.model.calls.calls import Call
-from flowctl.model.calls.canvas import COMPLETE, START, Canvas, place_id, result_id
+from flowctl.model.calls.canvas import (
+    COMPLETE,
+    START,
+    Canvas,
+    Deadline,
+    Guard,
+    Node,
+    Parallel,
+    Step,
+    name_of,
+    nodes,
+    place_id,
+    result_id,
+)
 from flowctl.model.calls.messages import RESULT_PLUG
 from flowctl.model.calls.pointers import Path, Pointer, read_path, read_pointer
 from flowctl.model.calls.runs import OpenCalls, RunStatus, SentCall
@@ -46,7 +60,7 @@ from flowctl.model.ids import CallId, RunId, alone
 from flowctl.model.networks.flow import Plug, PlugKind, ProcessorSpec, Track
 from flowctl.model.networks.name_history import NameHistory
 from flowctl.model.networks.naming import target_place
-from flowctl.model.states import TERMINAL, CallStatus
+from flowctl.model.states import ALIVE, TERMINAL, CallStatus
 from flowctl.planning.canvas_transaction import CanvasChanges
 from flowctl.planning.composition_ends import Exits, after_cancelled
 from flowctl.state.calls.call_rows import write_omissions
@@ -64,7 +78,7 @@ from flowctl.state.db.canvas_tables import CanvasFailureRow, CanvasRow
 from flowctl.state.db.database import Database, Repository, idempotent_writing, reading
 from flowctl.state.db.fields import micros, moment
 from flowctl.state.db.rows import delete, select, server_time, update
-from flowctl.state.db.tables import ProcessorRow, SocketRow
+from flowctl.state.db.tables import AgentRow, ProcessorRow, SocketRow
 from flowctl.state.db.traffic_tables import (
     FAILS_WITH_STEP,
     CallRow,
@@ -82,6 +96,9 @@ NOT_RELAY = SQL(
 )
 """The opposite of `Call.is_relay`."""
 
+_AGENT_SILENCE = timedelta(seconds=30)
+"""An agent without a heartbeat for this time has ended."""
+
 FindCalls = Callable[[Sequence[str]], list[Call]]
 """Returns the records with these IDs as they are stored."""
 
@@ -97,6 +114,46 @@ def has_daemons(database: Database) -> bool:
         )
         for table in (WorkerReportRow, SchedulerRow)
     )
+
+
+class PreviousDaemons(Repository):
+    """Keeps from the daemons of 0.6.0 what they cannot read."""
+
+    @reading
+    def may_run(self) -> bool:
+        """Return whether one runs; an agent can start a worker of its release at any time."""
+        if has_daemons(self.database):
+            return True
+        is_heard = AgentRow.heartbeat_at > server_time(self.database) - _AGENT_SILENCE
+        is_alive = AgentRow.status.in_(sorted(ALIVE))
+        is_previous = AgentRow.version == PREVIOUS
+        return bool(select(self.database, [AgentRow.version], is_previous, is_alive, is_heard))
+
+    def check_composition(self, program: Node) -> None:
+        """Raise `Refused` if one of them could meet a node or a pointer that it does not know.
+
+        Other compositions need no query.
+        """
+        features = (_new_feature(node) for _, node in nodes(program))
+        feature = next(filter(None, features), "")
+        if feature and self.may_run():
+            raise Refused(
+                f"the composition uses {feature}, but the cluster still runs flowctl {PREVIOUS}",
+                remedy="upgrade the database and all hosts first; see docs/guides/upgrading.md",
+            )
+
+
+def _new_feature(node: Node) -> str:
+    """Return what 0.6.0 lacks for a node, as users know it; empty if it can run the node."""
+    if isinstance(node, Step):
+        if node.delay:
+            return "a delay"
+        return "the priority of a step" if node.priority else ""
+    if isinstance(node, Guard):
+        return f"`{name_of(node)}`"
+    if isinstance(node, Deadline):
+        return "a deadline"
+    return '"keep" for its failures' if isinstance(node, Parallel) and node.catch else ""
 
 
 def end_cancelled(rows: CanvasRows, canvas: Canvas) -> None:
