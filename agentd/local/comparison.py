@@ -38,6 +38,7 @@ from flowctl.model.calls.comparisons import (
     SocketNote,
     SocketSample,
 )
+from flowctl.model.calls.composition_outlines import OUTLINE
 from flowctl.model.calls.messages import Failure
 from flowctl.model.calls.output_differences import (
     RESULT,
@@ -235,6 +236,9 @@ class _SocketRun:
         outputs = after = self._new.outputs(new)
         if old and self._old:
             before = self._old.outputs(old)
+        elif outputs[OUTLINE] is not None:  # the record has the result of the last step
+            self._write(_untried(finding, "the steps of a returned composition are not recorded"))
+            return
         elif call.result is None:
             self._write(_untried(finding, "the recorded result is not available"))
             return

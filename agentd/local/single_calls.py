@@ -24,12 +24,15 @@ from flowctl import decoding
 from flowctl.clock import SystemClock
 from flowctl.errors import TooLarge
 from flowctl.model.addresses import SocketName
+from flowctl.model.calls import composition_outlines
+from flowctl.model.calls.canvas import Composed
 from flowctl.model.calls.comparisons import MAX_VALUE
 from flowctl.model.calls.messages import Message, Outgoing
 from flowctl.model.calls.output_differences import RESULT, YIELDED, Outputs
 from flowctl.model.calls.values import JSON, Value
 from flowctl.model.local_run import LocalRunOrder
 from flowctl.portable.formats.references import KEY, full_size
+from flowctl.portable.tasks.steps import COMPOSITION
 from flowctl.services.values.payloads import self_contained
 
 _LEAST_LOAD_LIMIT = 30.0
@@ -109,18 +112,24 @@ class SingleCalls(LocalQueue):
         sent = [
             {
                 "to": send.socket,
-                "arguments": self.decode(Value(send.arguments.encode())),
+                "arguments": self._decode_arguments(send.arguments),
                 **{key: getattr(send, key) for key in ("key", "delay", "priority", "lifetime")},
             }
             for send in outcome.sends
         ]
+        is_composition = outcome.result.content_type == COMPOSITION
+        program = decoding.decode(outcome.result.body, Composed).program if is_composition else None
         return {
-            RESULT: self.decode(outcome.result),
+            RESULT: None if is_composition else self.decode(outcome.result),
+            **composition_outlines.outputs_of(program, self._decode_arguments),
             YIELDED: [self.decode(value) for value in values],
             "(plugs)": [value.plug for value in values if value.plug],
             "(routes)": sorted(outcome.routes or ()),
             "(sent)": sent,
         }
+
+    def _decode_arguments(self, text: str) -> Any:
+        return self.decode(Value(text.encode()))
 
     def decode(self, value: Value) -> Any:
         """Return a value with the content of the large values in it; bytes become a reference."""

@@ -171,7 +171,10 @@ def _from_first_difference(old: str, new: str) -> tuple[str, str]:
 
 def _path(place: FieldPlace, *, any_index: bool = False) -> str:
     path = path_text(place[1:], any_index=any_index)
-    return path if place[0] == RESULT else f"{place[0]}{path.removesuffix('.')}"
+    if place[0] == RESULT:
+        return path
+    separator = "" if path.startswith(("[", ".")) else "."
+    return f"{place[0]}{separator}{path.removesuffix('.')}"
 
 
 def _text(value: Any) -> str:

@@ -191,3 +191,61 @@ def test_nothing_to_try_is_no_success(control: Control, flowctl: Command, tmp_pa
     assert flowctl("plan", recipe, "--against", "").code == exit_codes.USAGE
     done = flowctl("plan", recipe, "--against", "24h", "--socket", "p.mial")
     assert (done.code, 'did you mean "p.mail"' in done.err) == (exit_codes.NOT_FOUND, True)
+
+
+COMPOSING = """
+from flowctl import App, Composition, Failure
+
+app = App("shop")
+
+@app.task
+def parse(n: int, strict: bool = False) -> int: return n
+
+@app.task
+def merge(parts: list[int | Failure]) -> int: return len(parts)
+
+@app.task
+def undo(failure: Failure) -> int: return 0
+
+@app.task(pure=True)
+def split(n: int) -> Composition[int]:
+    return (parse.map(range(n)) | merge).options(deadline="10m")
+"""
+
+
+@pytest.mark.slow
+def test_a_returned_composition_is_compared_in_steps(
+    control: Control, flowctl: Command, tmp_path: Path
+) -> None:
+    def version(code: str) -> str:
+        (tmp_path / "app").mkdir(exist_ok=True)
+        (tmp_path / "app/steps.py").write_text(code)
+        source = {"project": "app", "module": "steps", "dependencies": "none"}
+        sockets = {"parse": {}, "merge": {}, "undo": {}, "split": {"pure": True}}
+        tasks = {"source": source, "typed": True, "sockets": sockets}
+        values = {"network": "shop", "processors": {"tasks": tasks}}
+        (tmp_path / "shop.yaml").write_text(json.dumps(values))
+        return str(tmp_path / "shop.yaml")
+
+    given = SocketInputs(socket="tasks.split", payloads=(calls.json_payload("3"),))
+    local.execute(control, recipes.read(version(COMPOSING))[0], [given])
+    changed = (
+        COMPOSING.replace("range(n))", 'range(1, n + 1), on_failure="keep")')
+        .replace("| merge)", '| merge.options(delay="5s")).catch(undo)')
+        .replace("10m", "2m")
+    )
+    done = flowctl("plan", version(changed), "--against", "24h", "-o", "json")
+    assert done.code == exit_codes.DIFFERENT, done
+    (split,) = (s for s in done.json["items"][0]["against"]["sockets"] if s["different"])
+    examples = {group["name"]: group["examples"][0] for group in split["fields"]}
+    found = {name: (example["before"], example["after"]) for name, example in examples.items()}
+    assert found.pop("(steps).undo")[0] == "(missing)"
+    assert found == {
+        "(composition)": (
+            '"([3 x parse] | merge).deadline"',
+            '"([3 x parse].keep | merge).catch(undo).deadline"',
+        ),
+        "(steps).parse[].arguments.n": ("0", "1"),
+        "(steps).merge[].delay": ("null", '"5s"'),
+        "(deadlines)[]": ('"10m"', '"2m"'),
+    }
