@@ -22,7 +22,14 @@ from flowctl.model.calls.calls import Call, Event
 from flowctl.model.cluster.evidence import Evidence, evidence_of
 from flowctl.model.cluster.rollouts import Rollout, RolloutState
 from flowctl.model.states import CallStatus
-from flowctl.planning.verdict import Action, Decision, RunningCall, decide, observe
+from flowctl.planning.verdict import (
+    Action,
+    Decision,
+    RunningCall,
+    decide,
+    observe,
+    observe_new_socket,
+)
 from flowctl.services.control import Control
 from flowctl.services.networks import canaries
 from flowctl.services.records.commit_events import batches_after
@@ -88,9 +95,17 @@ def _compare(control: Control, rollout: Rollout, evidence: Evidence) -> Decision
         if event and event.object in rollout.previous:
             for attempt in unpack(event.note).attempts:
                 if _counts(attempt, rollout):
-                    observe(evidence, attempt, is_new=attempt.version == rollout.version)
-    decision = decide(evidence, sorted(rollout.previous), running, now.timestamp())
+                    _observe(evidence, attempt, rollout)
+    processors = sorted(rollout.previous)
+    decision = decide(evidence, processors, running, now.timestamp(), rollout.new_sockets)
     return decision if is_complete or decision.action is Action.WITHDRAW else None
+
+
+def _observe(evidence: Evidence, attempt: Attempt, rollout: Rollout) -> None:
+    if attempt.socket in rollout.new_sockets:
+        observe_new_socket(evidence, attempt)
+    else:
+        observe(evidence, attempt, is_new=attempt.version == rollout.version)
 
 
 def _counts(attempt: Attempt, rollout: Rollout) -> bool:

@@ -264,7 +264,9 @@ class Worker:
         self._consume()
 
     def _consume(self) -> None:
-        self._consumer.consume(self._partitions.lanes(self._assignment, self._triage.lanes()))
+        self._admission.missing_tasks = self._triage.missing_tasks
+        lanes = self._partitions.lanes(self._assignment, self._triage.lanes())
+        self._consumer.consume(self._triage.of_loaded(lanes))
 
     def _on_full_queues(self, waits: Sequence[QueueWait]) -> None:
         """Give the senders separate lanes, so their unacknowledged calls stop no other socket."""
@@ -545,6 +547,9 @@ class Worker:
             self._sides.cut_short()
         self._sides.maintain(self._timeout())
         self._executors = self._sides.in_use
+        if self._triage.canary_tasks != self._sides.canary_tasks:
+            self._triage.canary_tasks = self._sides.canary_tasks
+            self._consume()
         self._set_prefetch()
         self._record_running(now)
         self._values.tick(now, self._in_flight.values())

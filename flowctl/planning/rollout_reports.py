@@ -41,6 +41,8 @@ def sentence(rollout: Rollout) -> str:
     }.get(rollout.state, f"was {rollout.state}")
     if rollout.state is RolloutState.RUNNING and rollout.serving_at is None:
         state = "is starting"
+    if rollout.state is RolloutState.WITHDRAWN and rollout.new_sockets:
+        state += f", which removed {first_of(rollout.new_sockets)}"
     reason = rollout.reason and f": {printable(one_line(rollout.reason, 300))}"
     return f"canary {rollout.name} of {first_of(sorted(rollout.previous))} {state}{reason}"
 
@@ -49,6 +51,11 @@ def remedy(rollout: Rollout) -> str:
     """Return what a person can do next; empty if there is nothing."""
     if rollout.state is RolloutState.UNDECIDED:
         return f"flowctl rollout promote {rollout.name}, or flowctl rollout abort {rollout.name}"
+    if rollout.state is RolloutState.WITHDRAWN and rollout.new_sockets:
+        return (
+            f"runs that need {first_of(rollout.new_sockets)} fail as `removed` (flowctl errors),"
+            " and continue when a release has it again"
+        )
     if rollout.state is RolloutState.WITHDRAWN and any(
         processor.new.failed for processor in sides(rollout)
     ):

@@ -16,6 +16,9 @@ The *canary* is the new version, and a *side* is one of the two versions. Each o
 is the part of the odds that one comparison risks. The canary is withdrawn if the odds of "worse"
 reach `WITHDRAWAL_ODDS` in any measure, and promoted if those of "good enough" reach
 `PROMOTION_ODDS` in all.
+
+A *new socket* is one that only the canary has. It has no calls to be compared with, so its outcomes
+are judged by fixed shares.
 """
 
 from __future__ import annotations
@@ -44,6 +47,11 @@ QUIET = 5.0
 OVERDUE, HUNG = (5.0, 3), (60.0, 10)
 """A running call of the new version delays a promotion, or withdraws it, after these seconds and
 this multiple of the longest call of the old version.
+"""
+
+TOLERATED_FAILURES, FATAL_FAILURES = 0.02, 0.5
+"""The shares of the runs of a new socket that may fail after all retries: with more than the first
+it is not promoted, and with certainly more than the second it is withdrawn.
 """
 
 _STAKES = (0.05, 0.2, 0.5, 0.85)
@@ -170,6 +178,17 @@ def observe(evidence: Evidence, attempt: Attempt, *, is_new: bool) -> None:
         _compare_duration(socket, attempt, is_new)
 
 
+def observe_new_socket(evidence: Evidence, attempt: Attempt) -> None:
+    """Add an attempt of a new socket; only the last one of a call counts."""
+    if attempt.status not in (CallStatus.FINISHED, CallStatus.FAILED):
+        return
+    socket = evidence.sockets.setdefault(attempt.socket, SocketEvidence(SideTotals(), SideTotals()))
+    _count(socket, attempt, is_new=True)
+    if not _is_repeated(socket, crc32(attempt.run.encode())):
+        socket.new.runs += 1
+        socket.new.failed_runs += attempt.status == CallStatus.FAILED
+
+
 def _compare_duration(socket: SocketEvidence, attempt: Attempt, is_new: bool) -> None:
     if socket.first_start and attempt.started >= socket.first_start + WARM_UP * 1e6:
         _compare(socket, DURATIONS, attempt.duration, is_new)
@@ -227,7 +246,11 @@ def _log_odds(*parts: Sequence[float]) -> float:
 
 
 def decide(
-    evidence: Evidence, processors: Sequence[str], running: Sequence[RunningCall], now: float
+    evidence: Evidence,
+    processors: Sequence[str],
+    running: Sequence[RunningCall],
+    now: float,
+    new_sockets: Sequence[str] = (),
 ) -> Decision:
     """Return what follows for a rollout of these processors; `now` is in seconds since 1970.
 
@@ -236,16 +259,44 @@ def decide(
     """
     if fault := next(_faults(evidence, running, now), ""):
         return Decision(Action.WITHDRAW, fault)
-    for call in _overdue(evidence, running, *OVERDUE):
+    if decision := _judge_new_sockets(evidence, new_sockets):
+        return decision
+    for call in _overdue(evidence, running, *OVERDUE, new_sockets):
         return Decision(Action.WAIT, f"a call of {call.socket} runs unusually long")
     for name in processors:
-        if doubt := _doubt(name, evidence.of_processor(name), now):
+        sockets = evidence.of_processor(name)
+        compared = {key: socket for key, socket in sockets.items() if key not in new_sockets}
+        if doubt := _doubt(name, compared, now):
             return Decision(Action.WAIT, doubt)
     calls = sum(socket.new.calls for socket in evidence.sockets.values())
     reason = f"as reliable and about as fast as the old version in {plural(calls, 'call')}"
-    if untried := sorted(name for name, socket in evidence.sockets.items() if not socket.new.calls):
+    tried = {name for name, socket in evidence.sockets.items() if socket.new.calls}
+    if untried := sorted({*evidence.sockets, *new_sockets} - tried):
         reason += f"; no call reached {first_of(untried)}"
     return Decision(Action.PROMOTE, reason)
+
+
+def _judge_new_sockets(evidence: Evidence, names: Sequence[str]) -> Decision | None:
+    """Return a decision if new sockets fail too often for a promotion."""
+    decision = None
+    for name in filter(evidence.sockets.__contains__, names):
+        side = evidence.sockets[name].new
+        reason = f"{name} is new, and failed in {side.failed_runs:,} of {plural(side.runs, 'run')}"
+        if _log_odds_of_fatal(side) >= log(WITHDRAWAL_ODDS * len(evidence.sockets)):
+            return Decision(Action.WITHDRAW, reason)
+        if side.failed_runs > TOLERATED_FAILURES * side.runs:
+            decision = Decision(Action.WAIT, reason)
+    return decision
+
+
+def _log_odds_of_fatal(side: SideTotals) -> float:
+    """Return the logarithm of the odds that more runs fail than `FATAL_FAILURES`."""
+    passed = side.runs - side.failed_runs
+    failure, success = (_staked(score) for score in (1 / FATAL_FAILURES - 1, -1))
+    return _log_odds(
+        [side.failed_runs * log1p(gain) for gain in failure],
+        [passed * log1p(loss) for loss in success],
+    )
 
 
 def _faults(evidence: Evidence, running: Sequence[RunningCall], now: float) -> Iterator[str]:
@@ -287,12 +338,17 @@ def _total_log_odds(old: SideTotals, new: SideTotals) -> float:
 
 
 def _overdue(
-    evidence: Evidence, running: Iterable[RunningCall], seconds: float, factor: int
+    evidence: Evidence,
+    running: Iterable[RunningCall],
+    seconds: float,
+    factor: int,
+    new_sockets: Sequence[str] = (),
 ) -> Iterator[RunningCall]:
     for call in running:
         if call.is_new and call.seconds > seconds:
             socket = evidence.sockets.get(call.socket)
-            if call.seconds > factor * ((socket and socket.old.percentile(100)) or 0.0):
+            usual = socket and (socket.new if call.socket in new_sockets else socket.old)
+            if call.seconds > factor * ((usual and usual.percentile(100)) or 0.0):
                 yield call
 
 

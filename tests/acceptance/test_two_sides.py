@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import os
 import signal
 from collections import Counter
@@ -12,9 +13,13 @@ from pathlib import Path
 import pytest
 
 from agentd.worker.call.status_file import read_status
+from flowctl import CallFailed
 from flowctl.client import Flow
+from flowctl.model.cluster.reports import SchedulerBeat
 from flowctl.model.cluster.rollouts import Rollout
+from flowctl.model.states import Desired
 from flowctl.process.workers import agent_folder
+from flowctl.services.cluster import socket_pauses
 from flowctl.services.control import Control
 from flowctl.services.networks import applying, canaries, recipes
 from tests.cluster import TIMEOUT, Cluster, until
@@ -130,3 +135,77 @@ def test_runs_stay_on_their_side_until_the_rollout_ends(shop: Shop) -> None:
     until(lambda: "no licence" in shop.rollout.reason, "it is withdrawn")
     shop.send(20)
     assert shop.ended(20) == {"b b": 20}
+
+
+APP = """
+from flowctl import App, Composition, Failure
+
+app = App("shop")
+
+@app.task
+def start(n: int) -> Composition[str] | str: return {result}
+
+@app.task
+def rescue(failure: Failure) -> str: return failure.type
+"""
+ADDED = """
+@app.task
+def added(n: int) -> str: return "added"
+"""
+
+
+def release_app(shop: Shop, result: str, share: float = 0, more: str = "") -> None:
+    (shop.folder / "work.py").write_text(APP.format(result=result) + more)
+    sockets = ["start", "rescue", "added"] if more else ["start", "rescue"]
+    source = {"project": ".", "module": "work", "dependencies": "none"}
+    tasks = {"source": source, "typed": True, "sockets": {name: name for name in sockets}}
+    recipe = shop.folder / "shop.yaml"
+    recipe.write_text(json.dumps({"network": "shop", "processors": {"tasks": tasks}}))
+    (planned,) = applying.plan(shop.control, recipes.read(str(recipe)))
+    planned = canaries.with_canary(shop.control, planned, share)
+    applying.carry_out(shop.control, [planned], wait=not share, timeout=TIMEOUT)
+
+
+def test_only_the_canary_runs_a_task_that_it_adds(shop: Shop) -> None:
+    def results(count: int) -> list[str]:
+        handles = shop.flow["tasks.start"].send_many(range(count))
+        return [handle.result(TIMEOUT) for handle in handles]
+
+    release_app(shop, '"old"')
+    release_app(shop, "added.s(n)", 50, ADDED)
+    assert shop.flow["tasks.added"].send(1).result(TIMEOUT) == "added"
+    shop.await_division()
+    # A new worker starts the old code without the added task.
+    os.kill(shop.cluster.workers(shop.control)[0].pid, signal.SIGKILL)
+    assert set(results(30)) == {"old", "added"}
+
+    socket = shop.control.store.flows.socket("tasks.added", "shop")
+    socket_pauses.request(shop.control, socket, Desired.PAUSED)
+    handles = shop.flow["tasks.start"].send_many(range(30))
+    until(lambda: {handle.status for handle in handles} == {"finished", "waiting"}, "steps wait")
+    stranded = next(handle for handle in handles if handle.status == "waiting")
+    canaries.withdraw(shop.control, shop.rollout, "")
+    with pytest.raises(CallFailed, match="removed"):
+        stranded.result(TIMEOUT)
+    assert set(results(10)) == {"old"}
+
+    release_app(shop, "added.s(n)", 50, ADDED)
+    until(lambda: stranded.status == "finished", "the next canary continues the run")
+    shop.await_division()
+    sent = shop.flow["tasks.added"].send_many(range(300))
+    canaries.promote(shop.control, shop.rollout, "")
+    assert {handle.result(TIMEOUT) for handle in sent} == {"added"}
+    until(lambda: set(results(20)) == {"added"}, "the new code has all runs")
+
+
+def test_a_returned_guard_fails_until_the_previous_release_has_ended(shop: Shop) -> None:
+    release_app(shop, 'start.s(0).catch(rescue) if n else "inner"')
+    beat = SchedulerBeat(holder="old", name="old", hostname="h", pid=7, release="0.6.0")
+    shop.control.store.schedulers.beat(beat, 600)
+    handle = shop.flow["tasks.start"].send(1)
+    with pytest.raises(CallFailed, match=r"uses `catch`, but the cluster still runs flowctl 0\.6"):
+        handle.result(TIMEOUT)
+    assert shop.control.store.traffic.canvases.page() == []
+    shop.control.store.schedulers.beat(beat, -1)
+    shop.cluster.flowctl("-n", "shop", "errors", "retry", "--all", "-y")
+    until(lambda: handle.status == "finished", "the retry runs the composition")

@@ -21,6 +21,7 @@ from flowctl.model.cluster.reports import WorkerBeat
 from flowctl.model.cluster.rollouts import Rollout, RolloutState
 from flowctl.model.networks.locks import Lock
 from flowctl.model.states import WorkerStatus
+from flowctl.planning.rollout_reports import sentence
 from flowctl.services.access import secret_values
 from flowctl.services.control import Control, open_control
 from flowctl.services.networks import applying, canaries, recipes, renaming, undo, versions
@@ -30,6 +31,8 @@ from tests.accounts import Team
 from tests.servers.postgres import PostgresServer
 
 OLD, NEW = "def f(x): return x", "def f(x): return -x"
+WITH_G = f"{NEW}\ng = f"
+BOTH = {"f": {}, "g": {}}
 
 
 def connect(url: str, home: Path) -> AbstractContextManager[Control]:
@@ -109,6 +112,31 @@ def test_a_withdrawal_restores_only_the_code_and_needs_no_new_executors(me: Cont
     assert NEW in versions.export(me, "n@2")
 
 
+def socket_names(control: Control) -> list[str]:
+    return [socket.name for socket in control.store.flows.sockets("n")]
+
+
+@pytest.mark.quick
+def test_an_added_socket_belongs_to_the_canary_and_ends_with_it(me: Control) -> None:
+    rollout = apply(me, WITH_G, 10, sockets=BOTH)
+    assert [socket.name for socket in assignment(me).stable_sockets] == ["p.f"]
+    assert [socket.name for socket in assignment(me).of_canary().stable_sockets] == ["p.f", "p.g"]
+    canaries.withdraw(me, rollout, "fails")
+    assert (socket_names(me), sides(me)) == (["p.f"], [(OLD, 1, 3)])
+    assert "withdrawn, which removed p.g: fails" in sentence(me.store.rollouts.latest("n")[0])
+    (restored,) = versions.spec(me, versions.VersionAddress("n", number=3)).processors
+    assert [socket.name for socket in restored.sockets] == ["f"]
+    canaries.promote(me, apply(me, WITH_G, 10, sockets=BOTH), "")
+    assert [socket.name for socket in assignment(me).stable_sockets] == ["p.f", "p.g"]
+
+
+def test_agents_of_the_previous_release_get_no_canary_with_an_added_socket(me: Control) -> None:
+    stores.beat(me.store, "old", version="0.6.0")
+    with pytest.raises(Refused, match=r"p\.g is added, which daemons of 0\.6\.0"):
+        apply(me, WITH_G, 10, sockets=BOTH)
+    assert apply(me, NEW, 10)
+
+
 def test_runs_are_divided_when_all_workers_have_loaded_the_canary(me: Control) -> None:
     rollout, rollouts = apply(me, NEW, 10), me.store.rollouts
     report(me, replace(rollout, id="earlier"))
@@ -160,7 +188,7 @@ def test_only_settings_change_during_a_rollout(me: Control) -> None:
 @pytest.mark.parametrize(
     ("code", "keys", "reason"),
     [
-        (f"{NEW}\ng = f", {"sockets": {"f": {}, "g": {}}}, "socket p.g is added"),
+        (f"{NEW}\ng = f", {"sockets": {"g": {}}}, "socket p.f is removed"),
         (NEW, {"sockets": {"f": {"batch": {"size": 5}}}}, r"socket p.f is changed \(batch\)"),
         (NEW, {"track": "errors"}, "does not record all its calls"),
         (NEW, {"resources": {"gpu": 1}}, "reserves memory or GPUs"),
@@ -186,6 +214,7 @@ def test_the_scheduler_may_only_return_to_the_previous_code(
         team.add("boss", Role.SCHEDULER)
         forged = [
             "UPDATE processor SET spec = replace(spec, 'return', 'return 1 +')",
+            "DELETE FROM socket WHERE name = 'p.f'",
             "UPDATE processor SET stable = replace(stable, 'return', 'return 1 +')",
             (
                 "INSERT INTO journal (at, who, face, command, batch, action, network, objects, result,"
@@ -193,9 +222,9 @@ def test_the_scheduler_may_only_return_to_the_previous_code(
                 " '[]', '', '[]', 'null', 0, 0)"
             ),
         ]
-        for end, code in ((canaries.withdraw, OLD), (canaries.promote, NEW)):
+        for end, code in ((canaries.withdraw, OLD), (canaries.promote, WITH_G)):
             with connect(team.url("dev"), tmp_path) as developer:
-                rollout = apply(developer.for_user("cli"), NEW, 10)
+                rollout = apply(developer.for_user("cli"), WITH_G, 10, sockets=BOTH)
             assert list(team.refusals("boss", forged)) == forged
             with connect(team.url("ops"), tmp_path) as operator, pytest.raises(Denied):
                 end(
@@ -208,3 +237,4 @@ def test_the_scheduler_may_only_return_to_the_previous_code(
                 assert scheduler.store.rollouts.observe(rollout) == ""
                 assert end(scheduler, rollout, "verdict")
             assert [side[0] for side in sides(owner)] == [code]
+            assert ("p.g" in socket_names(owner)) == (code == WITH_G)

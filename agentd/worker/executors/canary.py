@@ -22,6 +22,7 @@ from agentd.worker.executors.batch_manager import BatchManager
 from agentd.worker.executors.executor import Executor, ExecutorCallbacks
 from agentd.worker.executors.executor_setup import make_executor, needs_new_executors, tasks_of
 from agentd.worker.intake.canary_line import CanaryLine
+from agentd.worker.intake.socket_changes import new_tasks
 from flowctl import decoding
 from flowctl.clock import Clock
 from flowctl.model.cluster.placement import Assignment
@@ -57,6 +58,8 @@ class Canary:
         canary_callbacks = dataclasses.replace(callbacks, ready=self._on_ready, broken=self._fail)
         self.executors = BatchManager(selector, self._make_executor, canary_callbacks, clock)
         self.line = CanaryLine(assignment.canary, self.executors)
+        self.new_tasks = frozenset(new_tasks(assignment, assignment))
+        """The functions that the stable side lacks."""
         self.is_loaded = False
         self.failure = ""
         """Why it cannot run; this does not end."""

@@ -59,7 +59,7 @@ def setup_of(assignment: Assignment, identity: Identity) -> dict[str, Any]:
     source = assignment.processor.spec.source
     spec = assignment.processor.spec
     # Objects of data processors are not functions: the overrides contain functions that emit them.
-    sockets = () if spec.type is ProcessorType.DATA else assignment.sockets
+    sockets = () if spec.type is ProcessorType.DATA else assignment.stable_sockets
     tasks = sorted({name for socket in sockets for name in socket.spec.functions()})
     return {
         "kind": str(source.kind),
@@ -91,10 +91,10 @@ def setup_of(assignment: Assignment, identity: Identity) -> dict[str, Any]:
         "key_scopes": assignment.names.key_scopes,
         "overrides": {
             socket.task.name: socket.task.code
-            for socket in assignment.sockets
+            for socket in assignment.stable_sockets
             if socket.task is not None and socket.task.code
         }
-        | overrides(spec, assignment.sockets),
+        | overrides(spec, assignment.stable_sockets),
         "memory_in_use": assignment.processor.spec.memory,
         "counts_sends": True,
         "output_cap": OUTPUT_CAP,

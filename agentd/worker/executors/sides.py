@@ -69,6 +69,12 @@ class Sides:
         """The pools of the present canary and of former ones."""
         return [manager.pool for manager in self._managers[1:]]
 
+    @property
+    def canary_tasks(self) -> frozenset[str]:
+        """The functions of the sockets that only the canary has, once it has loaded them."""
+        canary = self._canary
+        return canary.new_tasks if canary and canary.is_loaded else frozenset()
+
     def assign(self, assignment: Assignment, identity: Identity, generation: int) -> None:
         """Begin or end a canary; `generation` is that of the executors of the stable side.
 

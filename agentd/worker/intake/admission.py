@@ -185,6 +185,12 @@ def give_back_paused(call: ActiveCall, admission: Admission) -> Decision | None:
     return Action.GIVE_BACK if is_paused else None
 
 
+def give_back_unloaded(call: ActiveCall, admission: Admission) -> Decision | None:
+    """Give back a call of a new function that no executor has, such as an eager step."""
+    missing = admission.missing_tasks
+    return Action.GIVE_BACK if missing and call.route.socket.spec.task in missing else None
+
+
 def limit_rate(call: ActiveCall, admission: Admission) -> Decision | None:
     """Hold calls until the rates of their socket and of the processor allow the next one."""
     if admission.socket_rates:
@@ -274,6 +280,7 @@ ARRIVAL_RULES: list[Rule] = [
 START_RULES: list[Rule] = [
     refuse_expired,
     give_back_paused,
+    give_back_unloaded,
     limit_rate,
     give_back_stale,
     give_back_former_batch,
@@ -372,6 +379,8 @@ class Admission:
         self._behind = ReturnedLine()
         self.paused: frozenset[str] = frozenset()
         """The names of the paused sockets."""
+        self.missing_tasks: Collection[str] = ()
+        """The functions that no executor has loaded; their queues are not consumed."""
         self._has_paths = False
         """Whether a socket or plug names a field of its values."""
         self.canary: CanaryLine | None = None

@@ -45,8 +45,9 @@ class CanaryLine:
         self.tasks: tuple[Task, ...] = ()
 
     def gets(self, call: ActiveCall) -> bool:
-        """Return whether a call belongs to the canary."""
-        return is_canary_run(call.message.run_id, self.side)
+        """Return whether a call belongs to the canary: by its socket, or else by its run."""
+        is_new = call.route.socket.name in self.side.new_sockets
+        return is_new or is_canary_run(call.message.run_id, self.side)
 
     def take_from(
         self, waiting: deque[ActiveCall], arrived: Iterable[ActiveCall]

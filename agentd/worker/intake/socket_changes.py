@@ -22,7 +22,8 @@ def has_new_partitioned_task(before: Assignment, after: Assignment) -> bool:
 
 def new_tasks(before: Assignment, after: Assignment) -> set[str]:
     """Return the functions that a worker has to load before it knows their parameters."""
-    known = {socket.spec.task for socket in before.sockets}
+    # Those that only a canary has stay new until its promotion.
+    known = {socket.spec.task for socket in before.stable_sockets}
     return {socket.spec.task for socket in after.sockets if socket.spec.task} - known
 
 
@@ -33,4 +34,4 @@ def _forms(assignment: Assignment) -> set[tuple[str, str, bool]]:
 
 
 def _partitioned_tasks(assignment: Assignment) -> set[str]:
-    return {socket.spec.task for socket in assignment.sockets if socket.spec.has_partitions}
+    return {socket.spec.task for socket in assignment.stable_sockets if socket.spec.has_partitions}

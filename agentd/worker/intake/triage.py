@@ -97,6 +97,8 @@ class Triage:
 
         Without its parameters, a join would run with one argument.
         """
+        self.canary_tasks: frozenset[str] = frozenset()
+        """Those of them that a canary has loaded, and runs."""
         self.blocked: dict[str, float] = {}
         """The sockets that have waited for a full queue, and when they get a separate lane."""
         self.lanes_due = inf
@@ -143,9 +145,21 @@ class Triage:
                 if now < self.blocked[socket]:
                     continue
                 lane = f"{lane}:{socket}"
-            if route.socket.spec.task not in self.unloaded:
-                lanes[queue] = ranked_lane(lane, route.rank)
-        return lanes
+            lanes[queue] = ranked_lane(lane, route.rank)
+        return self.of_loaded(lanes)
+
+    @property
+    def missing_tasks(self) -> set[str]:
+        """The functions that no executor of this worker can run yet."""
+        return self.unloaded - self.canary_tasks
+
+    def of_loaded(self, lanes: Mapping[QueueName, str]) -> dict[QueueName, str]:
+        """Return lanes without the queues of these functions."""
+        missing = self.missing_tasks
+        waiting = {
+            queue for queue, route in self.routes.items() if route.socket.spec.task in missing
+        }
+        return {queue: lane for queue, lane in lanes.items() if queue not in waiting}
 
     def set_waiting(self, sockets: set[str]) -> bool:
         """Set the sockets that wait for a full queue now; return whether `lanes` has changed."""

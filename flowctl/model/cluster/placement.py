@@ -59,6 +59,12 @@ class Assignment(Struct, frozen=True, kw_only=True):
         return structs.replace(self, processor=self.canary.processor, commit="", canary=None)
 
     @property
+    def stable_sockets(self) -> tuple[Socket, ...]:
+        """The sockets whose functions the code of `processor` has."""
+        new = self.canary.new_sockets if self.canary else ()
+        return tuple(socket for socket in self.sockets if socket.name not in new)
+
+    @property
     def served_sockets(self) -> tuple[Socket, ...]:
         """The sockets that are not paused."""
         return tuple(socket for socket in self.sockets if not socket.paused)

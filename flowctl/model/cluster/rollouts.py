@@ -54,6 +54,8 @@ class Rollout(Struct, frozen=True, kw_only=True):
     """The version of the network that the canary runs."""
     previous: dict[str, int]
     """The version of the stable side, by processor."""
+    new_sockets: tuple[str, ...] = ()
+    """Those that only the canary has. It gets all their calls, and a withdrawal removes them."""
     who: str = ""
     started_at: datetime
     serving_at: datetime | None = None
@@ -86,6 +88,8 @@ class CanarySide(Struct, frozen=True, kw_only=True):
     serving_at: datetime | None
     processor: Processor
     """As it is after a promotion."""
+    new_sockets: tuple[str, ...] = ()
+    """See `Rollout.new_sockets`."""
 
 
 def with_code_of(spec: ProcessorSpec, other: ProcessorSpec) -> ProcessorSpec:

@@ -2,8 +2,8 @@
 
 In a *rollout*, new code (the canary) gets a share of the runs, and the previous code gets the
 others. These are the two *sides* of a processor. Only the `CODE_FIELDS` can differ between them;
-everything else, such as sockets and plugs, applies to both. `names` are the processors that are to
-have two sides.
+everything else applies to both, except for sockets that are added with the canary. `names` are the
+processors that are to have two sides.
 """
 
 from __future__ import annotations
@@ -16,6 +16,7 @@ from flowctl.model.networks.flow import PlugSpec, ProcessorSpec, Track
 from flowctl.model.networks.nodes import ProcessorType
 from flowctl.model.synonyms import current_of
 from flowctl.recipe.changes.diff import Change, Changes
+from flowctl.recipe.changes.renames import moves
 
 _WITH_FUNCTIONS = frozenset({ProcessorType.TASK, ProcessorType.ROUTER, ProcessorType.GATE})
 _SHARED = {
@@ -40,6 +41,13 @@ def new_code(changes: Changes) -> list[Change]:
     ]
 
 
+def new_sockets(changes: Changes, names: Collection[str]) -> tuple[str, ...]:
+    """Return the sockets that only the canary gets; one that moves has calls of both sides."""
+    moved = set(moves(changes).values())
+    added = (change for change in changes.of("socket", "add") if change.owner in names)
+    return tuple(change.name for change in added if change.name not in moved)
+
+
 def _has_new_code(change: Change) -> bool:
     return change.restarts or not set(change.fields).isdisjoint(CODE_FIELDS)
 
@@ -62,7 +70,7 @@ def disturbed(changes: Changes) -> set[str]:
 
 def obstacles(changes: Changes, names: Collection[str]) -> Iterator[str]:
     """Yield why these processors cannot run with and without the changes at the same time."""
-    for change in changes.changes:
+    for change in _of_both_sides(changes, names):
         owners = [change.name]
         if isinstance(plug := change.after or change.before, PlugSpec):
             owners = [plug.source, plug.target]
@@ -73,6 +81,11 @@ def obstacles(changes: Changes, names: Collection[str]) -> Iterator[str]:
             yield f"{text}, which both versions would share"
         if change.kind == "processor":
             yield from _processor_obstacles(change)
+
+
+def _of_both_sides(changes: Changes, names: Collection[str]) -> list[Change]:
+    new = {("socket", name) for name in new_sockets(changes, names)}
+    return [change for change in changes.changes if (change.kind, change.name) not in new]
 
 
 def _processor_obstacles(change: Change) -> Iterator[str]:
@@ -97,7 +110,7 @@ def immediate(changes: Changes, names: Collection[str]) -> Iterator[str]:
     added_or_removed = {
         change.name for change in changes.of("processor") if change.action != "update"
     }
-    for change in changes.changes:
+    for change in _of_both_sides(changes, names):
         if change.kind == "processor" and change.action == "update":
             ignored = _HARMLESS.union(CODE_FIELDS if change.name in names else ())
             fields = set(change.fields) - ignored

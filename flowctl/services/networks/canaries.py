@@ -15,6 +15,7 @@ from msgspec.structs import replace
 
 from flowctl.errors import Refused, TimedOut
 from flowctl.model.cluster.access import Right
+from flowctl.model.cluster.releases import PREVIOUS
 from flowctl.model.cluster.rollouts import SCHEDULER, PlannedRollout, Rollout, RolloutState
 from flowctl.model.networks.flow import ProcessorSpec
 from flowctl.model.networks.limits import DECIDE_WITHIN, Canary
@@ -109,6 +110,9 @@ def _obstacles(control: Control, planned: Plan, names: Collection[str]) -> Itera
     """Yield why the present versions of these processors could not keep running."""
     if planned.changes.names:
         yield "processors are renamed"
+    added = canary_changes.new_sockets(planned.changes, names)
+    if added and control.store.traffic.previous_daemons.may_run():
+        yield f"{first_of(added)} is added, which daemons of {PREVIOUS} would give to both versions"
     replaced = planned.env_files.changed if planned.env_files else {}
     network = planned.changes.network
     present = [
@@ -160,7 +164,8 @@ def start_text(rollout: Rollout) -> str:
     if not rollout.is_active:
         return f"{name} was {rollout.state}: {first_line(rollout.reason)}"
     later = "" if rollout.serving_at else ", when its hosts have loaded it"
-    return f"{name} gets {rollout.share:g}% of the new runs{later}"
+    alone = f" and all calls of {first_of(rollout.new_sockets)}" if rollout.new_sockets else ""
+    return f"{name} gets {rollout.share:g}% of the new runs{alone}{later}"
 
 
 def promote(control: Control, rollout: Rollout, reason: str, term: int | None = None) -> bool:

@@ -330,12 +330,18 @@ TASK = Declaration(
     excerpt=Excerpt(),
 )
 
+_IS_OF_CANARY = """EXISTS (
+    SELECT 1 FROM rollout WHERE rollout.network = socket.network AND state = 'withdrawn'
+    AND rollout.xmin = pg_current_xact_id()::xid AND new_sockets::jsonb ? socket.name
+)"""
+"""The scheduler removes the new sockets of a canary in the transaction that withdraws it."""
 SOCKET = Declaration(
     table=tables.SocketRow,
     network=_BY_FOREIGN_KEY,
     names={"name": Name.SOCKET, "processor": Name.PROCESSOR, "queue": Name.FULL_SOCKET},
     rights=Rights(
-        writes={"develop": _ALL},
+        writes={"develop": _ALL, "scheduler": "DELETE"},
+        limits={"DELETE": f"flowctl_may('develop') OR {_IS_OF_CANARY}"},
         checks=begins("queue"),
         callers=Callers(rows=f"network || '/' || name = ANY ({SOCKETS})"),
     ),

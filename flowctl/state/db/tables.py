@@ -225,6 +225,7 @@ class RolloutRow(Table):
     within = DoubleField()
     version = BigIntegerField()
     previous = JsonColumn(dict[str, int])
+    new_sockets = JsonColumn(tuple[str, ...])
     who = TextColumn()
     started_at = TimeColumn()
     serving_at = TimeColumn(null=True)

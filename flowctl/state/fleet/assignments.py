@@ -127,6 +127,7 @@ def _sides(
             rollout=rollout.id,
             share=rollout.share,
             serving_at=rollout.serving_at,
+            new_sockets=rollout.new_sockets,
             # The generation that the processor gets if the canary is promoted.
             processor=replace(new, generation=new.generation + 1, network_version=rollout.version),
         )

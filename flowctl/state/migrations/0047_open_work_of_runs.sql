@@ -45,5 +45,8 @@ CREATE TABLE previous_queue (
 INSERT INTO previous_queue (queue, served_until, drained_at)
 SELECT queue, 32503680000000000, 0 FROM (SELECT queue FROM socket UNION SELECT queue FROM plug) AS used;
 
+-- The sockets that only the canary of a rollout has.
+ALTER TABLE rollout ADD COLUMN new_sockets ${text} NOT NULL DEFAULT '[]';
+
 -- The calls of a run that have not finished. Most calls are finished when they get their record, and cost nothing here.
 CREATE INDEX IF NOT EXISTS call_run_status ON call (run_id, status) WHERE status <> 'finished';

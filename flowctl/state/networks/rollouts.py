@@ -18,6 +18,7 @@ from typing import Any
 from msgspec import structs
 
 from flowctl.errors import Refused
+from flowctl.model.addresses import socket_name
 from flowctl.model.cluster.fleet import Deployment
 from flowctl.model.cluster.journal import Entry
 from flowctl.model.cluster.rollouts import (
@@ -27,8 +28,9 @@ from flowctl.model.cluster.rollouts import (
     with_code_of,
 )
 from flowctl.model.ids import new_id
-from flowctl.model.networks.flow import Network, NetworkSpec, Processor
+from flowctl.model.networks.flow import Network, NetworkSpec, Processor, ProcessorSpec
 from flowctl.model.states import HALTED, DeploymentStatus
+from flowctl.recipe.changes.canary_changes import new_sockets
 from flowctl.recipe.changes.diff import Changes, diff, differences
 from flowctl.state.db.database import Repository, reading, snapshot, writing
 from flowctl.state.db.rows import (
@@ -122,6 +124,7 @@ class Rollouts(Repository):
             who=who,
             started_at=database.clock.now(),
             previous={processor.name: processor.network_version for processor in stable},
+            new_sockets=new_sockets(changes, planned.processors),
         )
         for processor in stable:
             update(
@@ -207,7 +210,7 @@ class Rollouts(Repository):
         database = self.database
         network = rollout.network
         in_rollout = [ProcessorRow.network == network, ProcessorRow.rollout == rollout.id]
-        changes = None if is_promoted else self._restore(network, in_rollout)
+        changes = None if is_promoted else self._restore(rollout, in_rollout)
         update(
             database,
             ProcessorRow,
@@ -220,13 +223,16 @@ class Rollouts(Repository):
         bump_revision(database, network)
         return changes
 
-    def _restore(self, network: str, in_rollout: list[Any]) -> Changes:
-        """Give processors the code of their stable side, without new executors."""
+    def _restore(self, rollout: Rollout, in_rollout: list[Any]) -> Changes:
+        """Give processors the code and the sockets of their stable side, without new executors."""
+        network = rollout.network
         stable = dict(select(self.database, [ProcessorRow.name, ProcessorRow.stable], *in_rollout))
         specs = tuple(
             processor.spec for processor in flow_queries.processors(self.database, *in_rollout)
         )
-        restored = tuple(with_code_of(spec, stable[spec.name]) for spec in specs)
+        restored = tuple(
+            _without(with_code_of(spec, stable[spec.name]), rollout.new_sockets) for spec in specs
+        )
         changes = diff(*(NetworkSpec(name=network, processors=side) for side in (specs, restored)))
         for change in changes.changes:
             carry_out(self.database, network, structs.replace(change, restarts=False))
@@ -234,6 +240,11 @@ class Rollouts(Repository):
 
     def _record(self, rollout: Rollout, action: str, note: str) -> None:
         record(self.database, "rollout", rollout.name, action, note, rollout.network)
+
+
+def _without(spec: ProcessorSpec, sockets: Collection[str]) -> ProcessorSpec:
+    kept = (socket for socket in spec.sockets if socket_name(spec.name, socket.name) not in sockets)
+    return structs.replace(spec, sockets=tuple(kept))
 
 
 def _serving(deployments: Collection[Deployment]) -> list[Deployment]:

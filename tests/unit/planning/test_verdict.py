@@ -11,7 +11,7 @@ import pytest
 
 from flowctl.model.calls.call_events import Attempt
 from flowctl.model.cluster.evidence import Evidence, evidence_of
-from flowctl.planning.verdict import Action, RunningCall, decide, observe
+from flowctl.planning.verdict import Action, RunningCall, decide, observe, observe_new_socket
 from tests.releases import START, Code, Version, attempt, release, traffic
 
 SOUND = Code(failures=0)
@@ -215,3 +215,32 @@ def test_stored_evidence_continues_as_if_it_had_stayed_in_memory() -> None:
         if number % 97 == 0:
             evidence = evidence_of(evidence.text())
     assert evidence == observed(1500, Code(), Code())
+
+
+@pytest.mark.parametrize(
+    ("statuses", "action", "words"),
+    [
+        ([], Action.PROMOTE, "no call reached price.tax"),
+        (["retrying", "finished"] * 50, Action.PROMOTE, "as reliable"),
+        (["finished"] * 99 + ["failed"], Action.PROMOTE, "as reliable"),
+        (["finished"] * 90 + ["failed"] * 10, Action.WAIT, "is new, and failed in 10 of 100 runs"),
+        (["failed"] * 5, Action.WAIT, "failed in 5 of 5"),
+        (["failed"] * 20, Action.WITHDRAW, "failed in 20 of 20"),
+    ],
+)
+def test_a_new_socket_is_judged_by_its_outcomes(
+    good_canary: str, statuses: list[str], action: Action, words: str
+) -> None:
+    evidence = evidence_of(good_canary)
+    for number, status in enumerate(statuses):
+        observe_new_socket(evidence, attempt(f"r{number}", 100, status, 20, "price.tax"))
+    # It takes as long as its other calls, of which the old version has none.
+    running = [RunningCall("price.tax", True, 20)] if "finished" in statuses else []
+    decision = decide(evidence, ["price"], running, START + 200, ["price.tax"])
+    assert decision.action is action
+    assert words in decision.reason
+
+
+@pytest.fixture(scope="module")
+def good_canary() -> str:
+    return observed(6000).text()
