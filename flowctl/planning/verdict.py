@@ -29,6 +29,8 @@ from math import exp, log, log1p
 from typing import NamedTuple
 from zlib import crc32
 
+from msgspec import structs
+
 from flowctl.model.calls.call_events import Attempt
 from flowctl.model.cluster.charts import bucket_of
 from flowctl.model.cluster.evidence import Evidence, SequentialTests, SideTotals, SocketEvidence
@@ -154,7 +156,11 @@ class Decision(NamedTuple):
 
 
 def observe(evidence: Evidence, attempt: Attempt, *, is_new: bool) -> None:
-    """Add an attempt to the evidence, in the order in which attempts ended."""
+    """Add an attempt to the evidence, in the order in which attempts ended.
+
+    A caught failure counts, since a version whose calls are all caught is still broken.
+    """
+    attempt = _without_first_poll(attempt)
     if attempt.status not in (CallStatus.FINISHED, CallStatus.FAILED, CallStatus.RETRYING):
         return
     is_first = attempt.attempt <= 1
@@ -187,6 +193,12 @@ def observe_new_socket(evidence: Evidence, attempt: Attempt) -> None:
     if not _is_repeated(socket, crc32(attempt.run.encode())):
         socket.new.runs += 1
         socket.new.failed_runs += attempt.status == CallStatus.FAILED
+
+
+def _without_first_poll(attempt: Attempt) -> Attempt:
+    """Return a first attempt that polls as one that has succeeded."""
+    is_first_poll = attempt.is_poll and attempt.attempt <= 1
+    return structs.replace(attempt, status=CallStatus.FINISHED) if is_first_poll else attempt
 
 
 def _compare_duration(socket: SocketEvidence, attempt: Attempt, is_new: bool) -> None:

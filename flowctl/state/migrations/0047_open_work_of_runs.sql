@@ -50,3 +50,6 @@ ALTER TABLE rollout ADD COLUMN new_sockets ${text} NOT NULL DEFAULT '[]';
 
 -- The calls of a run that have not finished. Most calls are finished when they get their record, and cost nothing here.
 CREATE INDEX IF NOT EXISTS call_run_status ON call (run_id, status) WHERE status <> 'finished';
+
+-- The failures that may have no dead letter, for an alert.
+CREATE INDEX IF NOT EXISTS call_silent ON call (finished_at) WHERE status = 'failed' AND (substr(error, 1, 7) = 'record:' OR substr(error, 1, 11) = 'incomplete:' OR substr(error, 1, 9) = 'TooLarge:' OR substr(error, 1, 8) = 'segment:' OR substr(error, 1, 8) = 'removed:' OR substr(error, 1, 7) = 'purged:' OR substr(error, length(error) - 7) = ' (final)');

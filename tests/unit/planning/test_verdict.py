@@ -8,6 +8,7 @@ from random import Random
 
 import msgspec
 import pytest
+from msgspec import structs
 
 from flowctl.model.calls.call_events import Attempt
 from flowctl.model.cluster.evidence import Evidence, evidence_of
@@ -84,6 +85,14 @@ def test_retries_hide_no_failures() -> None:
     assert actions(flaky(0, 0), flaky(0.05, 0), 300) == {Action.WITHDRAW: 2}
     decision, _ = release(traffic(1, flaky(0.1, 0), flaky(0.1, 1)))
     assert decision.reason == "price.total fails more often than the old version after all retries"
+
+
+def test_a_poll_is_no_failure_but_a_caught_failure_is() -> None:
+    evidence = Evidence()
+    observe(evidence, structs.replace(attempt("a", 0, "retrying"), is_poll=True), is_new=True)
+    assert evidence.sockets["price.total"].new.failed == 0
+    observe(evidence, structs.replace(attempt("b", 0, "failed"), is_caught=True), is_new=True)
+    assert evidence.sockets["price.total"].new.failed == 1
 
 
 def test_a_run_with_many_calls_counts_once() -> None:
