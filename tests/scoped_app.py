@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import replace
-from typing import Any
+from typing import Any, NoReturn
 
 import pytest
 
-from flowctl import App, Composition, LocalFlow
+from flowctl import App, Composition, Failure, LocalFlow
 from flowctl.model.calls.calls import Call
 from flowctl.services.calls import replays
 from flowctl.services.local import run_recipe
@@ -32,6 +32,27 @@ def work(name: str) -> str:
     if name in BROKEN:
         raise ValueError(name)
     return name
+
+
+@app.task
+def recover(failure: Failure, name: str) -> str:
+    RAN.append(f"recover {name}: {failure.type}")
+    return name
+
+
+@app.task
+def undo(failure: Failure, name: str) -> NoReturn:
+    RAN.append(f"undo {name}: {failure.type}")
+    raise failure
+
+
+@app.task
+def tidy(failure: Failure | None, name: str) -> Composition[Any] | None:
+    """It fails for a name in `BROKEN`, and returns the plan of one in `PLANS`."""
+    RAN.append(f"tidy {name}: {failure.type if failure else 'none'}")
+    if name in BROKEN:
+        raise KeyError(name)
+    return PLANS[name]() if name in PLANS else None
 
 
 @app.task

@@ -18,11 +18,11 @@ from pathlib import Path
 from tests.chaos.pairs import PAIRS
 from tests.servers.postgres import PostgresServer
 from tests.servers.rabbitmq import RabbitServer
-from tests.simulation import daemons, histories, known_faults, operations, report
+from tests.simulation import daemons, known_faults, operations, report
 from tests.simulation.course import Outcome
 from tests.simulation.grammar import draw
 from tests.simulation.graph import Flow
-from tests.simulation.series import SERIES
+from tests.simulation.series import SERIES, history
 
 _MOST_SECONDS = 60
 """CPU time after which a flow counts as endless."""
@@ -45,6 +45,9 @@ def main() -> int:
     parser.add_argument(
         "--disturbed-workers", type=int, default=0, help="the same with cancellations and purges"
     )
+    parser.add_argument(
+        "--guards", type=int, default=0, help="flows with handlers and deadlines, in all these ways"
+    )
     parser.add_argument("--first", type=int, default=0, metavar="SEED", help="the first seed")
     parser.add_argument(
         "--daemons", type=int, default=0, help="flows to run on daemons, half on each back end"
@@ -66,20 +69,13 @@ def _run_parts(options: argparse.Namespace) -> Iterator[list[Outcome]]:
         yield _run_locally("local", options.flows, SERIES["flows"], options)
     if options.histories:
         names = tuple(options.operation or operations.NAMES)
-        yield _run_locally("histories", options.histories, partial(_history, names), options)
-    if options.disturbances:
-        yield _run_locally("disturbances", options.disturbances, SERIES["disturbances"], options)
-    if options.workers:
-        yield _run_locally("workers", options.workers, SERIES["workers"], options)
-    if count := options.disturbed_workers:
-        yield _run_locally("disturbed workers", count, SERIES["disturbed-workers"], options)
+        yield _run_locally("histories", options.histories, partial(history, names=names), options)
+    for name in ("disturbances", "workers", "disturbed-workers", "guards"):
+        if count := getattr(options, name.replace("-", "_")):
+            yield _run_locally(name.replace("-", " "), count, SERIES[name], options)
     if options.daemons:
         for name in PAIRS:
             yield _run_on_daemons(name, options)
-
-
-def _history(names: tuple[str, ...], seed: int) -> Flow:
-    return histories.with_operations(draw(seed), names)
 
 
 def _simulate(flow_of: Callable[[int], Flow], seed: int) -> Outcome:

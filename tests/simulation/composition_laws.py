@@ -7,12 +7,14 @@ from collections.abc import Iterable, Iterator
 
 from tests.simulation import values
 from tests.simulation.compositions import Entry, Failed, StepCall
+from tests.simulation.guard_laws import GuardLaws
 from tests.simulation.interpreter import Expected
 from tests.simulation.laws import Violation
 from tests.simulation.trial import Observed, Trial
 
 _PASSING_ON = 5.0
 """Seconds within which a decision has its effect. On the simulated clock, any wait of a step takes longer."""
+_DECIDED = ("rejected", "cancelled")
 
 
 class CompositionLaws:
@@ -27,6 +29,7 @@ class CompositionLaws:
         yield from self._results()
         yield from self._descriptions()
         yield from self._final_failures()
+        yield from GuardLaws(self._trial, self._expected, self._observed.attempts).undisturbed()
         if not self._trial.is_repaired:
             yield from self._error_plugs()
 
@@ -57,7 +60,7 @@ class CompositionLaws:
     def _final_failures(self) -> Iterator[Violation]:
         """A failure that no retry can repair ends the other branches."""
         for composition in self._expected.compositions:
-            for final in (step for step in composition.steps.values() if step.is_final):
+            for final in (step for step in composition.steps.values() if step.failure in _DECIDED):
                 decided_at = self._trial.decided_at.get(final.entry)
                 if decided_at is None or not self._identifiable([final]):
                     continue

@@ -12,7 +12,7 @@ from typing import Any, NamedTuple
 
 from tests.simulation import values
 from tests.simulation.descent import Gathered, Unspecified
-from tests.simulation.graph import Flow, Node, Part
+from tests.simulation.graph import GUARDS, OPTIONS, Flow, Node, Part
 from tests.simulation.values import Arguments
 
 Path = tuple[int, ...]
@@ -23,6 +23,7 @@ _FAILURES_OF_VERDICTS = {
     "reject": "rejected",
     "cancel": "cancelled",
     "ignore": "timeout",
+    "forget": "deadline",
 }
 
 
@@ -31,9 +32,15 @@ class StepCall:
     node: Node
     arguments: Arguments
     extent: Path
-    """The innermost part around it whose failure is omitted or kept; empty for the whole composition."""
+    """The innermost part around it whose failure is omitted, kept or caught; empty for the whole composition."""
     failure: str
-    """The type; empty if its function has succeeded, or its value was approved."""
+    """The type; empty if its function has succeeded, or its value was approved; "deadline" if it never ends."""
+    is_caught: bool = False
+    """Whether a task receives its failure."""
+    is_guarded: bool = False
+    """Whether a part around it is caught, and may end it without a failure of the run."""
+    is_spare: bool = False
+    """Whether it runs only if its `catch` is ended from outside."""
     is_certain: bool = True
     """False if the failure of another branch may have prevented it."""
 
@@ -44,24 +51,46 @@ class StepCall:
     @property
     def is_final(self) -> bool:
         """Whether it has failed so that no retry can repair it."""
-        return self.failure in ("rejected", "cancelled")
+        is_caught = self.is_caught and bool(self.failure)
+        return is_caught or self.failure in ("rejected", "cancelled", "deadline")
+
+    def description(self) -> dict[str, Any]:
+        if self.failure == "deadline":
+            return values.description(self.failure, {})
+        whole = values.description(self.failure, self.arguments)
+        return values.kept(whole) if self.is_caught else whole
 
 
 class Failed(NamedTuple):
     """What a part has in place of a result."""
 
     steps: tuple[StepCall, ...]
+    is_waiting: bool = False
+    """Whether it has not failed yet, but waits until a deadline around it passes."""
 
     @property
     def is_final(self) -> bool:
-        return any(step.is_final for step in self.steps)
+        return not self.is_waiting and any(step.is_final for step in self.steps)
 
     def description(self) -> dict[str, Any]:
         """Return that of any failed step."""
-        found = [values.description(step.failure, step.arguments) for step in self.steps]
+        found = [step.description() for step in self.steps]
         if len(set(map(values.text, found))) > 1:
             raise Unspecified("which of several failed steps is described")
         return found[0]
+
+
+class GuardCall(NamedTuple):
+    """A `catch` or `always` that has started."""
+
+    form: str
+    extent: Path
+    """The path of its body."""
+    body: list[StepCall]
+    """All steps in it, also the handlers of inner guards."""
+    handler: StepCall
+    causes: set[str]
+    """The types of failure that the handler may get; the empty text stands for none."""
 
 
 @dataclass(frozen=True)
@@ -70,9 +99,18 @@ class _Place:
     """The value from which the task or program has made the arguments of the innermost composition."""
     path: Path = ()
     extent: Path = ()
+    is_caught: bool = False
+    is_guarded: bool = False
+    is_spare: bool = False
 
     def below(self, index: int) -> _Place:
         return replace(self, path=(*self.path, index))
+
+    def tolerated(self, index: int, *, is_caught: bool) -> _Place:
+        """Return the place of a branch or body whose failure goes no further."""
+        path = (*self.path, index)
+        is_guarded = self.is_guarded or is_caught
+        return replace(self, path=path, extent=path, is_caught=is_caught, is_guarded=is_guarded)
 
 
 def of_canvas(node: Node) -> Part:
@@ -99,11 +137,14 @@ class Composition:
         self.steps: dict[Path, StepCall] = {}
         self.results: set[tuple[str, str]] = set()
         """The socket and result of each step that has one."""
+        self.guards: dict[Path, GuardCall] = {}
+        self.has_own_failure = False
+        """Whether a guard or a deadline has failed without an outer part that catches that."""
         self._flow = flow
         self._root = root
         self._value = value
         self._given_up: dict[Path, Failed] = {}
-        """The parts whose failure was omitted or kept."""
+        """The parts whose failure was omitted, kept or caught, or whose deadline has passed."""
         self._called: list[StepCall] = []
         self._is_repaired = False
 
@@ -112,12 +153,16 @@ class Composition:
         self._is_repaired = is_repaired
         self._called = []
         self.outcome = self._part(self._root, self._value, _Place(self._value))
+        if isinstance(self.outcome, Failed) and self.outcome.is_waiting:
+            raise Unspecified("a step that never ends has no deadline")
         return self._called
 
     def ended_by(self, final: StepCall) -> list[StepCall]:
         """Return the steps that must not start after a failure that no retry can repair."""
-        depth = len(final.extent)
-        return [step for path, step in self.steps.items() if path[:depth] == final.extent]
+        return [step for step in self._steps_in(final.extent) if not step.node.cleans_up]
+
+    def _steps_in(self, part: Path) -> list[StepCall]:
+        return [step for path, step in self.steps.items() if path[: len(part)] == part]
 
     def _part(self, part: Part, value: Any, place: _Place) -> Any:
         if part.input == "own":
@@ -127,7 +172,39 @@ class Composition:
             return self._call(self._flow.nodes[part.task], {"x": value, **extra}, place)
         if part.form == "chain":
             return self._chain(part, value, place)
+        if part.form in GUARDS:
+            return self._guard(part, value, place)
+        if part.form in OPTIONS:
+            return self._with_option(part, value, place)
         return self._branches(part, _branches_of(part, value), place)
+
+    def _guard(self, guard: Part, value: Any, place: _Place) -> Any:
+        inner = place.tolerated(0, is_caught=True)
+        outcome = self._given_up.get(inner.path) or self._part(guard.parts[0], value, inner)
+        has_failed = isinstance(outcome, Failed)
+        node = self._flow.nodes[guard.task]
+        is_spare = place.is_spare or (guard.form == "catch" and not has_failed)
+        result = self._call(node, {"x": place.own}, replace(place.below(1), is_spare=is_spare))
+        causes = {step.failure for step in outcome.steps} if has_failed else {""}
+        handler = self.steps[*place.path, 1]
+        body = self._steps_in(inner.path)
+        self.guards[place.path] = GuardCall(guard.form, inner.path, body, handler, causes)
+        if not has_failed:
+            return outcome
+        self._given_up[inner.path] = outcome
+        if guard.form == "catch" and node.role != "reraises" and not outcome.is_waiting:
+            return result
+        self.has_own_failure |= not (place.is_caught or outcome.is_waiting)
+        return outcome
+
+    def _with_option(self, part: Part, value: Any, place: _Place) -> Any:
+        inner = place.below(0)
+        outcome = self._given_up.get(inner.path) or self._part(part.parts[0], value, inner)
+        if part.form != "deadline" or not (isinstance(outcome, Failed) and outcome.is_waiting):
+            return outcome
+        self._given_up[inner.path] = outcome
+        self.has_own_failure |= not place.is_caught
+        return Failed(outcome.steps)
 
     def _chain(self, chain: Part, value: Any, place: _Place) -> Any:
         for index, part in enumerate(chain.parts):
@@ -144,32 +221,38 @@ class Composition:
         for index, (part, value) in enumerate(branches):
             outcomes.append(self._part(part, value, place.below(index)))
             starts.append(len(self._called))
-        failed = {index: own for index, own in enumerate(outcomes) if isinstance(own, Failed)}
+        lost = {index: own for index, own in enumerate(outcomes) if isinstance(own, Failed)}
+        failed = {index: own for index, own in lost.items() if not own.is_waiting}
         # No retry repairs a failure in a part that is omitted or kept.
         ending = {index for index, own in failed.items() if own.is_final or place.extent}
         for index, (start, end) in enumerate(pairwise(starts)):
             if ending - {index}:
                 for step in self._called[start:end]:
                     step.is_certain = False
+        waiting = [own for own in lost.values() if own.is_waiting]
+        if waiting and not any(own.is_final for own in failed.values()):
+            return waiting[0]
         if failed:
             return Failed(tuple(step for own in failed.values() for step in own.steps))
         return outcomes
 
     def _tolerant_branches(
         self, whole: Part, branches: list[tuple[Part, Any]], place: _Place
-    ) -> list[Any]:
+    ) -> list[Any] | Failed:
         results = []
+        waiting = None
         for index, (part, value) in enumerate(branches):
-            path = (*place.path, index)
-            inner = replace(place, path=path, extent=path)
-            outcome = self._given_up.get(path) or self._part(part, value, inner)
+            inner = place.tolerated(index, is_caught=whole.on_failure == "catch")
+            outcome = self._given_up.get(inner.path) or self._part(part, value, inner)
             if not isinstance(outcome, Failed):
                 results.append(outcome)
                 continue
-            self._given_up[path] = outcome
-            if whole.on_failure == "keep":
+            self._given_up[inner.path] = outcome
+            if outcome.is_waiting:
+                waiting = outcome
+            elif whole.on_failure != "omit":
                 results.append(values.kept(outcome.description()))
-        return results
+        return waiting or results
 
     def _call(self, node: Node, arguments: Arguments, place: _Place) -> Any:
         """Run a step, and what it returns. A loop of any length takes no stack."""
@@ -194,12 +277,22 @@ class Composition:
     def _step(self, node: Node, arguments: Arguments, place: _Place) -> StepCall:
         step = self.steps.get(place.path)
         if step is None or (step.failure and not step.is_final):
-            step = StepCall(node, arguments, place.extent, self._failure(node, arguments))
+            step = StepCall(
+                node,
+                arguments,
+                place.extent,
+                self._failure(node, arguments),
+                is_caught=place.is_caught,
+                is_guarded=place.is_guarded,
+                is_spare=place.is_spare,
+            )
             self.steps[place.path] = step
             self._called.append(step)
         return step
 
     def _failure(self, node: Node, arguments: Arguments) -> str:
+        if node.role == "polls":
+            return "deadline"
         if node.kind == "approval":
             verdict = values.verdict(node, arguments["x"], is_repaired=self._is_repaired)
             return _FAILURES_OF_VERDICTS[verdict]

@@ -176,7 +176,7 @@ class _Course:
     def check_second_rest(self) -> None:
         observed = self._observe()
         if self.trial.flow.ending == "cancel":
-            self.outcome.violations += laws.after_cancellation(self._first, observed)
+            self.outcome.violations += laws.after_cancellation(self.trial, self._first, observed)
             self.outcome.violations += self._state_laws.after_cancellation(observed)
             return
         try:

@@ -2,14 +2,23 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import Any
 
 from flowctl import App, parallel
 from tests.simulation import values
-from tests.simulation.graph import Part
+from tests.simulation.graph import GUARDS, OPTIONS, Part
 
 APPROVALS = "approvals"
 """The processor in which an app has them."""
+DEADLINE = 2 * 3600
+"""Seconds; only a step that never ends takes so long."""
+_OPTIONS = {
+    "deadline": f".options(deadline={DEADLINE})",
+    "delay": ".options(delay=30)",
+    "priority": '.options(priority="high")',
+}
+_ON_FAILURE = {"stop": "", "omit": ', on_failure="omit"', "catch": ', on_failure="keep"'}
 
 
 def expression(part: Part) -> str:
@@ -17,9 +26,11 @@ def expression(part: Part) -> str:
     if part.form == "call":
         return f"{part.task}.s(value)"
     if part.form == "parallel":
-        return f"parallel({', '.join(map(expression, part.parts))})"
+        return _parallel(part, map(expression, part.parts))
+    if part.form in (*GUARDS, *OPTIONS):
+        return expression(part.parts[0]) + _around(part)
     if part.form == "map":
-        option = ', on_failure="omit"' if part.on_failure == "omit" else ""
+        option = _ON_FAILURE[part.on_failure]
         return f"{_without_arguments(part.parts[0])}.map(items(value, {part.size}){option})"
     text = expression(part.parts[0])
     for later in part.parts[1:]:
@@ -36,7 +47,19 @@ def _without_arguments(part: Part) -> str:
     if part.form == "call":
         return part.task
     inner = list(map(_without_arguments, part.parts))
-    return f"({' | '.join(inner)})" if part.form == "chain" else f"parallel({', '.join(inner)})"
+    if part.form in (*GUARDS, *OPTIONS):
+        return inner[0] + _around(part)
+    return f"({' | '.join(inner)})" if part.form == "chain" else _parallel(part, inner)
+
+
+def _parallel(part: Part, branches: Iterable[str]) -> str:
+    option = ', errors="keep"' if part.on_failure == "catch" else ""
+    return f"parallel({', '.join(branches)}{option})"
+
+
+def _around(part: Part) -> str:
+    """Return the method that makes a guard or sets an option. A handler gets `value` as its further argument."""
+    return _OPTIONS.get(part.form) or f".{part.form}({part.task}, extra=value)"
 
 
 class Steps:

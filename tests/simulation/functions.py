@@ -9,8 +9,9 @@ from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 from types import SimpleNamespace
-from typing import Any
+from typing import Any, NoReturn
 
+from flowctl import Failure, Retry
 from tests.simulation import values
 from tests.simulation.expressions import Steps
 from tests.simulation.graph import Node
@@ -18,6 +19,7 @@ from tests.simulation.values import Arguments
 
 _WORK = 0.01
 """Seconds that a function takes on real daemons, so that calls can overlap."""
+_POLL_INTERVAL = 1700
 
 
 class DrawnError(Exception):
@@ -58,6 +60,8 @@ class Attempt:
     batch: int
     failure: list[str | None]
     """If the input is the description of a failure: its socket, and the fields of `values.Described`."""
+    cause: str = ""
+    """For a handler: the type of the failure that it has received."""
 
 
 class Ledger:
@@ -97,13 +101,23 @@ class Function:
         self._ledger = Ledger(ledger)
         self._node = Node(**fields)
 
-    def task(self, context: Any, arguments: Arguments, batch: int = 1) -> Any:
+    def task(self, context: Any, arguments: Arguments, batch: int = 1, cause: str = "") -> Any:
         output = values.result(self._node, arguments)
         if returned := values.returned(self._node, arguments):
-            self._attempt(context, arguments, [])
+            self._attempt(context, arguments, [], cause=cause)
             return self._called.compose(returned, output)
-        self._attempt(context, arguments, [output], batch)
+        self._attempt(context, arguments, [output], batch, cause=cause)
         return output
+
+    def handler(self, context: Any, failure: Failure | None, value: Any) -> Any:
+        output = self.task(context, {"x": value}, cause=failure.type if failure else "")
+        if failure and self._node.role == "reraises":
+            raise failure
+        return output
+
+    def poll(self) -> NoReturn:
+        """Wait for something that never happens. It has no retries, so a poll that counts as one fails."""
+        raise Retry(after=_POLL_INTERVAL)
 
     def sender(self, context: Any, arguments: Arguments, targets: list[Any]) -> Any:
         """Send the result to other tasks before the attempt can fail."""
@@ -174,6 +188,7 @@ class Function:
         outputs: list[Any],
         batch: int = 1,
         start: float | None = None,
+        cause: str = "",
     ) -> None:
         start = surroundings.now() if start is None else start
         fails = self._fails(context, arguments)
@@ -195,6 +210,7 @@ class Function:
             end=surroundings.now(),
             batch=batch,
             failure=_failure_in(arguments.get("x")),
+            cause=cause,
         )
         self._ledger.append(attempt)
         if self._node.stalls and not self._ledger.repair_mark.exists():

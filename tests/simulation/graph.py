@@ -8,6 +8,8 @@ from typing import Any
 
 HOME, FAR, INNER = "home", "far", "inner"
 """The network that receives the sends, one behind plugs between networks, and one that is used as a processor."""
+GUARDS = ("catch", "always")
+OPTIONS = ("deadline", "delay", "priority")
 
 
 @dataclass(frozen=True)
@@ -15,14 +17,14 @@ class Part:
     """A composition, or a part of one; `expressions.py` writes it in Python."""
 
     form: str
-    """call, chain, parallel or map; in a canvas also segment."""
+    """call, chain, parallel or map; in a canvas also segment; around one part also one of `GUARDS` or `OPTIONS`."""
     task: str = ""
-    """The node of a call."""
+    """The node of a call, or the handler of a guard."""
     parts: tuple[Part, ...] = ()
     size: int = 0
     """The number of items of a map, or in each chunk of a segment."""
     on_failure: str = "stop"
-    """stop, omit (in a map) or keep (in a canvas)."""
+    """stop, omit (in a map), keep (in a canvas) or catch (what tasks call "keep")."""
     input: str = "result"
     """Later in a chain: the previous "result", that and an "extra" argument, or its "own" arguments instead."""
 
@@ -78,6 +80,12 @@ class Node:
     rounds: int = 0
     is_step: bool = False
     """Whether only compositions and canvases call it."""
+    role: str = ""
+    """For a step: "handler", one that "reraises" its failure, the "clean-up" that one returns, or one that "polls" for ever."""
+
+    @property
+    def cleans_up(self) -> bool:
+        return self.role in ("handler", "reraises", "clean-up")
 
     @property
     def composes(self) -> bool:
@@ -182,6 +190,8 @@ class Flow:
     """Names in `disturbances.NAMES`, each after so many lines of the ledger."""
     cluster: Cluster | None = None
     """None for a local run."""
+    has_guards: bool = False
+    """Whether `guard_grammar.py` has changed it."""
 
     @property
     def workers(self) -> int:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from tests.simulation.graph import Flow, Node
+from tests.simulation.graph import GUARDS, Flow, Node
 
 
 def steps_of(flow: Flow, name: str) -> set[str]:
@@ -81,5 +81,15 @@ def _adapts(flow: Flow, node: Node) -> bool:
 
 
 def _is_tolerant(node: Node) -> bool:
-    omits = any(part.on_failure == "omit" for part in node.parts)
-    return omits or node.canvas_keys.get("errors") == "keep"
+    omits = any(part.on_failure == "omit" or part.form == "deadline" for part in node.parts)
+    return omits or _catches(node) or node.canvas_keys.get("errors") == "keep"
+
+
+def guarded(flow: Flow) -> set[str]:
+    """Return the steps whose failure may be caught."""
+    catching = (node.name for node in flow.nodes.values() if _catches(node))
+    return {step for name in catching for step in steps_of(flow, name)}
+
+
+def _catches(node: Node) -> bool:
+    return any(part.on_failure == "catch" or part.form in GUARDS for part in node.parts)

@@ -64,6 +64,10 @@ class Expected:
     """The socket and type of each of those that fails if it runs."""
     reported_failures: set[tuple[str, str]] = field(default_factory=set)
     """The calls that may be on record with the type of a step: canvases, and tasks if that step was cancelled."""
+    spare: Counter[tuple[str, str]] = field(default_factory=Counter)
+    """The socket and input of each step that only a disturbance would make run."""
+    guarded: set[tuple[str, str]] = field(default_factory=set)
+    """The socket and input of each step inside a part whose failure is caught."""
     descriptions: set[values.Described] = field(default_factory=set)
     """Those that the error plugs of a task may get when its composition has failed."""
     compositions: list[Composition] = field(default_factory=list)
@@ -340,17 +344,15 @@ class Interpreter:
 
     def _count_step(self, call: Call, step: StepCall) -> None:
         expected, node = self._expected, step.node
+        if step.is_spare and step.is_certain:
+            expected.spare[step.entry] += 1
+            return
         if not step.is_certain:
             expected.possible[step.entry] += 1
+        if step.is_guarded:
+            expected.guarded.add(step.entry)
         if step.failure:
-            expected.has_losses = True
-            failures = expected.failures if step.is_certain else expected.possible_failures
-            if step.failure != "cancelled":
-                failures[node.name, step.failure] += 1
-            if call.node.is_canvas_processor or step.failure == "cancelled":
-                steps = self._compositions[call].steps.values()
-                around = [call.node, *(other.node for other in steps if other.node.composes)]
-                expected.reported_failures |= {(other.name, step.failure) for other in around}
+            self._count_failure(call, step)
         elif node.kind != "approval":
             if step.is_certain:
                 expected.ledger[step.entry] += 1
@@ -360,11 +362,25 @@ class Interpreter:
                 raise Unspecified("whether an approval beside a final failure sends its request")
             self._deliver(plug, Message({"value": step.arguments["x"]}, (), call.run))
 
+    def _count_failure(self, call: Call, step: StepCall) -> None:
+        expected = self._expected
+        expected.has_losses = True
+        has_own_record = not (step.is_caught or step.failure in ("cancelled", "deadline"))
+        if has_own_record:
+            failures = expected.failures if step.is_certain else expected.possible_failures
+            failures[step.node.name, step.failure] += 1
+        composition = self._compositions[call]
+        is_reported = composition.has_own_failure or not step.is_caught
+        if call.node.is_canvas_processor or (is_reported and not has_own_record):
+            steps = composition.steps.values()
+            around = [call.node, *(other.node for other in steps if other.node.composes)]
+            expected.reported_failures |= {(other.name, step.failure) for other in around}
+
     def _fail_composition(self, call: Call, failed: Failed) -> None:
         self._failed.append(call)
         self._lose(call, "final" if failed.is_final else "failed")
         for step in failed.steps:
-            own = values.description(step.failure, step.arguments) | {"task_input": call.arguments}
+            own = step.description() | {"task_input": call.arguments}
             self._expected.descriptions.add(values.described(own))
         if self._flow.leaving(call.node.name, "error"):
             self._send(call, "error", failed.description(), FAILED)

@@ -32,9 +32,10 @@ def at_rest(trial: Trial, expected: Expected, observed: Observed) -> Iterator[Vi
         yield from _partial(trial, expected, observed)
 
 
-def after_cancellation(before: Observed, observed: Observed) -> Iterator[Violation]:
-    """Gathers and joins end with their run."""
-    if added := observed.attempts[len(before.attempts) :]:
+def after_cancellation(trial: Trial, before: Observed, observed: Observed) -> Iterator[Violation]:
+    """Gathers and joins end with their run, and only what cleans up still runs."""
+    later = observed.attempts[len(before.attempts) :]
+    if added := [attempt for attempt in later if not trial.flow.nodes[attempt.socket].cleans_up]:
         yield Violation("call in a cancelled run", listed((a.socket, a.input) for a in added))
     if left := observed.joins | {name for name in WAITING_WORK if observed.rows.get(name)}:
         yield Violation("wait in a cancelled run", ", ".join(sorted(left)))

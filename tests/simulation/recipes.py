@@ -65,6 +65,14 @@ from tests.simulation.expressions import Steps
 from tests.simulation.functions import Function, given
 from tests.simulation.graph import Part
 """
+_HANDLER = (
+    "def {name}(context, x: Failure | None, extra): return _{name}.handler(context, x, extra)"
+)
+_CALLS_BY_ROLE = {
+    "handler": _HANDLER,
+    "reraises": _HANDLER,
+    "polls": "def {name}(context, x): _{name}.poll()",
+}
 
 
 @dataclass(frozen=True)
@@ -136,7 +144,11 @@ def documents(flows: Sequence[Flow], layout: Layout) -> dict[str, Document]:
             if plug.on != "send":
                 recipe(flow, network)["plugs"].append(_plug(flow, plug, network, layout))
     for (network, processor), lines in code.items():
-        app = f"from flowctl import App\napp = App({network!r})\n" if processor == "typed" else ""
+        app = (
+            f"from flowctl import App, Failure\napp = App({network!r})\n"
+            if processor == "typed"
+            else ""
+        )
         source = {"code": _HEADER + app + "\n".join(lines) + "\n", "module": f"sim_{processor}"}
         found[network]["processors"][processor]["source"] = source
         if (workers := max(flow.workers for flow in flows)) > 1:
@@ -242,6 +254,11 @@ def _code(flow: Flow, node: Node, layout: Layout) -> list[str]:
             lines += [
                 f"def {name}_{route}(x, context): return _{name}.route(context, {arguments}, {route!r})"
             ]
+    elif node.role in _CALLS_BY_ROLE:
+        lines += [
+            "@app.task(context=True, processor='typed')",
+            _CALLS_BY_ROLE[node.role].format(name=name),
+        ]
     elif "batch" in node.keys:
         lines += [f"def {name}(x, context): return _{name}.batch(context, x)"]
     elif node.kind == "chooser":

@@ -45,6 +45,8 @@ def failure_text(outcome: Outcome, *, is_local: bool = True) -> str:
     if outcome.flow.cluster:
         option = "--disturbed-workers" if outcome.flow.disturbances else "--workers"
         count = f"--flows 0 {option} 1"
+    if outcome.flow.has_guards:
+        count = "--flows 0 --guards 1"
     return "\n".join(
         [
             *(f"{law}: {detail}" for law, detail in outcome.violations[:3]),

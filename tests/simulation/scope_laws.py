@@ -18,6 +18,7 @@ from tests.simulation.descent import Unspecified
 from tests.simulation.disturbances import Cancellation, Disturbances, Purge, Target
 from tests.simulation.functions import Attempt
 from tests.simulation.graph import Flow
+from tests.simulation.guard_laws import GuardLaws
 from tests.simulation.interpreter import Expected, Interpreter
 from tests.simulation.laws import Violation, listed
 from tests.simulation.options import FUNCTIONS
@@ -45,7 +46,11 @@ class ScopeLaws:
             yield from self._scope(cancellation, observed)
         for run in self._trial.sends_by_run():
             attempts = [attempt for attempt in observed.attempts if attempt.run == run]
-            if not self._is_cancelled(run) and (expected := self._expected(run, attempts)):
+            if not (expected := self._expected(run, attempts)):
+                continue
+            lost = {target.socket for targets in self._lost(run) for target in targets} - {""}
+            yield from GuardLaws(self._trial, expected, attempts).after_losses(lost)
+            if not self._is_cancelled(run):
                 yield from self._outside(run, expected, attempts)
         for run, own in reports.items():
             yield from self._reported(run, own, observed)
@@ -105,7 +110,12 @@ class ScopeLaws:
         return any(self._is_within(a.socket, a.call, target) for a in earlier)
 
     def _is_within(self, socket: str, call: str, target: Target) -> bool:
-        if not target.socket or call == target.call:
+        nodes = self._flow.nodes
+        if call == target.call:
+            return True
+        if nodes[socket].cleans_up and not (target.socket and nodes[target.socket].cleans_up):
+            return False
+        if not target.socket:
             return True
         is_step = socket in influence.steps_of(self._flow, target.socket)
         is_sent_to = any(plug.on == "send" for plug in self._flow.entering(socket))
@@ -183,6 +193,7 @@ class ScopeLaws:
         node = self._flow.nodes[purge.socket]
         is_plain = not any(plug.gather or plug.argument for plug in self._flow.entering(node.name))
         counts = (expected.ledger, expected.possible, expected.failures, expected.possible_failures)
+        counts += (expected.spare,)
         count = sum(own[entry] for own in counts for entry in own if entry[0] == node.name)
         if is_plain and node.kind in FUNCTIONS and not node.cancels:
             started = {attempt.call for attempt in attempts if attempt.socket == node.name}
@@ -215,7 +226,8 @@ class ScopeLaws:
         is_sent_twice = self._trial.sends_by_run()[target.run].form == "twice"
         copies = 2 if is_sent_twice and target.call == target.run else 1
         has_all = purged.count(target) >= copies and not target.may_be_duplicate
-        return has_all and self._flow.nodes[target.socket].records_all
+        is_caught = target.socket in influence.guarded(self._flow)
+        return has_all and not is_caught and self._flow.nodes[target.socket].records_all
 
 
 def _follows_itself(flow: Flow, socket: str) -> bool:

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from tests.simulation import disturbances, histories
+from tests.simulation import disturbances, histories, operations
 from tests.simulation.grammar import draw
 from tests.simulation.graph import Flow
+from tests.simulation.guard_grammar import draw_with_guards
 from tests.simulation.long_loops import with_long_loop
 from tests.simulation.workers.backlogs import with_cluster
 
@@ -15,8 +16,9 @@ def _flow(seed: int) -> Flow:
     return with_long_loop(draw(seed))
 
 
-def _history(seed: int) -> Flow:
-    return histories.with_operations(draw(seed))
+def history(seed: int, names: tuple[str, ...] = operations.NAMES) -> Flow:
+    """Return the flow of a seed with some of these operations."""
+    return histories.with_operations(draw(seed), names)
 
 
 def _disturbed(seed: int) -> Flow:
@@ -31,11 +33,22 @@ def _disturbed_on_workers(seed: int) -> Flow:
     return with_cluster(_disturbed(seed))
 
 
+def _guarded(seed: int) -> Flow:
+    """Return a flow with handlers. By its seed it is plain, disturbed, on stepped workers, both, or has operations."""
+    flow = draw_with_guards(seed)
+    if seed % 5 in (1, 3):
+        flow = disturbances.with_disturbances(flow)
+    if seed % 5 == 4:
+        flow = histories.with_operations(flow)
+    return with_cluster(flow) if seed % 5 in (2, 3) else flow
+
+
 SERIES: dict[str, Callable[[int], Flow]] = {
     "flows": _flow,
-    "histories": _history,
+    "histories": history,
     "disturbances": _disturbed,
     "workers": _on_workers,
     "disturbed-workers": _disturbed_on_workers,
+    "guards": _guarded,
 }
 """These are no lambdas, because `make simulate` passes them to other processes."""

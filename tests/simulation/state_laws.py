@@ -10,6 +10,7 @@ from collections.abc import Iterator
 from random import Random
 from typing import TYPE_CHECKING, NamedTuple
 
+from tests.simulation.compositions import Composition, Failed
 from tests.simulation.functions import Attempt
 from tests.simulation.graph import HOME, Node
 from tests.simulation.influence import behind_joins, unrepairable
@@ -117,6 +118,7 @@ class StateLaws:
         recorded = [
             name for name, _ in expected.failures if self._flow.nodes[name].records_failures
         ]
+        recorded += [own.node.name for own in expected.compositions if _fails_itself(own)]
         if reports and recorded and not self._trial.is_repaired and not is_shown:
             yield Violation("failure is not reported", f"{min(recorded)} in {FIND}")
 
@@ -130,10 +132,13 @@ class StateLaws:
         self, run: str, reports: dict[str, Report], expected: Expected, observed: Observed
     ) -> Iterator[Violation]:
         """A failure is reported if and only if there is one, and it can be retried."""
-        failed = _failed(observed.attempts)
-        own = [attempt for attempt in failed if attempt.run == run]
         kinds = (*expected.failures, *expected.possible_failures, *expected.reported_failures)
-        recorded = [a.socket for a in own if self._flow.nodes[a.socket].records_failures]
+        uncaught = {name for name, _ in (*expected.failures, *expected.possible_failures)}
+        unguarded = [a for a in _failed(observed.attempts) if not _is_guarded(a, expected)]
+        failed = [a for a in _failed(observed.attempts) if a in unguarded or a.socket in uncaught]
+        own = [attempt for attempt in failed if attempt.run == run]
+        nodes = self._flow.nodes
+        recorded = [a.socket for a in own if a in unguarded and nodes[a.socket].records_failures]
         for view in (WAIT, FIND):
             report = reports[view]
             if recorded and report.has_failure is False:
@@ -143,6 +148,7 @@ class StateLaws:
             # `find` includes the runs in which a join continues this one.
             may_have_failed = failed if view == FIND and behind_joins(self._flow) else own
             has_others = any(kind not in _IN_THE_LEDGER for _, kind in kinds)
+            has_others |= any(own.has_own_failure for own in expected.compositions)
             if report.has_failure and not (may_have_failed or has_others):
                 yield Violation("false failure is reported", f"{view}: {report.text}")
         repairable = set(recorded) - unrepairable(self._flow)
@@ -181,6 +187,18 @@ def not_ended(reports: dict[str, Report]) -> Iterator[Violation]:
     for view, report in reports.items():
         if not report.has_ended:
             yield Violation("ended run is reported as open", f"{view}: {report.text}")
+
+
+def _is_guarded(attempt: Attempt, expected: Expected) -> bool:
+    return (attempt.socket, attempt.input) in expected.guarded
+
+
+def _fails_itself(composition: Composition) -> bool:
+    """Return whether a composition has failed although each of its failed steps was caught or dropped."""
+    outcome = composition.outcome
+    steps = outcome.steps if isinstance(outcome, Failed) else ()
+    is_own = steps and all(step.is_caught or step.failure == "deadline" for step in steps)
+    return bool(is_own) and composition.node.records_failures
 
 
 def _is_task(node: Node) -> bool:

@@ -35,7 +35,7 @@ class Observed:
 
     attempts: list[Attempt]
     failures: Counter[tuple[str, str]]
-    """The socket and type of each failed call on record, unless it has failed only with a step."""
+    """The socket and type of each failed call on record, unless it is caught or has failed only with a step."""
     messages: dict[tuple[str, str], str]
     """A message for each of these."""
     omitted: set[str]
@@ -175,10 +175,10 @@ class Trial:
         self.decided_at[node.name, values.text(value)] = self._control.clock.now().timestamp()
         if verdict == "cancel":
             self._cancel(approval.id)
-        elif verdict != "ignore":
+        elif verdict in ("approve", "reject"):
             decision = Verdict.APPROVED if verdict == "approve" else Verdict.REJECTED
             approvals.decide(self._control, approval.id, decision)
-        return verdict != "ignore"
+        return verdict not in ("ignore", "forget")
 
     def note_waits(self, waits: list[Wait]) -> None:
         for wait in waits:
@@ -214,7 +214,7 @@ class Trial:
         failed = [
             ((self.name_of(call.socket), call.failure.type), call.failure.message)
             for call in self._calls(CallStatus.FAILED)
-            if call.failure and not call.fails_with_step
+            if call.failure and not (call.fails_with_step or call.is_caught)
         ]
         omitted = {
             call.run_id

@@ -182,6 +182,6 @@ def passes(node: Node, value: Any) -> bool:
 
 
 def verdict(node: Node, value: Any, *, is_repaired: bool) -> str:
-    """Return what a person does at an approval: approve, reject, cancel, or ignore until the repair."""
+    """Return what a person does at an approval: approve, reject, cancel, forget, or ignore until the repair."""
     chosen = choose(node.table, value)
     return "approve" if chosen == "ignore" and is_repaired else chosen

@@ -14,10 +14,10 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from flowctl.model.calls.call_events import BY_USER
-from flowctl.model.calls.canvas import Canvas
+from flowctl.model.calls.canvas import Canvas, place_id
 from flowctl.model.calls.messages import Failure
 from flowctl.model.calls.pointers import Path, Pointer, path_text, read_pointer
-from flowctl.model.ids import CallId, steps_of, with_dropped_steps
+from flowctl.model.ids import CallId, alone, steps_of, with_dropped_steps
 from flowctl.model.states import CallStatus
 from flowctl.planning.canvas import part_of
 from flowctl.state.calls import previous_release
@@ -75,9 +75,11 @@ class Closing:
         self._drop()
 
     def drop_step(self, canvas: LockedCanvas, path: Path) -> None:
-        """Keep a step from running if its message returns."""
-        self._parts.append((canvas.tree, path))
-        self._drop()
+        """Keep a step from running if its message returns, even if it is a handler."""
+        tree = canvas.tree
+        keys = [with_dropped_steps(id_) for id_ in {tree.run_id, tree.nest or tree.id}]
+        bump_revision(self._rows.database)
+        drop(self._rows.database, [*sorted(keys), alone(place_id(tree.id, path))])
 
     def _close_outwards(self, canvas: LockedCanvas, path: Path) -> None:
         while not canvas.is_closed_at(path):

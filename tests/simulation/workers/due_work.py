@@ -99,7 +99,7 @@ def _directly_unseen(flow: Flow, node: Node) -> Iterator[Node]:
 
 
 def _runs_no_function(node: Node) -> bool:
-    return node.kind in _RUN_NO_FUNCTION or node.is_canvas_processor
+    return node.kind in _RUN_NO_FUNCTION or node.is_canvas_processor or node.role == "polls"
 
 
 def _ancestors(flow: Flow, node: Node) -> Iterator[Node]:
@@ -134,7 +134,12 @@ def _has_rule(flow: Flow, node: Node) -> bool:
         or any("delay" in plug.keys for plug in flow.entering(node.name))
         or any(send.is_delayed for send in flow.sends if send.target == node.name)
         or _has_back_pressure(flow, node)
+        or any(map(_is_timed, (node, *callers_of(flow, node))))
     )
+
+
+def _is_timed(node: Node) -> bool:
+    return any(part.form in ("delay", "deadline") for part in node.parts)
 
 
 def _has_back_pressure(flow: Flow, node: Node) -> bool:

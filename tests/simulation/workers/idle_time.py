@@ -89,9 +89,11 @@ class IdleTime:
         return min(self._clock.seconds + min(seconds), self._threads.next_due(only_punctual=True))
 
     def _next_listed_time(self) -> float:
-        """Return the next end of a delay, a debounce or a timeout, as `flowctl ls waits` shows them."""
+        """Return the next end of a delay, a debounce or a timeout, as `flowctl ls waits` shows them, or a deadline."""
         now = self._clock.now()
-        left = [(wait.due_at - now).total_seconds() for wait in self._waits() if wait.due_at]
+        times = [wait.due_at for wait in self._waits()]
+        times.append(self._control.store.traffic.deadlines.first())
+        left = [(time - now).total_seconds() for time in times if time]
         return self._clock.seconds + min((seconds for seconds in left if seconds > 0), default=inf)
 
     def _waits(self) -> list[Wait]:

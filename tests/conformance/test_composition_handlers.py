@@ -1,0 +1,259 @@
+"""When the handlers of `catch` and `always` run, and when deadlines end a part, in both databases."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+
+from flowctl import CallFailed, Failure, LocalFlow, parallel
+from flowctl.model.calls.runs import RunStatus
+from flowctl.services.calls import cancellations
+from flowctl.state.store import Store
+from tests.scoped_app import (
+    BROKEN,
+    PLANS,
+    RAN,
+    after,
+    calls_at,
+    entry,
+    flow,
+    inner,
+    on_error,
+    recover,
+    retry,
+    review,
+    tidy,
+    undo,
+    waiting,
+    work,
+)
+
+__all__ = ["flow"]
+
+skips_time = pytest.mark.parametrize("state_url", ["sqlite"], indirect=True)
+"""On Postgres, timers and deadlines follow the clock of the server."""
+
+
+def cancel(flow: LocalFlow, handle: Any, scope: str) -> None:
+    request = cancellations.request_run if scope == "run" else cancellations.request
+    request(flow._control, handle.id)
+    flow.resume()
+
+
+def status(store: Store, handle: Any) -> RunStatus:
+    return store.traffic.runs.state(handle.id).status
+
+
+def failure_of(handle: Any) -> str:
+    with pytest.raises(CallFailed) as failed:
+        handle.result()
+    return failed.value.kind
+
+
+def saga() -> Any:
+    hotel = (work.s("hotel") | inner.s("flight")).catch(undo, "hotel")
+    return (work.s("car") | hotel).catch(undo, "car")
+
+
+@pytest.mark.quick("sqlite")
+def test_the_result_of_a_handler_replaces_a_failure(flow: LocalFlow, store: Store) -> None:
+    PLANS["top"] = lambda: (work.s("a") | work.s("b")).catch(recover, "spare") | work
+    BROKEN.add("a")
+    handle = entry.send("top")
+    assert (handle.result(), flow.results(after)) == ("spare", ["spare"])
+    assert RAN == ["a", "recover spare: ValueError", "spare"]
+    assert [call.is_caught for call in calls_at(handle, "work")] == [True, False]
+    assert (status(store, handle), flow.results(on_error)) == (RunStatus.DONE, [])
+    stored = store.dump()
+    assert (stored["canvas"], stored["canvas_node"], stored["canvas_slot"]) == ([], [], [])
+
+
+def test_after_a_result_only_the_handler_of_always_runs(flow: LocalFlow) -> None:
+    PLANS["top"] = lambda: work.s("a").catch(recover, "spare").always(tidy, "files")
+    assert entry.call("top") == "a"
+    assert RAN == ["a", "tidy files: none"]
+
+
+def test_handlers_run_around_an_empty_map(flow: LocalFlow) -> None:
+    assert work.map([]).always(tidy, "files").call() == []
+    assert RAN == ["tidy files: none"]
+
+
+@pytest.mark.quick("sqlite")
+def test_steps_are_undone_in_reverse_order_and_the_run_fails_once(
+    flow: LocalFlow, store: Store
+) -> None:
+    PLANS["top"] = lambda: saga().always(tidy, "files")
+    PLANS["flight"] = lambda: work.s("flight")
+    BROKEN.add("flight")
+    handle = entry.send("top")
+    handlers = ["undo hotel: ValueError", "undo car: ValueError", "tidy files: ValueError"]
+    assert ["car", "hotel", "flight", *handlers] == RAN
+    assert [call.status for call in calls_at(handle, "undo")] == ["finished"] * 2
+    assert (failure_of(handle), store.traffic.runs.state(handle.id).failed) == ("ValueError", 1)
+    assert [report["message"] for report in flow.results(on_error)] == ["flight"]
+    BROKEN.clear()
+    retry(flow)
+    assert ["car", "hotel", "flight", *handlers] == RAN
+
+
+def test_a_caught_failure_ends_the_other_branches_before_its_handler(
+    flow: LocalFlow, store: Store
+) -> None:
+    PLANS["below"] = lambda: review.s("b") | work
+    body = parallel(review.s("a") | work, inner.s("below"))
+    handle = parallel(body.catch(recover, "spare"), review.s("beside")).send()
+    BROKEN.add("a")
+    waiting(flow)["a"].approve()
+    assert (RAN, list(waiting(flow))) == (["a", "recover spare: ValueError"], ["beside"])
+    waiting(flow)["beside"].approve()
+    assert (handle.result(), status(store, handle)) == (("spare", "beside"), RunStatus.DONE)
+
+
+def test_a_failure_that_is_passed_on_ends_the_other_branches(flow: LocalFlow) -> None:
+    BROKEN.add("a")
+    beside = review.s("beside").always(tidy, "beside")
+    handle = parallel(work.s("a").always(tidy, "own"), beside).send()
+    assert RAN == ["a", "tidy own: ValueError", "tidy beside: cancelled"]
+    assert (failure_of(handle), waiting(flow)) == ("ValueError", {})
+
+
+def test_a_rejection_is_caught(flow: LocalFlow, store: Store) -> None:
+    handle = (review.s("a") | work).catch(recover, "spare").send()
+    waiting(flow)["a"].reject()
+    assert (handle.result(), RAN) == ("spare", ["recover spare: rejected"])
+    assert status(store, handle) is RunStatus.DONE
+
+
+def test_a_list_keeps_failures_beside_results(flow: LocalFlow, store: Store) -> None:
+    BROKEN.add("b")
+    handle = work.map(["a", "b", "c"], on_failure="keep").send()
+    first, failure, last = handle.result()
+    assert isinstance(failure, Failure)
+    assert (first, failure.type, failure.input, last) == ("a", "ValueError", {"name": "b"}, "c")
+    assert status(store, handle) is RunStatus.DONE
+
+
+def test_the_retry_of_a_failed_handler_continues_the_composition(flow: LocalFlow) -> None:
+    PLANS["top"] = lambda: work.s("a").always(tidy, "files") | work
+    BROKEN.add("files")
+    handle = entry.send("top")
+    assert failure_of(handle) == "KeyError"
+    BROKEN.clear()
+    retry(flow)
+    assert flow.results(after) == ["a"]
+    assert RAN == ["a", "tidy files: none", "tidy files: none", "a"]
+
+
+def test_an_outer_handler_gets_the_failure_of_an_inner_one(flow: LocalFlow) -> None:
+    BROKEN.update({"a", "files"})
+    assert work.s("a").always(tidy, "files").catch(recover, "spare").call() == "spare"
+    assert RAN[-1] == "recover spare: KeyError"
+
+
+@pytest.mark.parametrize("scope", ["call", "run"])
+@pytest.mark.quick("sqlite")
+def test_handlers_run_after_a_cancellation_and_resume_nothing(
+    flow: LocalFlow, store: Store, scope: str
+) -> None:
+    never_started = work.s("later").always(tidy, "later")
+    PLANS["top"] = lambda: saga().catch(recover, "spare") | never_started
+    PLANS["flight"] = lambda: review.s("flight").always(tidy, "seat")
+    handle = entry.send("top")
+    cancel(flow, handle, scope)
+    handlers = ["tidy seat", "undo hotel", "undo car", "recover spare"]
+    assert ["car", "hotel", *(f"{name}: cancelled" for name in handlers)] == RAN
+    assert (handle.status, status(store, handle)) == ("cancelled", RunStatus.CANCELLED)
+    assert (waiting(flow), flow.results(on_error), store.dump()["canvas"]) == ({}, [], [])
+
+
+@pytest.mark.parametrize("scope", ["call", "run"])
+@skips_time
+def test_a_cancellation_waits_for_what_a_handler_returns_and_sends(
+    flow: LocalFlow, store: Store, scope: str
+) -> None:
+    def clean_up() -> Any:
+        work.options(delay="1h").send("sent")
+        return review.s("may delete") | work
+
+    PLANS["top"] = lambda: review.s("a").always(tidy, "files")
+    PLANS["files"] = clean_up
+    handle = entry.send("top")
+    for _ in range(2):
+        cancel(flow, handle, scope)
+        assert (handle.status, status(store, handle)) == ("waiting", RunStatus.APPROVAL)
+    waiting(flow)["may delete"].approve()
+    assert (handle.status, RAN) == ("cancelled", ["tidy files: cancelled", "may delete"])
+    assert status(store, handle) is RunStatus.DELAYED
+    flow.advance("1h")
+    assert (RAN[-1], status(store, handle)) == ("sent", RunStatus.CANCELLED)
+
+
+def test_the_cancellation_of_a_handler_stops_it(flow: LocalFlow, store: Store) -> None:
+    PLANS["files"] = lambda: review.s("may delete") | work
+    handle = review.s("a").always(tidy, "files").send()
+    cancel(flow, handle, "run")
+    cancel(flow, *calls_at(handle, "tidy"), "call")
+    assert (waiting(flow), status(store, handle)) == ({}, RunStatus.CANCELLED)
+
+
+def test_a_handler_that_fails_after_a_cancellation_can_be_retried(
+    flow: LocalFlow, store: Store
+) -> None:
+    BROKEN.add("inner")
+    handle = review.s("a").always(tidy, "inner").always(tidy, "outer").send()
+    cancel(flow, handle, "run")
+    assert RAN == ["tidy inner: cancelled", "tidy outer: cancelled"]
+    assert status(store, handle) is RunStatus.FAILED
+    BROKEN.clear()
+    retry(flow)
+    assert (RAN[2:], status(store, handle)) == (["tidy inner: cancelled"], RunStatus.CANCELLED)
+
+
+@pytest.mark.quick("sqlite")
+@skips_time
+def test_a_deadline_ends_its_part_at_any_depth(flow: LocalFlow, store: Store) -> None:
+    PLANS["below"] = lambda: (review.s("a") | work).always(tidy, "files")
+    timed = parallel(inner.s("below"), work.options(delay="2h").s("late")).options(deadline="1h")
+    handle = parallel(timed.catch(recover, "spare"), work.options(delay="3h").s("beside")).send()
+    flow.advance("59m")
+    assert RAN == []
+    flow.advance("61m")
+    assert (RAN, waiting(flow)) == (["tidy files: deadline", "recover spare: deadline"], {})
+    flow.advance("1h")
+    assert (handle.result(), status(store, handle)) == (("spare", "beside"), RunStatus.DONE)
+
+
+@skips_time
+def test_a_deadline_that_nothing_catches_fails_the_run(flow: LocalFlow, store: Store) -> None:
+    PLANS["top"] = lambda: parallel(inner.s("below"), review.s("beside"))
+    PLANS["below"] = lambda: review.s("a").options(deadline="1h")
+    handle = entry.send("top")
+    flow.advance("1h")
+    assert (failure_of(handle), store.traffic.runs.state(handle.id).failed) == ("deadline", 1)
+    assert ([report["type"] for report in flow.results(on_error)], waiting(flow)) == (
+        ["deadline"],
+        {},
+    )
+
+
+@skips_time
+def test_a_deadline_does_not_concern_a_part_that_has_ended(flow: LocalFlow) -> None:
+    handle = (work.s("a").options(deadline="1m") | review).send()
+    flow.advance("1h")
+    waiting(flow)["a"].approve()
+    assert handle.result() == "a"
+
+
+@skips_time
+def test_a_retry_starts_the_deadline_again(flow: LocalFlow) -> None:
+    BROKEN.add("a")
+    handle = (work.s("a") | review).options(deadline="1h").send()
+    flow.advance("2h")
+    BROKEN.clear()
+    retry(flow)
+    flow.advance("59m")
+    assert list(waiting(flow)) == ["a"]
+    flow.advance("1m")
+    assert (waiting(flow), handle.call.failure.type) == ({}, "deadline")
