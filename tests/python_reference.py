@@ -18,14 +18,14 @@ from flowctl.portable.tasks.run_summaries import Parts
 SECTIONS = {
     "Tasks": ("App", "Task", "Context", "Retry", "Fail", "Route", "FileCopy"),
     "Approvals": ("Approval", "PendingApproval", "Approved"),
-    "Compositions": ("Composition", "Chain", "parallel", "pipeline"),
+    "Compositions": ("Composition", "Chain", "Failure", "parallel", "pipeline"),
     "Results and errors": ("Handle", "RunSummary", "Parts", "FlowError", "CallFailed", "TimedOut"),
     "Networks": ("Flow", "LocalFlow", "funnel", "segment"),
 }
 _RETURNED = {"Approval": Approval, "Chain": Chain, "Parts": Parts}
 """Classes that programs receive, but do not import."""
-_CONSTRUCTED = ("App", "Retry", "Route", "Flow", "LocalFlow")
-_INTERNAL = ("after_result", "outline", "converter", "keep")
+_CONSTRUCTED = ("App", "Retry", "Failure", "Route", "Flow", "LocalFlow")
+_INTERNAL = ("after_result", "as_handler", "as_part", "handled_by", "outline", "converter", "keep")
 """Methods that only other parts of flowctl call."""
 _WIDTH = 100
 _Function = ast.FunctionDef | ast.AsyncFunctionDef
