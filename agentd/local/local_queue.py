@@ -130,7 +130,8 @@ class LocalQueue:
                 continue
             self.scheduler.run()
             schedules = self.scheduler.fire_schedules() if until < inf else inf
-            if self._has_messages():
+            # The scheduler may have ended a composition that kept a place.
+            if self._has_messages() or (not self.is_paused and self._take_held()):
                 continue
             due = min(self.next_due, self._clock.skipped + schedules)
             if due == inf or due > until:

@@ -20,6 +20,9 @@ CATCH_UP = SECOND // 10
 """
 TURN = 2
 """The distance between two turns of a partition; a new partition gets the number between."""
+_INSIDE = "\x1f"
+"""Separates the name of an inner partition from its canvas."""
+_ONE_PLACE = PartitionLimit(concurrency=1)
 
 
 class Places(NamedTuple):
@@ -33,6 +36,21 @@ class Places(NamedTuple):
     """When the rate allows the next start."""
     rank: int = 0
     """The rank of the lowest priority among those that wait for an executor; see `rank_of`."""
+
+
+def inner_partition(partition: str, canvas: str) -> str:
+    """Return the partition of the steps that share the place which a canvas has in a partition."""
+    return f"{outer_partition(partition)}{_INSIDE}{canvas}"
+
+
+def outer_partition(partition: str) -> str:
+    """Return the value of the field that a partition stands for, also if it is an inner one."""
+    return partition.partition(_INSIDE)[0]
+
+
+def limit_in(partition: str, limit: PartitionLimit | None) -> PartitionLimit | None:
+    """Return the limit of a partition, given that of its socket."""
+    return _ONE_PLACE if limit and limit.concurrency and _INSIDE in partition else limit
 
 
 def free_places(limit: PartitionLimit | None, places: Places, now: int) -> int:

@@ -29,6 +29,7 @@ from tests.canvases import (
     success_commit,
     value_of,
 )
+from tests.conformance.test_partitions import ONE, Line
 from tests.servers.postgres import PostgresServer
 
 PLUGS = (
@@ -60,6 +61,7 @@ def accounts(shared_postgres: PostgresServer) -> Iterator[Team]:
 @pytest.fixture
 def team(accounts: Team) -> Team:
     tables = "call result outbox queued_call dropped canvas canvas_node canvas_slot canvas_failure"
+    tables += " held_call"
     accounts.sql(OWNER, "; ".join(f"DELETE FROM {table}" for table in tables.split()))
     return accounts
 
@@ -199,3 +201,29 @@ def test_the_scheduler_ends_only_the_steps_of_confirmed_keys(team: Team) -> None
     commit(team, "h2", rejection_commit(steps[2]))
     assert len(end_dropped_steps(team, confirmed)) == 1
     assert len(end_dropped_steps(team)) == 1
+
+
+@pytest.mark.parametrize("account", ["scopes_h2", "scopes_scheduler", "scopes_admin", *PEOPLE])
+def test_whoever_ends_a_composition_frees_its_place(team: Team, account: str) -> None:
+    line = Line(team.owner, limit=ONE)
+    line.send("task task2", run_id="run")
+    assert line.take() == "task"
+    launched = returned_commit(pipeline(step()))
+    launched.place = line.taken["task"].place
+    assert launched.launch
+    canvas = structs.replace(launched.launch.canvas, keeps_place=True)
+    launched.launch = structs.replace(launched.launch, canvas=canvas)
+    (sent,) = commit(team, "h1", launched)
+    commit(team, "h1", launched)  # its answer was lost
+    if account in ("scopes_h2", "scopes_scheduler"):
+        assert line.take() == ""
+        commit(team, account.removeprefix("scopes_"), rejection_commit(sent))
+    else:
+        commit(team, "h2", failure_commit(sent))
+        assert line.take() == ""
+        with team.store(account) as store:
+            if account == "scopes_admin":
+                store.traffic.calls.delete(CallFilter(run_id="run"))
+            else:
+                store.traffic.retries.give_up([sent.message.id])
+    assert line.take() == "task2"

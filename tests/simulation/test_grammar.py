@@ -31,6 +31,7 @@ NOT_DRAWN = {
     "starts a run from outside, as the drawn sends do": "processors.sockets.webhook processors.sockets.at",
     "acts only after an outage of the scheduler": "processors.sockets.catchup",
     "makes a call fail only in a loop that is longer than the drawn ones": "processors.sockets.max_rounds",
+    "stops a partition at a failure, which the interpreter does not model": "processors.sockets.limit.covers",
     "can only have its default in a limit": "processors.sockets.limit.rate.scope",
 }
 """Keys without a rule in the grammar, by the reason; the keys below them are included."""

@@ -45,6 +45,7 @@ def launch_composition(
     sockets: dict[str, str] = {
         name: socket_of_step(name, route.network, route.queues, route.names) for name in names
     }
+    limit = route.socket.spec.limit
     canvas = Canvas(
         id=message.id,
         run_id=message.run_id,
@@ -58,6 +59,7 @@ def launch_composition(
         hops=message.hops if message.round else message.hops + 1,
         round=message.round,
         first_round=message.parent if message.round else "",
+        keeps_place=bool(limit and limit.covers_composition),
         is_returned=True,
         is_composition=True,
         values=composed.values,

@@ -247,7 +247,7 @@ class HeldCallFeed:
         )
         is_due = outlook.due_in is not None and outlook.due_in <= 0
         if not is_due and all(outlook.ready.isdisjoint(names) for names, _ in rooms):
-            if rooms and (has_peers or any(s.limit and s.limit.name for s in sockets.values())):
+            if rooms and (has_peers or any(map(_is_freed_elsewhere, sockets.values()))):
                 self.due = min(self.due, now + (BUSY_POLL if outlook.used else IDLE_POLL))
             if outlook.due_in is not None:
                 self.due = min(self.due, now + max(SHORTEST_PAUSE, outlook.due_in))
@@ -281,6 +281,11 @@ class HeldCallFeed:
             for lane, sockets in lanes.items()
         ]
         return [(sockets, free) for sockets, free in rooms if free > 0]
+
+
+def _is_freed_elsewhere(socket: SocketSpec) -> bool:
+    """Return whether the commits of other sockets can free places in the limit of a socket."""
+    return bool(socket.limit and (socket.limit.name or socket.limit.covers_composition))
 
 
 class _Unread:

@@ -234,6 +234,8 @@ class Canvas(RunAttributes, frozen=True, kw_only=True):
     """The `round` of the call that has returned it, if that is a later round of a loop."""
     first_round: str = ""
     """With `round`: the call with which the loop began."""
+    keeps_place: bool = False
+    """Whether it keeps the place that its call had in a limit (`state/calls/kept_places.py`)."""
 
     @property
     def is_tolerated(self) -> bool:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from datetime import datetime
 
 from msgspec import Struct
@@ -61,6 +62,8 @@ class Wait(Struct, frozen=True, kw_only=True):
     """
     is_estimate: bool = False
     """Whether the groups were counted in a sample."""
+    failed: tuple[str, ...] = ()
+    """limit: the failed compositions that keep places which the calls need."""
 
     @property
     def name(self) -> str:
@@ -70,6 +73,8 @@ class Wait(Struct, frozen=True, kw_only=True):
     @property
     def awaited(self) -> str:
         """What the calls wait for, in words."""
+        if self.failed:
+            return _behind(self.failed)
         return " and ".join(self.missing) or REASONS[self.reason]
 
     def groups_text(self, most: int = 3) -> str:
@@ -96,13 +101,22 @@ class Wait(Struct, frozen=True, kw_only=True):
         return "; ".join(parts)
 
 
-def held_text(call: HeldCall, now: datetime, pause: str = "") -> str:
+def _behind(failed: Sequence[str]) -> str:
+    """Return what calls wait for whose places these failed compositions keep."""
+    others = f" and {len(failed) - 1:,} more" if len(failed) > 1 else ""
+    verb = "are" if others else "is"
+    return f"the limit, until the failed composition {failed[0]}{others} {verb} retried or removed"
+
+
+def held_text(call: HeldCall, now: datetime, pause: str = "", failed: str = "") -> str:
     """Return why a call is held, in which partition, and since when.
 
-    `pause` describes the pause of its socket.
+    `pause` describes the pause of its socket, and `failed` is a composition that keeps its place.
     """
     partition = f" in partition {one_line(call.partition, 40)}" if call.partition else ""
     reasons = [] if pause and call.reason in FOR_A_TURN else [f"waits for {REASONS[call.reason]}"]
+    if failed:
+        reasons = [f"waits for {_behind([failed])}"]
     if pause:
         reasons.append(pause)
     return f"held for {age(call.since, now)}{partition}: {'; '.join(reasons)}"

@@ -137,6 +137,13 @@ class QueueLimits(Struct, frozen=True, kw_only=True):
     ] = 0
 
 
+class LimitCover(StrEnum):
+    """For how long a call has its place in a limit."""
+
+    FUNCTION = "function"
+    COMPOSITION = "composition"  # until the composition that the function returns has ended
+
+
 class PartitionLimit(Struct, frozen=True, kw_only=True):
     """Limits for the calls with the same value of a field (a partition), over all hosts."""
 
@@ -160,6 +167,15 @@ class PartitionLimit(Struct, frozen=True, kw_only=True):
     name: Annotated[
         str, RecipeKey("Sockets of the network with the same name share the limit.", "named")
     ] = ""
+    covers: Annotated[
+        LimitCover,
+        RecipeKey("What `concurrency` counts: the function, or also the composition it returns."),
+    ] = LimitCover.FUNCTION
+
+    @property
+    def covers_composition(self) -> bool:
+        """Whether a call keeps its place until the composition that it returns has ended."""
+        return self.covers is LimitCover.COMPOSITION
 
 
 class Fairness(Struct, frozen=True, kw_only=True):

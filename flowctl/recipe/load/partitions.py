@@ -10,6 +10,8 @@ from collections.abc import Iterator, Sequence
 from flowctl.model.addresses import socket_name
 from flowctl.model.networks.flow import ProcessorSpec, SocketSpec, Track
 from flowctl.model.networks.limits import PartitionLimit, QueueLimits, RateScope
+from flowctl.model.networks.nodes import ProcessorType
+from flowctl.model.networks.source import SourceKind
 from flowctl.recipe.syntax.diagnostics import Notes
 
 ON_CANVAS = "has no effect on a canvas, whose call ends when its first steps are sent"
@@ -47,6 +49,8 @@ def _problems(owner: ProcessorSpec, socket: SocketSpec) -> Iterator[_Problem]:
         yield "limit.rate.scope", "a limit applies to all workers together", "remove `scope`"
     if limit and limit.concurrency and owner.canvas:
         yield "limit.concurrency", ON_CANVAS, "limit the sockets of its steps"
+    if limit and limit.covers_composition:
+        yield from _cover_problems(owner, limit)
     if debounce and debounce.longest < debounce.wait:
         yield "debounce.max", "is shorter than `wait`", ""
     if debounce and owner.track is not Track.ALL:
@@ -55,3 +59,13 @@ def _problems(owner: ProcessorSpec, socket: SocketSpec) -> Iterator[_Problem]:
     if socket.queue != QueueLimits():
         message = "has no effect with `limit`, `fair` or `debounce`: calls wait in the database"
         yield "queue", message, "remove it; to let calls expire, send them with `expires`"
+
+
+def _cover_problems(owner: ProcessorSpec, limit: PartitionLimit) -> Iterator[_Problem]:
+    source = owner.source
+    is_foreign = source.kind is SourceKind.COMMAND or source.application
+    if owner.type is not ProcessorType.TASK or owner.network or is_foreign:
+        yield "limit.covers", "only a task of an App can return a composition", "remove it"
+    if limit.rate:
+        message = "a limit that covers a composition has no rate"
+        yield "limit.rate", message, "write `concurrency` here, and `rate` as a key of the task"

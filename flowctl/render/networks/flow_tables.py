@@ -332,6 +332,7 @@ def _partition_rules(spec: SocketSpec) -> dict[str, str]:
             limit.rate and f"{limit.rate.calls:g} in {duration(limit.rate.per)}",
             limit.by and f"by {limit.by}",
             limit.name and f"shared as {limit.name}",
+            limit.covers_composition and "covers the composition",
         ]
     if spec.fair:
         rules["fair"] = [f"by {spec.fair.by}"]

@@ -30,8 +30,9 @@ from flowctl.errors import (
 )
 from flowctl.model.addresses import QueueName, has_network, network_in
 from flowctl.model.cluster.access import Right
+from flowctl.model.cluster.releases import PREVIOUS
 from flowctl.model.cluster.rollouts import PlannedRollout
-from flowctl.model.networks.flow import Network, NetworkSpec, PlugSpec, Source
+from flowctl.model.networks.flow import Network, NetworkSpec, PlugSpec, SocketSpec, Source
 from flowctl.model.summaries import AffectedWork
 from flowctl.portable.celery.support import WITHOUT_DJANGO_TASKS
 from flowctl.recipe.changes.diff import Changes, diff, with_edited
@@ -525,6 +526,22 @@ def check(control: Control, planned: Plan) -> None:
     check_links(control, planned.changes)
     check_engines(control, planned.recipe.spec)
     foreign_queues.check(control, planned.changes)
+    _check_previous_daemons(control, planned.changes)
+
+
+def _check_previous_daemons(control: Control, changes: Changes) -> None:
+    """Refuse a limit that covers compositions while daemons run that would ignore it."""
+    covering = [
+        change.name
+        for change in changes.of("socket")
+        if isinstance(spec := change.after, SocketSpec)
+        if spec.limit and spec.limit.covers_composition
+    ]
+    if covering and control.store.traffic.unrun_calls.has_previous_daemons():
+        raise Refused(
+            f"daemons of {PREVIOUS} would ignore `covers` in the limit of {covering[0]}",
+            remedy="upgrade all hosts first; see flowctl ls agents",
+        )
 
 
 def check_links(control: Control, changes: Changes) -> None:

@@ -21,7 +21,7 @@ from flowctl.model.addresses import QueueName, SocketName, processor_of, queue_o
 from flowctl.model.calls.call_columns import call_of
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.canvas import Canvas, place_id
-from flowctl.model.calls.held_calls import HeldCall, HeldQuery
+from flowctl.model.calls.held_calls import HeldCall, HeldQuery, HoldReason
 from flowctl.model.calls.pointers import Path
 from flowctl.model.calls.values import NULL
 from flowctl.model.calls.waits import (
@@ -34,6 +34,7 @@ from flowctl.model.calls.waits import (
     WaitGroup,
     held_text,
 )
+from flowctl.model.ids import CallId
 from flowctl.model.networks.flow import JoinMode, Plug, Socket
 from flowctl.model.networks.naming import with_queue
 from flowctl.model.states import CallStatus
@@ -138,6 +139,9 @@ def of_sockets(
 def _with_groups(control: Control, socket: Socket, wait: Wait, most: int) -> Wait:
     if wait.reason == JOIN:
         return _with_joins(control, socket, wait, most or 1)
+    if wait.reason == HoldReason.LIMIT:
+        failed = _failed_compositions(control, socket.queue, socket.spec.limit_name(socket.queue))
+        wait = structs.replace(wait, failed=tuple(failed.values()))
     if most and wait.reason in PARTITIONED:
         with suppress(StateDenied):  # payloads are hidden
             partitions, is_estimate = control.store.traffic.waits.partitions(
@@ -146,6 +150,12 @@ def _with_groups(control: Control, socket: Socket, wait: Wait, most: int) -> Wai
             if any(group.name for group in partitions):
                 return structs.replace(wait, groups=tuple(partitions), is_estimate=is_estimate)
     return wait
+
+
+def _failed_compositions(control: Control, socket: QueueName, limit_name: str) -> dict[str, CallId]:
+    with suppress(StateDenied):  # payloads are hidden
+        return control.store.traffic.waits.failed_compositions(socket, limit_name)
+    return {}
 
 
 def _with_joins(control: Control, socket: Socket, wait: Wait, most: int) -> Wait:
@@ -214,10 +224,13 @@ def explain(control: Control, calls: Sequence[Call]) -> dict[str, str]:
     store = control.store
     now = control.clock.now()
     pause = cache(partial(pause_of, control))
-    sentences: dict[str, str] = {
-        held.message.id: held_text(held, now, pause(held.socket))
-        for held in held_calls(control, HeldQuery(ids=ids))
-    }
+    failed_at = cache(partial(_failed_compositions, control))
+    sentences: dict[str, str] = {}
+    for held in held_calls(control, HeldQuery(ids=ids)):
+        failed = ""
+        if held.reason is HoldReason.LIMIT:
+            failed = failed_at(held.socket, held.limit_name).get(held.limit_partition, "")
+        sentences[held.message.id] = held_text(held, now, pause(held.socket), failed)
     with suppress(StateDenied):  # an account that may only call
         for call_id, due_at in store.timers.due_times(ids).items():
             sentences.setdefault(call_id, f"{DELAYED} {clock_time(due_at, 'seconds')}")

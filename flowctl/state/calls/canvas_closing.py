@@ -29,6 +29,7 @@ from flowctl.state.calls.canvas_rows import (
     LockedCanvas,
 )
 from flowctl.state.calls.dropped import drop
+from flowctl.state.calls.kept_places import free_unless_needed
 from flowctl.state.db.canvas_tables import CanvasRow
 from flowctl.state.db.rows import bump_revision, select
 from flowctl.state.db.traffic_tables import CallRow
@@ -113,6 +114,8 @@ class Closing:
                 self._mark(canvas, (), self._kind)
                 closed.append(canvas.tree)
             canvases += self._rows.lock(_inner_canvases(self._rows, canvas.tree.id, ())).values()
+        # No step will come back to end those that have failed before.
+        free_unless_needed(self._rows, [tree.id for tree in closed if tree.keeps_place])
         # With handlers, their calls wait until these have run.
         if not any(canvas.tree.has_handlers for canvas in canvases):
             for tree in closed:
@@ -145,10 +148,12 @@ class Closing:
 def close_for_handlers(rows: CanvasRows, ids: Sequence[CallId]) -> set[CallId]:
     """Close the nests with handlers among all canvases of a run; return those that must stay.
 
-    These are the canvases of such nests, and those that clean up.
+    These are the canvases of such nests, and those that clean up. A nest that keeps a place in a
+    limit stays, too: the next call must not start while one of its steps runs.
     """
     trees = rows.trees(ids).values()
-    nests = {tree.nest or tree.id for tree in trees if tree.cleans_up or tree.has_handlers}
+    staying = [tree for tree in trees if tree.cleans_up or tree.keeps_place or tree.has_handlers]
+    nests = {tree.nest or tree.id for tree in staying}
     kept = [tree for tree in trees if (tree.nest or tree.id) in nests]
     outermost = [tree.id for tree in kept if not (tree.nest or tree.cleans_up)]
     for canvas in rows.lock(outermost).values():

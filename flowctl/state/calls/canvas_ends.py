@@ -30,6 +30,7 @@ from flowctl.planning.composition_ends import Exits
 from flowctl.state.calls.call_rows import FIRST, error_of, write_calls
 from flowctl.state.calls.canvas_failures import reports_of
 from flowctl.state.calls.canvas_rows import CanvasRows
+from flowctl.state.calls.kept_places import free_unless_needed
 from flowctl.state.db.bulk_sql import insert_new
 from flowctl.state.db.database import Database
 from flowctl.state.db.fields import encode
@@ -82,6 +83,8 @@ class CanvasEnds:
 
         It is kept for a retry, unless its failure is caught.
         """
+        if canvas.keeps_place:
+            free_unless_needed(self._rows, [canvas.id])
         recorded = without_large_input(failure)
         error = hide_links(error_of(recorded))[:500]
         is_waiting = [CallRow.id == canvas.id, CallRow.status == CallStatus.WAITING]

@@ -156,8 +156,11 @@ class CanvasRows:
         update(self.database, CanvasRow, [CanvasRow.id == canvas.tree.id], **state)
 
     def forget(self, ids: Sequence[CallId]) -> None:
-        """Delete all data of canvases except their calls."""
-        canvas_deletion.forget_canvases(self.database, ids)
+        """Delete all data of canvases except their calls; those that keep places must be locked."""
+        locked = [self._locked[id_].tree for id_ in ids if id_ in self._locked]
+        if keeping := [tree.id for tree in locked if tree.keeps_place]:
+            canvas_deletion.free_places(self.database, keeping)
+        canvas_deletion.delete_canvases(self.database, ids)
         for id_ in ids:
             self._locked.pop(id_, None)
             self.cache.trees.pop(id_, None)

@@ -2,7 +2,8 @@
 
 A row stays while its call runs (`RUNNING`), and for a moment after its outcome (`ENDED`), until the
 next call of its partition has got the place. Such rows are not held calls, and nothing here returns
-them. Every writer locks the held calls of the network first.
+them; nor are the places of compositions (`kept_places.py`). Every writer locks the held calls of
+the network first.
 
 `partitions.py` shows the stages of a row, which are its `reason`, and `places.py` defines
 partition, place, turn and *passed over*. A *taken* call is one with a `RUNNING` row. A `due_at` of
@@ -33,6 +34,7 @@ from flowctl.state.db.place_locks import HELD, lock_places
 from flowctl.state.db.rows import count, delete, select, update, within
 from flowctl.state.db.tables import SocketRow, columns
 from flowctl.state.db.traffic_tables import CallRow, HeldCallRow
+from flowctl.state.networks.canvas_deletion import IS_KEPT
 from flowctl.state.networks.removal import detach_held_calls
 
 RUNNING, ENDED = "running", "ended"
@@ -60,7 +62,8 @@ The order and the limit make Postgres read one entry of the index, whatever its 
 """
 _STALE = (
     "SELECT seq FROM held_call WHERE socket = {0} AND reason IN ('running', 'ended')"
-    f" AND (reason = 'running' OR next_start <= {{1}} AND {IS_LAST}) LIMIT 1"
+    f" AND (reason = 'running' OR next_start <= {{1}} AND {IS_LAST})"
+    f" AND NOT ({IS_KEPT}) LIMIT 1"
 )
 _SHARES_LIMIT = SQL("reason <> 'ended' AND limit_name <> '' AND limit_name <> socket")
 _BY_INDEX = "SET LOCAL enable_seqscan = off; SET LOCAL enable_bitmapscan = off; SET LOCAL jit = off"
@@ -184,7 +187,7 @@ class HeldCalls(Repository):
             released = release_held(database, [id_ for (id_,) in first])
         # The others pass their places to the calls of sockets that share the limit, or remember a
         # rate.
-        is_spent = row.reason == ENDED, row.next_start <= now
+        is_spent = row.reason == ENDED, row.next_start <= now, SQL(f"NOT ({IS_KEPT})")
         delete(database, row, of_socket, *is_spent, SQL(IS_LAST))
         return len(released)
 

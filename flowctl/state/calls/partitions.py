@@ -11,6 +11,7 @@ come with `take`. They run under its *lease*, and return to `fair` if the worker
 of its partition does not allow another start yet, such a call waits as a `retry`.
 
 - A call has its place in its partition from `fair` to `ended`; the commit of its outcome ends it.
+  A composition that it returns may keep the place (`kept_places.py`).
 - Whatever may let a partition continue sets `due_at` of one of its rows. The next `take` of any
   worker handles the rows that are *due*, so no partition depends on the memory of a worker.
 
@@ -45,6 +46,7 @@ from flowctl.state.calls.held_calls import (
     lock_held,
     seq_in,
 )
+from flowctl.state.calls.kept_places import in_inner_partitions, recheck_partitions
 from flowctl.state.calls.places import (
     Partition,
     end_places,
@@ -62,6 +64,7 @@ from flowctl.state.db.database import Database, Repository, idempotent_writing, 
 from flowctl.state.db.fields import micros
 from flowctl.state.db.rows import select, server_time
 from flowctl.state.db.traffic_tables import HeldCallRow
+from flowctl.state.networks.canvas_deletion import IS_KEPT
 
 Sockets = Mapping[QueueName, SocketSpec]
 """The sockets of one processor, by `network.processor.socket`."""
@@ -185,6 +188,7 @@ class Partitions(Repository):
         ended = _have_run(database, [call.message for call in calls], repeats)
         now = now or server_time(database)
         calls = [_with_server_times(call, now) for call in calls if call.message.id not in ended]
+        calls = in_inner_partitions(database, calls)
         _insert_calls(database, sockets, calls, micros(now), sockets.keys() - paused)
         return ended
 
@@ -308,7 +312,8 @@ class Partitions(Repository):
         lock_held(self.database, sockets)
         row = HeldCallRow
         where = row.socket.in_(list(sockets)), row.reason.in_([RUNNING, ENDED])
-        self.database.change(row.update(due_at=0).where(*where))
+        self.database.change(row.update(due_at=0).where(*where, SQL(f"NOT ({IS_KEPT})")))
+        recheck_partitions(self.database, sockets)
 
     @reading
     def lengths(self, queues: Collection[QueueName], most: int) -> dict[QueueName, int]:

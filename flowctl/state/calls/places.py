@@ -29,8 +29,16 @@ from flowctl.model.calls.held_calls import HoldReason, Place
 from flowctl.model.calls.messages import Outgoing
 from flowctl.model.networks.limits import PartitionLimit
 from flowctl.model.states import Desired, ProcessorStatus
-from flowctl.planning.partitions import TURN, Places, entry_turn, free_places, latest_start
+from flowctl.planning.partitions import (
+    TURN,
+    Places,
+    entry_turn,
+    free_places,
+    latest_start,
+    limit_in,
+)
 from flowctl.state.calls.held_calls import IS_LAST, IS_OPEN, RUNNING, lock_held, seq_in
+from flowctl.state.calls.kept_places import keep_places
 from flowctl.state.calls.outbox import put
 from flowctl.state.db.bulk_sql import Row, chunks, look_up
 from flowctl.state.db.database import Database
@@ -38,6 +46,7 @@ from flowctl.state.db.fields import micros
 from flowctl.state.db.rows import count, select, server_time, update
 from flowctl.state.db.tables import ProcessorRow, SocketRow
 from flowctl.state.db.traffic_tables import HeldCallRow
+from flowctl.state.networks.canvas_deletion import IS_KEPT
 from flowctl.state.networks.socket_pauses import IS_PAUSED
 
 Partition = tuple[str, str]
@@ -64,7 +73,8 @@ _IN_PLACES = (
     " AND reason IN ('fair', 'running', 'retry', 'ended') AND limit_name <> ''"
 )
 _PLACES = (
-    "SELECT {0}, {1}, COUNT(CASE reason WHEN 'fair' THEN 1 END), COUNT(NULLIF(reason, 'ended')),"
+    "SELECT {0}, {1}, COUNT(CASE reason WHEN 'fair' THEN 1 END),"
+    f" COUNT(CASE WHEN reason <> 'ended' OR {IS_KEPT} THEN 1 END),"
     " MAX(CASE WHEN next_start <= {2} THEN next_start ELSE 0 END),"
     f" MAX(CASE reason WHEN 'fair' THEN priority END) {_IN_PLACES}"
 )
@@ -111,14 +121,18 @@ def read_places(database: Database, limits: Limits, now: int) -> dict[Partition,
     }
 
 
+def _free(limits: Limits, places: Mapping[Partition, Places], now: int) -> dict[Partition, int]:
+    return {
+        (name, value): free_places(limit_in(value, limit), places[name, value], now)
+        for (name, value), limit in limits.items()
+    }
+
+
 def unclaimed_places(
     database: Database, limits: Limits, places: Mapping[Partition, Places], now: int
 ) -> dict[Partition, int]:
     """Return the free places of the partitions that have some; 0 where calls wait for them."""
-    free = {}
-    for partition, limit in limits.items():
-        if number := free_places(limit, places[partition], now):
-            free[partition] = number
+    free = {key: number for key, number in _free(limits, places, now).items() if number}
     looks = [(*partition, "") for partition in free]
     for _, name, value, *_ in look_up(database, f"{_WAITING_FOR_PLACE} LIMIT 1", looks):
         free[name, value] = 0
@@ -229,7 +243,7 @@ def fill_places(database: Database, limits: Limits, active: Collection[str], now
     `active` are the sockets of the worker.
     """
     places = read_places(database, limits, now)
-    free = {key: free_places(limit, places[key], now) for key, limit in limits.items()}
+    free = _free(limits, places, now)
     _give_places(database, _next_calls(database, free, active), places)
 
 
@@ -284,12 +298,18 @@ def set_numbers(database: Database, assignments: str, rows: Sequence[tuple[int, 
 
 
 def commit_places(database: Database, outcomes: Sequence[Finished], won: Collection[str]) -> None:
-    """Free the places of calls when their outcomes are committed, unless a retry keeps them."""
+    """Free the places of calls with their commit, unless a retry or a composition keeps them."""
     places = [outcome.place for outcome in outcomes if outcome.place]
     lock_held(database, {place.socket for place in places})
+    launches = []
     for outcome in outcomes:
-        if outcome.place and outcome.retry and outcome.call.id in won:
+        if outcome.place is None or outcome.call.id not in won:
+            continue
+        if outcome.retry:
             _keep_for_retry(database, outcome.place, outcome.retry)
+        elif outcome.launch and outcome.launch.canvas.keeps_place:
+            launches.append((outcome.place, outcome.launch.canvas))
+    keep_places(database, launches)
     end_places(database, places)
 
 

@@ -25,6 +25,7 @@ from flowctl.state.calls import previous_release
 from flowctl.state.calls.cancels import Cancels
 from flowctl.state.calls.canvas_failures import CanvasFailures
 from flowctl.state.calls.canvas_rows import CanvasRows
+from flowctl.state.calls.kept_places import free_unless_needed, keeping_canvases
 from flowctl.state.db.bulk_sql import chunks, look_up
 from flowctl.state.db.database import Repository, reading, writing
 from flowctl.state.db.fields import micros
@@ -117,10 +118,13 @@ class RetriedCalls(Repository):
     @writing
     def give_up(self, ids: Sequence[str]) -> None:
         """Record these failed calls as cancelled. For a running canvas, that is final."""
-        self._canvas_failures().give_up(ids)
+        rows = CanvasRows(self.database)
+        keeping = rows.lock(keeping_canvases(self.database, ids))  # before their records
+        CanvasFailures(rows).give_up(ids)
         for chunk in chunks(ids):
             failed = [CallRow.id.in_(chunk), CallRow.status == CallStatus.FAILED]
             record_cancelled(self.database, failed, BY_USER)
+        free_unless_needed(rows, keeping)
 
     def find_awaited(self, calls: Sequence[Call]) -> list[Call]:
         """Return those of these calls whose retry a gather or join awaits, in uncancelled runs."""

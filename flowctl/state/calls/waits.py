@@ -20,9 +20,11 @@ from flowctl.model.addresses import NO_QUEUE, QueueName, network_of
 from flowctl.model.calls.held_calls import HoldReason
 from flowctl.model.calls.messages import Message, Outgoing
 from flowctl.model.calls.waits import DELAY, JOIN, WaitGroup
+from flowctl.model.ids import CallId
 from flowctl.model.states import CallStatus
 from flowctl.state.calls.dropped import cancelled_names
 from flowctl.state.calls.held_calls import is_waiting, release_held
+from flowctl.state.calls.kept_places import failed_keepers
 from flowctl.state.db.bulk_sql import chunks, look_up
 from flowctl.state.db.database import Database, Repository, reading, writing
 from flowctl.state.db.fields import moment
@@ -121,6 +123,15 @@ class Waits(Repository):
         query = row.select(row.partition, number, since).where(*where).group_by(row.partition)
         rows = self.database.rows(query.order_by(number.desc(), since).limit(limit))
         return [WaitGroup(name, count * step, moment(at)) for name, count, at in rows], step > 1
+
+    @reading
+    def failed_compositions(self, socket: QueueName, limit_name: str) -> dict[str, CallId]:
+        """Return those whose places the calls of a socket await, by partition; longest wait first.
+
+        Raises:
+            StateDenied: payloads are hidden.
+        """
+        return failed_keepers(self.database, socket, limit_name)
 
     @reading
     def held_ids(self, queue: QueueName, limit: int = 0, offset: int = 0) -> list[str]:

@@ -1,4 +1,4 @@
-"""Deletes the stored state of canvases."""
+"""Deletes the stored state of canvases, and frees their places in limits."""
 
 from __future__ import annotations
 
@@ -11,12 +11,27 @@ from flowctl.state.db import catalogue, table_life
 from flowctl.state.db.bulk_sql import chunks
 from flowctl.state.db.canvas_tables import CanvasFailureRow, CanvasRow
 from flowctl.state.db.database import Database
-from flowctl.state.db.rows import delete
-from flowctl.state.db.traffic_tables import CallRow
+from flowctl.state.db.rows import delete, update
+from flowctl.state.db.traffic_tables import CallRow, HeldCallRow
+
+IS_KEPT = "reason = 'ended' AND due_at IS NULL AND canvas = call_id"
+"""The SQL condition that a row of `held_call` is the place of a canvas (`calls/kept_places.py`)."""
+
+
+def free_places(database: Database, ids: Any) -> None:
+    """Free the places that these canvases keep; `ids` is a list or a query."""
+    is_own = [HeldCallRow.canvas.in_(ids), SQL(f"canvas <> '' AND {IS_KEPT}")]
+    update(database, HeldCallRow, is_own, due_at=0)
 
 
 def forget_canvases(database: Database, ids: Sequence[str]) -> None:
-    """Delete all data of canvases except the calls."""
+    """Delete all data of canvases except the calls, and free their places."""
+    free_places(database, list(ids))
+    delete_canvases(database, ids)
+
+
+def delete_canvases(database: Database, ids: Sequence[str]) -> None:
+    """Delete all data of canvases that keep no place, except the calls."""
     for declared in catalogue.with_fate(table_life.Retention.WITH_CANVAS):
         delete(database, declared.table, declared.table.canvas.in_(list(ids)))
     delete(database, CanvasRow, CanvasRow.id.in_(list(ids)))
@@ -26,8 +41,9 @@ def forget_abandoned(database: Database, *is_deleted: Any) -> None:
     """Delete the failed canvases that cannot continue without the calls about to be deleted.
 
     A canvas stays while it has a record, or one of its failed steps has: that step can be retried,
-    or return from the trash.
+    or return from the trash. But it loses its place with its record, by which a user would free it.
     """
+    free_places(database, CallRow.select(CallRow.id).where(*is_deleted))
 
     def has_call(column: Any, *where: Any) -> Any:
         return fn.EXISTS(CallRow.select(SQL("1")).where(CallRow.id == column, *where))

@@ -33,6 +33,7 @@ def test_all_keys_are_exported() -> None:
     ("arguments", "message"),
     [
         (["limit: {by: account}"], "requires `concurrency` or `rate`"),
+        (["limit: {concurrency: 1, rate: 1/s, covers: composition}"], "has no rate"),
         (["limit: {concurrency: 0}"], "limit.concurrency"),
         (["limit: {by: 'a b', concurrency: 1}"], "limit.by"),
         (["limit: {key: account, concurrency: 1}"], "by"),

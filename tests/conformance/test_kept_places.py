@@ -1,0 +1,262 @@
+"""Limits that cover the composition which a task returns, on both databases."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any
+
+import pytest
+from msgspec import structs
+
+from flowctl import App, Composition, LocalFlow, parallel
+from flowctl.errors import Refused
+from flowctl.model.calls.call_queries import CallFilter
+from flowctl.model.networks.limits import PartitionLimit
+from flowctl.services.networks import recipes
+from flowctl.services.runs import removed_failures
+from flowctl.services.waits import waits
+from flowctl.state.calls import previous_release
+from tests.scoped_app import flow, retry  # noqa: F401 - a fixture
+
+app = App("orders")
+review = app.approval("review", str)
+SHARED = {"by": "customer", "concurrency": 1, "name": "customer"}
+SOCKET = "orders.tasks.order"
+
+PLANS: dict[str, Callable[[], Any]] = {}
+"""What an order returns, by its name; by default an approval with that name."""
+BROKEN: set[str] = set()
+RAN: list[str] = []
+
+
+@app.task(limit={**SHARED, "covers": "composition"})
+def order(customer: str, name: str) -> Composition[Any]:
+    return PLANS[name]() if name in PLANS else review.s(name)
+
+
+@app.task(limit={"by": "customer", "concurrency": 2, "covers": "composition"})
+def pair(customer: str, name: str) -> Composition[Any]:
+    return PLANS[name]() if name in PLANS else review.s(name)
+
+
+@app.task(limit={"concurrency": 1})
+def uncovered(name: str) -> Composition[str]:
+    return review.s(name)
+
+
+@app.task
+def part(name: str) -> Composition[Any]:
+    return PLANS[name]()
+
+
+@app.task
+def work(name: str) -> str:
+    RAN.append(name)
+    if name in BROKEN:
+        raise ValueError(name)
+    return name
+
+
+@app.task(limit=SHARED)
+def charge(customer: str) -> str:
+    RAN.append(f"charge {customer}")
+    return customer
+
+
+@pytest.fixture
+def shop(flow: LocalFlow) -> LocalFlow:  # noqa: F811
+    for collection in (PLANS, BROKEN, RAN):
+        collection.clear()
+    flow.load(app)
+    return flow
+
+
+def asked(shop: LocalFlow) -> list[str]:
+    """The orders that wait for a person."""
+    shop.resume()
+    return sorted(approval.value for approval in shop.approvals(review))
+
+
+def approval_of(shop: LocalFlow, name: str) -> Any:
+    (approval,) = [approval for approval in shop.approvals(review) if approval.value == name]
+    return approval
+
+
+def failed_at(shop: LocalFlow, task: str) -> list[Any]:
+    which = CallFilter(network="orders", socket=f"tasks.{task}", status=("failed",))
+    return shop._control.store.traffic.calls.page(which)[0]
+
+
+def fail_first(shop: LocalFlow, plan: Callable[[], Any] = lambda: work.s("x")) -> tuple[Any, Any]:
+    """Send two orders of a customer; the first fails at a step."""
+    PLANS["first"] = plan
+    BROKEN.update("xy")
+    handles = order.send("ann", "first"), order.send("ann", "next")
+    assert asked(shop) == []
+    return handles
+
+
+@pytest.mark.quick
+def test_orders_of_a_customer_run_one_after_the_other(shop: LocalFlow) -> None:
+    PLANS["a2"] = lambda: work.map([])  # it ends in the commit that starts it
+    for customer, name in (("ann", "a1"), ("ann", "a2"), ("ann", "a3"), ("bob", "b1")):
+        order.send(customer, name)
+    charge.send("ann")
+    assert (asked(shop), RAN) == (["a1", "b1"], [])
+    approval_of(shop, "a1").approve()
+    assert (asked(shop), RAN) == (["a3", "b1"], [])
+    approval_of(shop, "a3").approve()
+    assert (asked(shop), RAN) == (["b1"], ["charge ann"])
+
+
+def test_other_limits_do_not_cover_the_composition(shop: LocalFlow) -> None:
+    uncovered.send_many(["a", "b"])
+    assert asked(shop) == ["a", "b"]
+
+
+@pytest.mark.parametrize("end", ["reject", "cancel", "cancel run"])
+def test_a_final_end_frees_the_place(shop: LocalFlow, end: str) -> None:
+    PLANS["inner"] = lambda: review.s("first")
+    PLANS["first"] = lambda: part.s("inner") | work
+    first = order.send("ann", "first")
+    order.send("ann", "next")
+    assert asked(shop) == ["first"]
+    if end == "reject":
+        approval_of(shop, "first").reject()
+    else:
+        first.cancel(run=end == "cancel run")
+    assert (asked(shop), RAN) == (["next"], [])
+
+
+def test_a_cancelled_run_keeps_its_place_until_its_steps_have_ended(shop: LocalFlow) -> None:
+    first = order.send("ann", "first")
+    order.send("ann", "next")
+    assert asked(shop) == ["first"]
+    traffic = shop._control.store.traffic
+    traffic.cancels.cancel_run(first.id)
+    sockets = {SOCKET: shop._control.store.flows.socket("tasks.order", "orders").spec}
+    assert traffic.partitions.take(sockets, "worker", [([SOCKET], 1)]).calls == []
+    assert asked(shop) == ["next"]
+
+
+def test_a_failed_order_keeps_its_place_until_its_retry_has_ended(shop: LocalFlow) -> None:
+    PLANS["inner"] = lambda: work.s("x")
+    first, second = fail_first(shop, lambda: part.s("inner") | review)
+    reason = f"the limit, until the failed composition {first.id} is retried or removed"
+    assert [wait.awaited for wait in waits.list_waits(shop._control, "orders")] == [reason]
+    assert reason in second.trace().waits[second.id]
+    BROKEN.clear()
+    retry(shop)
+    assert asked(shop) == ["x"]
+    approval_of(shop, "x").approve()
+    assert asked(shop) == ["next"]
+
+
+def test_the_place_is_free_when_all_failed_steps_are_given_up(shop: LocalFlow) -> None:
+    fail_first(shop, lambda: work.map(["x", "y"]))
+    one, other = failed_at(shop, "work")
+    removed_failures.remove(shop._control, [one])
+    assert asked(shop) == []
+    removed_failures.remove(shop._control, [other])
+    assert asked(shop) == ["next"]
+
+
+@pytest.mark.parametrize("end", ["errors rm", "cancel run", "retention"])
+def test_a_failed_order_can_be_ended(shop: LocalFlow, end: str) -> None:
+    first, _ = fail_first(shop)
+    traffic = shop._control.store.traffic
+    if end == "errors rm":
+        removed_failures.remove(shop._control, [traffic.calls.get(first.id)])
+    elif end == "cancel run":
+        traffic.cancels.cancel_run(first.id)
+    else:
+        traffic.calls.delete(CallFilter(run_id=first.id))
+    assert asked(shop) == ["next"]
+
+
+def test_an_order_that_is_omitted_or_closed_from_outside_frees_its_place(shop: LocalFlow) -> None:
+    PLANS["broken"] = lambda: work.s("x")
+    PLANS["omitting"] = lambda: part.map(["one"], on_failure="omit")
+    PLANS["one"] = lambda: order.s("ann", "broken")
+    PLANS["closed"] = lambda: parallel(order.s("ann", "broken"), review.s("beside"))
+    BROKEN.add("x")
+    part.send("omitting")
+    part.send("closed")
+    order.send("ann", "next")
+    assert (asked(shop), RAN) == (["beside"], ["x", "x"])
+    approval_of(shop, "beside").reject()
+    assert asked(shop) == ["next"]
+
+
+@pytest.mark.parametrize("customers", ["ann ann ann ann", "eve ann ann ann"])
+def test_a_loop_keeps_its_place_through_all_rounds(shop: LocalFlow, customers: str) -> None:
+    first, *later = customers.split()
+    for number, customer in enumerate(later):
+        PLANS[f"round {number}"] = lambda n=number, c=customer: order.s(c, f"round {n + 1}")
+    order.send(first, "round 0")
+    assert asked(shop) == ["round 3"]
+    order.send("ann", "next")
+    assert asked(shop) == ["round 3"]
+    approval_of(shop, "round 3").approve()
+    assert asked(shop) == ["next"]
+
+
+def test_steps_share_the_place_of_their_composition_one_at_a_time(shop: LocalFlow) -> None:
+    PLANS["inner"] = lambda: charge.s("ann") | review
+    PLANS["first"] = lambda: parallel(order.s("ann", "inner"), order.s("ann", "other"))
+    order.send("ann", "first")
+    order.send("ann", "next")
+    for name in ("ann", "other"):
+        assert asked(shop) == [name]
+        approval_of(shop, name).approve()
+    assert (asked(shop), RAN) == (["next"], ["charge ann"])
+
+
+def test_shared_places_do_not_exceed_a_higher_concurrency(shop: LocalFlow) -> None:
+    PLANS["first"] = lambda: parallel(pair.s("ann", "a"), pair.s("ann", "b"))
+    for name in ("first", "second", "third"):
+        pair.send("ann", name)
+    assert asked(shop) == ["a", "second"]
+
+
+def test_other_branches_of_the_run_do_not_share_the_place(shop: LocalFlow) -> None:
+    PLANS["both"] = lambda: parallel(order.s("ann", "a"), work.s("b") | part)
+    PLANS["b"] = lambda: order.s("ann", "c")
+    part.send("both")
+    assert asked(shop) == ["a"]
+
+
+@pytest.mark.parametrize("limit", [PartitionLimit(by="customer", concurrency=2), None])
+def test_waiting_calls_follow_a_changed_limit(shop: LocalFlow, limit: Any) -> None:
+    for name in ("first", "second", "third"):
+        order.send("ann", name)
+    assert asked(shop) == ["first"]
+    store = shop._control.store
+    spec = structs.replace(store.flows.socket("tasks.order", "orders").spec, limit=limit)
+    store.traffic.partitions.apply_changes([SOCKET])
+    taken = store.traffic.partitions.take({SOCKET: spec}, "worker", [([SOCKET], 9)])
+    assert len(taken.calls) == (1 if limit else 2)
+
+
+def test_a_removed_socket_keeps_the_place_and_a_purge_frees_it(shop: LocalFlow) -> None:
+    order.send("ann", "first")
+    assert asked(shop) == ["first"]
+    store = shop._control.store
+    store.traffic.held.tidy_missing(SOCKET, is_renamed=True)
+    order.send("ann", "next")
+    assert asked(shop) == ["first"]
+    sockets = {SOCKET: store.flows.socket("tasks.order", "orders").spec}
+    store.flows.delete_network("orders", purge=True)
+    assert len(store.traffic.partitions.take(sockets, "worker", [([SOCKET], 1)]).calls) == 1
+
+
+def test_the_key_is_refused_while_daemons_of_the_previous_release_run(
+    shop: LocalFlow, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    control = shop._control
+    spec = structs.replace(recipes.present(control, "orders")[0], name="other")
+    planned = recipes.plan(control, recipes.from_spec(spec))
+    recipes.check(control, planned)
+    monkeypatch.setattr(previous_release, "has_daemons", lambda _database: True)
+    with pytest.raises(Refused, match="would ignore `covers`"):
+        recipes.check(control, planned)
