@@ -15,7 +15,7 @@ from collections.abc import AsyncIterator, Coroutine, Iterable, Iterator, Mappin
 from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
-from typing import TYPE_CHECKING, Any, Callable, Literal, TypeVar, overload
+from typing import TYPE_CHECKING, Any, Callable, Literal, NoReturn, TypeVar, overload
 
 from flowctl.portable.converters.conversion import ANY, FAILURE, list_of
 from flowctl.portable.converters.record_types import check_names, convert_each
@@ -359,9 +359,15 @@ if TYPE_CHECKING:
 
     _Awaited = Coroutine[Any, Any, R]
     _WithContext = Callable[Concatenate[Context, P], R]
+    # Without overloads for it, pyright infers no result for a function that always raises.
+    _Never = TypeVar("_Never", bound=NoReturn)
 
     # mypy needs the overloads for a plain `Composition`, although the unions include it.
     class _Decorator(Protocol):
+        @overload
+        def __call__(self, function: Callable[P, _Never], /) -> Task[P, _Never]: ...
+        @overload
+        def __call__(self, function: Callable[P, _Awaited[_Never]], /) -> AsyncTask[P, _Never]: ...
         @overload
         def __call__(
             self, function: Callable[P, _Awaited[Composition[R]]], /
@@ -376,6 +382,12 @@ if TYPE_CHECKING:
         def __call__(self, function: Callable[P, Composition[R] | R], /) -> Task[P, R]: ...
 
     class _ContextDecorator(Protocol):
+        @overload
+        def __call__(self, function: _WithContext[P, _Never], /) -> Task[P, _Never]: ...
+        @overload
+        def __call__(
+            self, function: _WithContext[P, _Awaited[_Never]], /
+        ) -> AsyncTask[P, _Never]: ...
         @overload
         def __call__(
             self, function: _WithContext[P, _Awaited[Composition[R]]], /
@@ -437,6 +449,10 @@ class App:
     def __repr__(self) -> str:
         return f"App({self.name!r})"
 
+    @overload
+    def task(self, function: Callable[P, _Never], /) -> Task[P, _Never]: ...
+    @overload
+    def task(self, function: Callable[P, _Awaited[_Never]], /) -> AsyncTask[P, _Never]: ...
     @overload
     def task(self, function: Callable[P, _Awaited[Composition[R]]], /) -> AsyncTask[P, R]: ...
     @overload

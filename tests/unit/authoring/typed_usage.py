@@ -98,6 +98,17 @@ def undo(failure: Failure) -> NoReturn:
     raise failure
 
 
+@app.task(retry=3)
+async def undo_later(failure: Failure) -> NoReturn:
+    raise failure
+
+
+@app.task(context=True)
+def undo_with_context(context: Context, failure: Failure) -> NoReturn:
+    context.progress("undone")
+    raise failure
+
+
 @app.task(context=True)
 async def unlock(context: Context, failure: Failure | None, *, name: str = "") -> None:
     context.progress([name, failure is None])
@@ -117,6 +128,7 @@ def handle() -> None:
     assert_type(invoice.s(1).catch(refund, 1), Composition[Decimal | bool])
     assert_type(invoice.s(1).catch(undo), Composition[Decimal])
     assert_type(invoice.s(1).catch(undo) | label, Composition[str])
+    assert_type(invoice.s(1).catch(undo_later).catch(undo_with_context), Composition[Decimal])
     assert_type(invoice.s(1).catch(escalate), Composition[Decimal | int])
     assert_type(invoice.s(1).catch(unlock), Composition[Decimal | None])
     assert_type(invoice.s(1).always(unlock, name="a"), Composition[Decimal])
