@@ -49,6 +49,7 @@ from flowctl.state.db.drivers import (
     Mode,
     json_rows,
 )
+from flowctl.state.db.postgres_deletion import deletion
 
 _TIMEOUT_MS = int(DATABASE_TIMEOUT * 1000)
 _LIMITS = (
@@ -393,11 +394,7 @@ class PostgresDriver(Driver):
 
     def delete(self, cursor: Any, table: str, columns: Sequence[str], keys: Sequence[Any]) -> None:
         """Delete the rows whose columns are one of the keys."""
-        row = "(" + ",".join(["%s"] * len(columns)) + ")"
-        marks = ",".join([row] * len(keys))
-        names = ", ".join(columns)
-        values = [value for key in keys for value in key]
-        cursor.execute(f"DELETE FROM {table} WHERE ({names}) IN (VALUES {marks})", values)
+        cursor.execute(*deletion(table, columns, keys))
 
     def look_up(self, cursor: Any, query: str, looks: Sequence[Any]) -> Sequence[Any]:
         """Join with a table of all elements: the server plans one query instead of hundreds."""

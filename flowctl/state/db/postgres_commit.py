@@ -21,6 +21,7 @@ from flowctl.errors import Conflict
 from flowctl.state.db.database import Database, Repository, representable, single_statement
 from flowctl.state.db.deferred_writes import DeferredWrites, NeedsTransaction
 from flowctl.state.db.drivers import Rows, json_rows
+from flowctl.state.db.postgres_deletion import deletion
 from flowctl.state.db.tables import Table, column_names
 from flowctl.state.db.traffic_tables import (
     ADD_FINISHED,
@@ -252,8 +253,9 @@ def _send_columns(cursor: Any, writes: DeferredWrites) -> bool:
     statements = [_SETTINGS]
     values: list[Any] = []
     for table, group in writes.deleted.items():
-        select = _select(group, values)
-        statements.append(f"DELETE FROM {table} WHERE ({', '.join(group.columns)}) IN ({select})")
+        statement, parameters = deletion(table, *group)
+        statements.append(statement)
+        values += parameters
     for table, group in writes.inserted.items():
         select = _select(group, values)
         names = ", ".join(group.columns)
