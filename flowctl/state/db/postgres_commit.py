@@ -143,7 +143,7 @@ BEGIN
 END
 $$
 """
-"""It deletes row by row, through the index: a plan lasts, and may be made for an empty table."""
+"""Both procedures delete row by row, by an index: a plan lasts, also one for an empty table."""
 _DEFAULTS = """
 SELECT relname, attname, pg_get_expr(adbin, adrelid) FROM pg_attrdef
 JOIN pg_attribute ON attrelid = adrelid AND attnum = adnum AND attnotnull
@@ -166,17 +166,20 @@ def procedure(defaults: Mapping[tuple[str, str], str]) -> str:
     inserts = "".join(_insert(table, defaults) for table in _PARAMETERS)
     return f"""
 CREATE OR REPLACE FUNCTION record_fresh(calls json, results json, told json, posted json, sent json)
-RETURNS boolean LANGUAGE plpgsql SET lock_timeout = '5s' AS $$
+RETURNS boolean LANGUAGE plpgsql
+SET lock_timeout = '5s' SET enable_seqscan = off SET jit = off AS $$
 DECLARE
+    gone record;
     ids text[] := ARRAY(SELECT json_array_elements(calls) ->> 'id');
 BEGIN
     IF {_HAS_DEPENDENTS} THEN
         RETURN FALSE;
     END IF;
     IF sent IS NOT NULL THEN
-        DELETE FROM outbox USING json_populate_recordset(NULL::outbox, sent) AS gone
-        WHERE outbox.message_id = gone.message_id AND outbox.attempt = gone.attempt
-            AND outbox.queue = gone.queue;
+        FOR gone IN SELECT * FROM json_populate_recordset(NULL::outbox, sent) LOOP
+            DELETE FROM outbox
+            WHERE message_id = gone.message_id AND attempt = gone.attempt AND queue = gone.queue;
+        END LOOP;
     END IF;{inserts}
     RETURN TRUE;
 EXCEPTION WHEN unique_violation THEN
