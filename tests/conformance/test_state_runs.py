@@ -86,7 +86,9 @@ def test_calls_are_open_from_their_send_to_their_end(store: Store, size: int) ->
     for _ in range(2):
         commit(store, *middle)
         assert numbers(store) == (RunStatus.QUEUED, 1 + size, 0, size)
-    assert set(store.traffic.runs.unrecorded("run")) == {(f"{id_}+", SAVE, id_) for id_ in ids}
+    assert set(store.traffic.runs.unrecorded("run")) == {
+        (f"{id_}+", SAVE, id_, False) for id_ in ids
+    }
     commit(store, *last)
     assert (numbers(store), rows(store)) == ((RunStatus.DONE, 1 + 2 * size, 0, 0), (0, 1))
 
