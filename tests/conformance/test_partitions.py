@@ -153,7 +153,7 @@ def test_the_calls_of_a_dead_worker_run_again_before_those_behind(store: Store) 
     assert (line.take(), line.taken["a1"].starts) == ("a1", 2)
     line.partitions.end([late.place])
     assert line.take() == ""
-    line.partitions.give_back([SOCKET], "w", [])
+    line.partitions.give_back(line.sockets, "w", [])
     assert (line.run(1), line.take()) == ("a1", "a2")
 
 
@@ -227,10 +227,22 @@ def test_a_call_that_is_given_back_counts_once_for_the_rate(store: Store) -> Non
     line = Line(store, limit=PartitionLimit(by="key", rate=Rate(calls=1, per=100)))
     line.send("a1 a2")
     assert line.take() == "a1"
-    line.partitions.give_back([SOCKET], "w", [])
+    line.partitions.give_back(line.sockets, "w", [])
     assert line.take(after=10) == "a1"
     line.end("a1")
     assert (line.take(), line.take(after=99), line.take(after=1)) == ("", "", "a2")
+
+
+@pytest.mark.quick
+def test_calls_taken_with_one_that_is_given_back_still_count_for_the_rate(store: Store) -> None:
+    line = Line(store, limit=PartitionLimit(by="key", concurrency=3))
+    line.send("a1 a2 a3")
+    line.spec = SocketSpec(name="sync", limit=PartitionLimit(by="key", rate=Rate(calls=20)))
+    assert line.take() == "a1 a2 a3"
+    running = [line.taken[name].place.seq for name in ("a1", "a2")]
+    line.partitions.give_back(line.sockets, "w", running)
+    line.send("a4 a5")
+    assert (line.take(), line.take(after=0.06), line.take(after=0.1)) == ("a3", "", "a4")
 
 
 def test_a_changed_or_removed_limit_applies_to_held_calls(store: Store) -> None:

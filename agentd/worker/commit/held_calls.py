@@ -162,8 +162,8 @@ class HeldCallFeed:
             self._assign(demand.assignment)
         self._intake.update(demand, now, is_storing=is_storing)
         self.due = min(self._intake.due, self._unread.count(now), self._follow_intake(now))
-        if self._has_returns and (names := {*self._sockets, *self._former_sockets}):
-            self._control.store.traffic.partitions.give_back(names, self._lease, self._taken)
+        if self._has_returns and (specs := self._known_sockets()):
+            self._control.store.traffic.partitions.give_back(specs, self._lease, self._taken)
             self._has_returns = False
         # The running call of a paused socket needs its lease.
         if not (self._sockets or self._taken):
@@ -172,6 +172,12 @@ class HeldCallFeed:
             self._check_leases(now)
         self.due = min(self.due, self._leases_checked_at + CHECK_INTERVAL)
         return self._take(demand, now) if demand.accepts and self._sockets else []
+
+    def _known_sockets(self) -> dict[QueueName, SocketSpec | None]:
+        """Return the sockets whose calls may run under the lease, with the specs that are known."""
+        assigned = self._assignment.sockets if self._assignment else ()
+        specs = {socket.queue: socket.spec for socket in assigned}
+        return {**{name: specs.get(name) for name in self._former_sockets}, **self._sockets}
 
     def _follow_intake(self, now: float) -> float:
         """Consume the queues of the intake, except those at their `max_length`.

@@ -20,6 +20,7 @@ Times in SQL are microseconds, and `seq` is the number of a row.
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Collection, Mapping, Sequence
 from datetime import datetime
 from itertools import zip_longest
@@ -251,15 +252,25 @@ class Partitions(Repository):
         return Taken(calls, superseded)
 
     @idempotent_writing
-    def give_back(self, sockets: Collection[QueueName], lease: str, kept: Collection[int]) -> None:
+    def give_back(
+        self, sockets: Mapping[QueueName, SocketSpec | None], lease: str, kept: Collection[int]
+    ) -> None:
         """Let the calls under a lease await an executor again, in turn, except the rows `kept`.
 
-        They have not started, so they no longer count for the rates of their partitions.
+        They have not started, so they no longer count for the rates of their partitions, unless
+        the spec of their socket is unknown. The calls that were taken with them still count.
         """
         lock_held(self.database, sockets)
         others = SQL(f"NOT {seq_in(self.database, kept)}")
         starts = HeldCallRow.starts - 1
-        _return_to_ready(self.database, sockets, [lease], others, starts=starts, next_start=0)
+        by_interval = defaultdict[int, list[QueueName]](list)
+        for socket, spec in sockets.items():
+            by_interval[interval(spec.limit) if spec and spec.limit else 0].append(socket)
+        for unused, names in by_interval.items():
+            earlier = SQL(f"CASE WHEN next_start > {unused} THEN next_start - {unused} ELSE 0 END")
+            _return_to_ready(
+                self.database, names, [lease], others, starts=starts, next_start=earlier
+            )
 
     @idempotent_writing
     def end(self, places: Sequence[Place]) -> None:
