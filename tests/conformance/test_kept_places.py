@@ -145,6 +145,10 @@ def test_a_failed_order_keeps_its_place_until_its_retry_has_ended(shop: LocalFlo
     reason = f"the limit, until the failed composition {first.id} is retried or removed"
     assert [wait.awaited for wait in waits.list_waits(shop._control, "orders")] == [reason]
     assert reason in second.trace().waits[second.id]
+    PLANS["outer"] = lambda: order.s("ann", "last")
+    outer = part.send("outer")
+    assert asked(shop) == []
+    assert reason in shop._control.store.traffic.runs.state(outer.id).reason
     BROKEN.clear()
     retry(shop)
     assert asked(shop) == ["x"]

@@ -13,6 +13,7 @@ from typing import NamedTuple
 from msgspec import Struct
 
 from flowctl.model.addresses import QueueName, socket_of
+from flowctl.model.calls.waits import behind_text
 from flowctl.model.ids import CallId, RunId
 from flowctl.text.formatting import first_of, plural
 
@@ -90,6 +91,8 @@ class RunState(Struct, frozen=True, kw_only=True):
     """The calls that wait for their steps."""
     awaited: tuple[CallId, ...] = ()
     """The calls without a result for whose retry a gather or join waits."""
+    behind: tuple[CallId, ...] = ()
+    """The failed compositions that keep places in limits which its held calls need."""
 
     @property
     def open(self) -> int:
@@ -145,6 +148,8 @@ class RunState(Struct, frozen=True, kw_only=True):
         parts = [self._describe(status) for status in _REASONS if self.count(status)]
         if self.compositions and not parts:
             parts.append(NEXT_STEP)
+        if self.behind:
+            parts.append(f"it waits for {behind_text(self.behind)}")
         if self.awaited:
             parts.append(f"a gather or join waits for call {self.awaited[0]}")
         return ", ".join(parts)

@@ -74,7 +74,7 @@ class Wait(Struct, frozen=True, kw_only=True):
     def awaited(self) -> str:
         """What the calls wait for, in words."""
         if self.failed:
-            return _behind(self.failed)
+            return behind_text(self.failed)
         return " and ".join(self.missing) or REASONS[self.reason]
 
     def groups_text(self, most: int = 3) -> str:
@@ -101,7 +101,7 @@ class Wait(Struct, frozen=True, kw_only=True):
         return "; ".join(parts)
 
 
-def _behind(failed: Sequence[str]) -> str:
+def behind_text(failed: Sequence[str]) -> str:
     """Return what calls wait for whose places these failed compositions keep."""
     others = f" and {len(failed) - 1:,} more" if len(failed) > 1 else ""
     verb = "are" if others else "is"
@@ -116,7 +116,7 @@ def held_text(call: HeldCall, now: datetime, pause: str = "", failed: str = "") 
     partition = f" in partition {one_line(call.partition, 40)}" if call.partition else ""
     reasons = [] if pause and call.reason in FOR_A_TURN else [f"waits for {REASONS[call.reason]}"]
     if failed:
-        reasons = [f"waits for {_behind([failed])}"]
+        reasons = [f"waits for {behind_text([failed])}"]
     if pause:
         reasons.append(pause)
     return f"held for {age(call.since, now)}{partition}: {'; '.join(reasons)}"

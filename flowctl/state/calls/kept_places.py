@@ -49,6 +49,10 @@ _FAILED = (
     f"SELECT limit_partition, call_id {_OF_LIMIT}"
     f" AND (SELECT status FROM call WHERE id = call_id) = '{CallStatus.FAILED}'"
 )
+_NEEDED = (
+    "SELECT limit_name, limit_partition FROM held_call"
+    " WHERE call_id = {0} AND reason <> 'ended' AND reason || '' = 'limit'"
+)
 _FIRST_WAITING = (
     "SELECT seq, limit_partition FROM held_call WHERE reason = 'limit' AND limit_name = {0}"
     " AND limit_partition = {1} AND socket = {2} ORDER BY priority, seq LIMIT 1"
@@ -219,6 +223,13 @@ def failed_keepers(database: Database, socket: QueueName, limit_name: str) -> di
     looks = [(limit_name, partition, socket) for partition in failed]
     waiting = sorted(look_up(database, _FIRST_WAITING, looks))
     return {partition: failed[partition] for _, partition in waiting}
+
+
+def failed_before(database: Database, calls: Sequence[CallId]) -> tuple[CallId, ...]:
+    """Return the failed compositions that keep places for which these held calls wait."""
+    needed = look_up(database, _NEEDED, [(call,) for call in calls])
+    rows = look_up(database, f"{_FAILED} AND limit_partition = {{1}}", needed)
+    return tuple(sorted({id_ for _, id_ in rows}))
 
 
 def recheck_partitions(database: Database, sockets: Collection[QueueName]) -> None:

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Sequence
+from contextlib import suppress
 from datetime import datetime
 from typing import NamedTuple
 
@@ -26,6 +27,7 @@ from flowctl.model.calls.runs import OpenCalls, RunState, RunStatus, SentCall
 from flowctl.model.ids import CallId, RunId, in_network
 from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.state.calls import run_rows
+from flowctl.state.calls.kept_places import failed_before
 from flowctl.state.calls.previous_release import PreviousRuns
 from flowctl.state.db.bulk_sql import Row, delete_keys, look_up
 from flowctl.state.db.database import Database, Repository, idempotent_writing, reading, snapshot
@@ -137,9 +139,20 @@ class Runs(Repository):
         if not looks:
             return {}
         try:
-            return self._read(looks)
+            states = self._read(looks)
         except StateDenied:  # an account that may only call
             return self._read_visible(looks)
+        return {run_id: self._with_failed_compositions(state) for run_id, state in states.items()}
+
+    def _with_failed_compositions(self, state: RunState) -> RunState:
+        if held := [calls.call for calls in state.waits if calls.status is RunStatus.HELD]:
+            with suppress(StateDenied):  # partitions are payloads
+                return structs.replace(state, behind=self._failed_before(held))
+        return state
+
+    @reading
+    def _failed_before(self, calls: Sequence[CallId]) -> tuple[CallId, ...]:
+        return failed_before(self.database, calls)
 
     @snapshot
     def _read(self, looks: _Looks) -> dict[RunId, RunState]:
