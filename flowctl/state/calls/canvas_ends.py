@@ -17,7 +17,7 @@ from flowctl.model.calls.calls import Event
 from flowctl.model.calls.canvas import Canvas, answer_of, complaint_of, nodes
 from flowctl.model.calls.failed_tickets import Aftermath
 from flowctl.model.calls.inputs import restore
-from flowctl.model.calls.messages import Failure
+from flowctl.model.calls.messages import REJECTED, Failure
 from flowctl.model.calls.plug_messages import delayed_targets, without_large_input
 from flowctl.model.calls.pointers import Pointer, read_pointer
 from flowctl.model.calls.values import Value
@@ -31,6 +31,7 @@ from flowctl.state.calls.call_rows import FIRST, error_of, write_calls
 from flowctl.state.calls.canvas_failures import reports_of
 from flowctl.state.calls.canvas_rows import CanvasRows
 from flowctl.state.calls.kept_places import free_unless_needed
+from flowctl.state.calls.silent_failures import FINAL_MARK
 from flowctl.state.db.bulk_sql import insert_new
 from flowctl.state.db.database import Database
 from flowctl.state.db.fields import encode
@@ -88,6 +89,7 @@ class CanvasEnds:
         recorded = without_large_input(failure)
         error = hide_links(error_of(recorded))[:500]
         is_waiting = [CallRow.id == canvas.id, CallRow.status == CallStatus.WAITING]
+        mark = FINAL_MARK if _needs_alert(canvas, failure) else ""
         if not update(
             self._database,
             CallRow,
@@ -95,7 +97,7 @@ class CanvasEnds:
             status=CallStatus.FAILED,
             finished_at=self._now,
             failure=hide_links(encode(recorded)),
-            error=error,
+            error=error + mark,
         ):
             return
         status = CallStatus.FAILED if failure.is_of_step else CallStatus.CANCELLED
@@ -192,6 +194,12 @@ class CanvasEnds:
         if queue not in cache.exits:
             cache.exits[queue] = _read_exits(self._database, queue)
         return cache.exits[queue]
+
+
+def _needs_alert(canvas: Canvas, failure: Failure) -> bool:
+    """Return whether a composition has failed itself, and not by the decision of a person."""
+    is_decided = failure.type in (BY_USER.type, REJECTED)
+    return canvas.is_composition and not (failure.is_of_step or is_decided or canvas.is_tolerated)
 
 
 def _outer_step(canvas: Canvas) -> Pointer | None:

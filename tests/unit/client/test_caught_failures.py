@@ -1,0 +1,281 @@
+"""How the failures around `catch`, `always` and deadlines are reported, and polls."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Any
+
+import pytest
+
+from flowctl import App, Composition, Context, Failure, Handle, LocalFlow, Retry, parallel
+from flowctl.errors import CallFailed, Refused
+from flowctl.features.monitoring.services import checks
+from flowctl.model.calls.call_events import BATCH, Attempt, unpack
+from flowctl.model.calls.call_totals import totals_of
+from flowctl.model.calls.runs import RunState, RunStatus
+from flowctl.model.states import CallStatus
+from flowctl.render.calls.call_tables import cancelled_call, describe_cancellation, failure_text
+from flowctl.services.calls import calls, cancellations, replays, run_states, unhandled_failures
+from flowctl.services.queues import queues
+from flowctl.services.runs import found_runs
+from flowctl.state.calls.silent_failures import _MAY_BE_SILENT
+
+app = App("trips")
+broken: set[str] = set()
+ran: list[str] = []
+
+
+@app.task
+def book(name: str) -> str:
+    if name in broken:
+        raise KeyError(name)
+    return name
+
+
+@app.task
+def wait() -> str:
+    raise Retry(after="1m")
+
+
+@app.task
+def rescue(failure: Failure) -> str:
+    return failure.type
+
+
+@app.task
+def undo(failure: Failure | None) -> None:
+    if "undo" in broken:
+        raise ConnectionError("undo")
+    ran.append("undo")
+
+
+@app.task(context=True)
+def slow_undo(context: Context, failure: Failure | None) -> None:
+    if context.attempt == 1:
+        raise Retry(after="1m")
+    ran.append("undo")
+
+
+@app.task
+def bookings() -> Composition[tuple[str, str]]:
+    return parallel(wait.s(), book.s("hotel").then(book))
+
+
+@app.task(tags={"trip": "number"})
+def rescued(number: int) -> Composition[Any]:
+    return (bookings.s() | book.s("car")).catch(rescue)
+
+
+@app.task
+def undone() -> Composition[str]:
+    return book.s("hotel").always(undo)
+
+
+@app.task
+def nested() -> Composition[str]:
+    return undone.s().then(book)
+
+
+@app.task
+def late() -> Composition[str]:
+    return wait.s().options(deadline="5m")
+
+
+@app.task
+def plugged() -> Composition[str]:
+    return nested.s()
+
+
+@app.task
+def unguarded() -> Composition[str]:
+    return book.s("hotel")
+
+
+@app.task
+def report(failure: dict[str, object]) -> None:
+    ran.append("report")
+
+
+@app.task(context=True, retry=1)
+def poll(context: Context) -> int:
+    if context.attempt == 31:
+        raise ConnectionError("502")
+    if context.attempt < 40:
+        raise Retry(after="2s")
+    return context.attempt
+
+
+app.plug(plugged, report, on="error")
+app.plug(unguarded, report, on="error")
+
+
+@pytest.fixture
+def flow() -> Iterator[LocalFlow]:
+    """A flow whose end fails the test for a failure that nothing has received."""
+    ran.clear()
+    broken.clear()
+    broken.add("hotel")
+    with LocalFlow() as opened:
+        yield opened
+
+
+def state(flow: LocalFlow, handle: Handle[Any]) -> RunState:
+    return run_states.read(flow._control, handle.id)
+
+
+def attempts(flow: LocalFlow, socket: str) -> list[Attempt]:
+    notes = flow._control.store._database.execute(f"SELECT note FROM event WHERE kind = '{BATCH}'")
+    return [one for (note,) in notes for one in unpack(note).attempts if one.socket == socket]
+
+
+def test_a_run_whose_failures_were_caught_is_done(flow: LocalFlow) -> None:
+    handle = rescued.send(7)
+    control = flow._control
+    assert handle.result() == "KeyError"
+    assert handle.run_result(rescued) == "KeyError"
+    ended = state(flow, handle)
+    assert (ended.status, ended.failed, ended.cancelled, ended.caught) == (RunStatus.DONE, 0, 0, 2)
+    [found] = found_runs.find(control, ("trip=7",))
+    assert found.status is RunStatus.DONE
+    assert [row.failed for row in control.store.traffic.calls.run_totals([handle.id])] == [0]
+    assert flow.failures() == []
+    assert replays.failures(control, replays.Choice()) == []
+    assert checks.recent_failures(control) == []
+    assert checks.failed_runs(control) == []
+    assert queues.all_messages(control, "trips.tasks.book.dead") == []
+    totals = totals_of(attempts(flow, "tasks.book"))
+    assert (totals["caught"], totals["failed"]) == (1, 0)
+
+
+def test_a_caught_failure_is_shown_but_not_retried(flow: LocalFlow) -> None:
+    handle = rescued.send(7)
+    [step] = [call for call in handle.trace() if call.socket == "tasks.book"]
+    assert step.status is CallStatus.FAILED
+    assert failure_text(step) == "caught: KeyError: 'hotel'"
+    with pytest.raises(Refused, match="was caught"):
+        replays.retry(flow._control, [step], named=True)
+    with pytest.raises(CallFailed, match="KeyError"):
+        handle.run_result(book)
+
+
+def test_kept_failures_do_not_hide_the_results_of_a_task(flow: LocalFlow) -> None:
+    handle = book.map(["hotel", "car"], on_failure="keep").send()
+    assert handle.run_result(book) == "car"
+    assert (state(flow, handle).status, state(flow, handle).caught) == (RunStatus.DONE, 1)
+
+
+FINAL = {
+    "passed on": (undone.send, "KeyError"),
+    "passed on inside": (nested.send, "KeyError"),
+    "passed on, sent": (lambda: book.s("hotel").always(undo).send(), "KeyError"),
+    "deadline": (late.send, "deadline"),
+    "deadline, sent": (lambda: wait.s().options(deadline="5m").send(), "deadline"),
+}
+
+
+@pytest.mark.parametrize("case", FINAL)
+def test_a_final_failure_is_reported_once_and_ends_with_a_replay(
+    flow: LocalFlow, case: str
+) -> None:
+    send, type_ = FINAL[case]
+    handle = send()
+    flow.advance("6m")
+    control = flow._control
+    with pytest.raises((KeyError, CallFailed), match=r"hotel|deadline"):
+        flow.check()
+    [failed] = replays.failures(control, replays.Choice())
+    assert failed.failure.type == type_
+    assert (state(flow, handle).status, state(flow, handle).failed) == (RunStatus.FAILED, 1)
+    assert unhandled_failures.find(control) == [failed]
+    with pytest.raises(CallFailed, match=type_):
+        handle.run_result(rescue)
+    for call in (failed, handle.call):
+        with pytest.raises(Refused, match="cannot continue") as refusal:
+            replays.retry(control, [call], named=True)
+        assert f"flowctl replay {handle.id}" in refusal.value.remedy
+    broken.clear()
+    repeat = replays.replay(control, handle.id)
+    flow.resume()
+    expected = RunStatus.RETRYING if type_ == "deadline" else RunStatus.DONE
+    assert run_states.read(control, repeat.id).status is expected
+    assert calls.find(control, repeat.id).replays == handle.id
+    assert unhandled_failures.find(control) == []
+
+
+def test_the_search_for_silent_failures_reads_only_their_index(flow: LocalFlow) -> None:
+    flow.load(app)
+    query = f"SELECT id FROM call WHERE {_MAY_BE_SILENT} ORDER BY finished_at DESC LIMIT 1000"
+    plan = flow._control.store._database.execute(f"EXPLAIN QUERY PLAN {query}")
+    assert "call_silent" in str(list(plan))
+
+
+@pytest.mark.parametrize("task", [plugged, unguarded])
+def test_an_error_plug_receives_the_failure_of_a_composition(flow: LocalFlow, task: Any) -> None:
+    task.send()
+    assert ran.count("report") == 1
+    assert unhandled_failures.find(flow._control) == []
+    flow.check()
+
+
+@pytest.mark.parametrize("has_letter", [True, False])
+def test_a_clean_up_that_failed_after_a_cancellation_is_retried(
+    flow: LocalFlow, has_letter: bool
+) -> None:
+    broken.add("undo")
+    handle = wait.s().always(undo).send()
+    handle.cancel(run=True)
+    control = flow._control
+    assert handle.call.status is CallStatus.CANCELLED
+    [failed] = flow.failures()
+    assert failed.socket == "tasks.undo"
+    assert len(queues.all_messages(control, "trips.tasks.undo.dead")) == 1
+    if not has_letter:
+        control.broker.purge("trips.tasks.undo.dead")
+    assert replays.retriable(control, [failed]) == ([failed], [])
+    broken.clear()
+    replays.retry(control, [failed], named=True)
+    flow.resume()
+    assert ran == ["undo"]
+    assert state(flow, handle).status is RunStatus.CANCELLED
+
+
+@pytest.mark.parametrize("whole", [True, False])
+def test_a_cancellation_reports_the_clean_up_and_the_run_waits_for_it(
+    flow: LocalFlow, whole: bool
+) -> None:
+    handle = wait.s().always(slow_undo).send()
+    control = flow._control
+    if whole:
+        text = describe_cancellation(cancellations.cancel_run(control, handle.id))
+    else:
+        text = cancelled_call(cancellations.cancel(control, handle.id))
+    assert f"its clean-up still runs: flowctl wait run {handle.id}" in text
+    flow.resume()
+    assert (state(flow, handle).status, ran) == (RunStatus.RETRYING, [])
+    with pytest.raises(CallFailed, match="cancelled"):
+        handle.result()
+    assert (state(flow, handle).status, ran) == (RunStatus.CANCELLED, ["undo"])
+
+
+def test_a_cancellation_without_handlers_reports_no_clean_up(flow: LocalFlow) -> None:
+    assert not cancellations.cancel_run(flow._control, late.send().id).cleans_up
+
+
+def test_polls_use_up_no_retry_and_lengthen_no_backoff(flow: LocalFlow) -> None:
+    handle = poll.s().options(deadline="90s").send()
+    assert handle.result() == 40
+    assert totals_of(attempts(flow, "tasks.poll"))["retrying"] == 1
+    query = "SELECT COUNT(*) FROM event WHERE action = 'retried'"
+    assert list(flow._control.store._database.execute(query)) == [(7,)]
+
+
+def test_a_task_without_retries_polls_until_its_deadline(flow: LocalFlow) -> None:
+    handle = wait.s().options(deadline="1790s").catch(rescue).send()
+    assert handle.result() == "deadline"
+    assert len(attempts(flow, "tasks.wait")) == 30
+    assert state(flow, handle).status is RunStatus.DONE
+
+
+def test_without_a_deadline_each_poll_is_a_retry(flow: LocalFlow) -> None:
+    with pytest.raises(CallFailed, match="Retry"):
+        poll.s().send().result()
