@@ -7,7 +7,6 @@ reserved parameters in `offered`. `wait` runs a coroutine to its end, for async 
 from __future__ import annotations
 
 import inspect
-import json
 from collections.abc import Callable
 from functools import partial
 from typing import Any
@@ -18,7 +17,7 @@ from flowctl.portable.formats.failure_values import Failure
 from flowctl.portable.tasks import app
 from flowctl.portable.tasks.compositions import Composition
 from flowctl.portable.tasks.hooks import run_task
-from flowctl.portable.tasks.signatures import Signature, arguments_of, by_position, schema_of
+from flowctl.portable.tasks.signatures import Signature, arguments_of, by_position, schema_text
 
 from .authoring import Route
 from .outputs import PLAIN, is_route
@@ -56,7 +55,7 @@ class TypedTask(Task):
         parameters = self._signature.parameters
         converters = self._signature.converters
         self.arguments = [
-            {**describe(position, parameter), "schema": _schema_text(converters[parameter.name])}
+            {**describe(position, parameter), "schema": schema_text(converters[parameter.name])}
             for position, parameter in enumerate(parameters)
         ]
         self._parameters = [
@@ -68,7 +67,7 @@ class TypedTask(Task):
         if self._replacing_none and not _takes_none(converters[self._replacing_none]):
             self._replacing_none = ""  # None can only mean that the default applies
         result = self._signature.result
-        self.result_schema = _RAW if result.name in _BYTES else _schema_text(result)
+        self.result_schema = _RAW if result.name in _BYTES else schema_text(result)
 
     def _make_signature(self) -> Signature:
         declared: app.Task[Any, Any] | None = self.declared
@@ -193,10 +192,3 @@ def _takes_none(converter: Converter) -> bool:
     except Mismatch:
         return False
     return True
-
-
-def _schema_text(converter: Converter) -> str:
-    try:
-        return json.dumps(schema_of(converter), separators=(",", ":"), allow_nan=False)
-    except Exception:  # the converter checks the values in any case
-        return "{}"

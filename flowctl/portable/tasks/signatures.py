@@ -7,6 +7,7 @@ further keys.
 from __future__ import annotations
 
 import inspect
+import json
 import sys
 import types
 import typing
@@ -306,6 +307,14 @@ def by_position(values: list[Any], parameters: Parameters) -> dict[str, Any]:
     if len(arguments) < len(values):
         raise Mismatch(f"expected {len(arguments) or 'no'} input values, got {len(values)}")
     return arguments
+
+
+def schema_text(of_type: Converter) -> str:
+    """Return the JSON Schema of a converter as text; it accepts anything if there is none."""
+    try:
+        return json.dumps(schema_of(of_type), separators=(",", ":"), allow_nan=False)
+    except Exception:  # the converter checks the values in any case
+        return "{}"
 
 
 def schema_of(of_type: Converter) -> dict[str, Any]:

@@ -6,37 +6,23 @@ They are checked against the schemas that its workers derived from the annotatio
 from __future__ import annotations
 
 import json
-import re
-from collections.abc import Callable, Iterator, Sequence
-from datetime import date, datetime, time, timedelta
-from decimal import Decimal
-from functools import lru_cache, partial
+from collections.abc import Iterator, Sequence
 from typing import Any
-from uuid import UUID
 
 from flowctl.errors import InvalidArguments
 from flowctl.model.calls.inputs import ARGUMENTS
 from flowctl.model.calls.messages import Payload
 from flowctl.model.calls.values import JSON
 from flowctl.model.networks.flow import Argument, Socket
-from flowctl.portable.converters.conversion import converter
 from flowctl.portable.converters.record_types import check_names
 from flowctl.portable.converters.scalar_types import Mismatch
 from flowctl.portable.formats.references import MARK
 from flowctl.portable.formats.unset_marks import without_marks
 from flowctl.portable.tasks.signatures import arguments_of
-from flowctl.recipe.syntax.json_schema import Contract
+from flowctl.recipe.load.typed_contracts import contract_of
 from flowctl.services.cluster import health
 from flowctl.services.control import Control
 
-_FORMATS = {
-    "date-time": datetime,
-    "date": date,
-    "time": time,
-    "duration": timedelta,
-    "uuid": UUID,
-    "decimal": Decimal,
-}
 _CLOSED = '"additionalProperties":false'
 _OPEN = '"additionalProperties":true'
 
@@ -82,7 +68,7 @@ def _problem(socket: Socket, payloads: Sequence[Payload], is_delivery: bool) -> 
             check_names(values, values if catch_all or is_delivery else named, needed, "argument")
             for name, value in values.items():
                 schema = argument.schema if (argument := named.get(name, catch_all)) else "{}"
-                contract = _contract(schema.replace(_CLOSED, _OPEN) if is_delivery else schema)
+                contract = contract_of(schema.replace(_CLOSED, _OPEN) if is_delivery else schema)
                 if value is not ... and (violations := contract.violations(value, name)):
                     return str(violations[0]).removeprefix("/")
     except Mismatch as error:
@@ -112,24 +98,3 @@ def _calls(arguments: Sequence[Argument], payloads: Sequence[Payload]) -> Iterat
 
 def _is_json(payload: Payload) -> bool:
     return payload.content_type in (JSON, ARGUMENTS) and MARK not in payload.body
-
-
-@lru_cache(maxsize=1000)
-def _contract(schema: str) -> Contract:
-    """Return a schema whose formats accept what the task does.
-
-    The formats of libraries are left to the task.
-    """
-    formats: dict[str, Callable[[str], bool]] = {
-        name: partial(_can_load, converter(_FORMATS.get(name, str)).load)
-        for name in re.findall(r'"format":"([^"]+)"', schema)
-    }
-    return Contract(schema, formats)
-
-
-def _can_load(load: Callable[[str], object], text: str) -> bool:
-    try:
-        load(text)
-    except Mismatch:
-        return False
-    return True

@@ -17,6 +17,7 @@ from msgspec.structs import replace
 
 from flowctl.authoring import recipe_of
 from flowctl.authoring.apps import home_of, place_of_app, recipe_of_app
+from flowctl.authoring.parameters import parameters_of
 from flowctl.authoring.positions import with_position
 from flowctl.authoring.type_checks import type_warnings
 from flowctl.errors import InvalidInput, RecipeError
@@ -160,7 +161,8 @@ def recipe(declared: App | type) -> Recipe:
         plugs = len(values["plugs"])
         problems = tuple(with_position(declared, problem, plugs) for problem in error.problems)
         raise RecipeError(problems, source=error.source) from None
-    return replace(loaded, warnings=(*loaded.warnings, *type_warnings(declared)))
+    warnings = (*loaded.warnings, *type_warnings(declared))
+    return replace(loaded, warnings=warnings, parameters=parameters_of(declared))
 
 
 def project_of(app: App) -> Path:

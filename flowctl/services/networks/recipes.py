@@ -32,7 +32,7 @@ from flowctl.model.addresses import QueueName, has_network, network_in
 from flowctl.model.cluster.access import Right
 from flowctl.model.cluster.releases import PREVIOUS
 from flowctl.model.cluster.rollouts import PlannedRollout
-from flowctl.model.networks.flow import Network, NetworkSpec, PlugSpec, SocketSpec, Source
+from flowctl.model.networks.flow import Argument, Network, NetworkSpec, PlugSpec, SocketSpec, Source
 from flowctl.model.summaries import AffectedWork
 from flowctl.portable.celery.support import WITHOUT_DJANGO_TASKS
 from flowctl.recipe.changes.diff import Changes, diff, with_edited
@@ -99,6 +99,8 @@ class Recipe(msgspec.Struct, frozen=True, kw_only=True):
     """The same, as far as it is harmless."""
     unset_variables: frozenset[str] = frozenset()
     """Those that its application looks up, and that have no value."""
+    parameters: dict[str, tuple[Argument, ...]] = {}
+    """Those of the tasks of its `App`, with their schemas, by socket."""
 
 
 class Plan(msgspec.Struct, frozen=True, kw_only=True):
@@ -351,6 +353,10 @@ def plan(
         edited[name] = (*edited.get(name, ()), *paths)
     changes = with_edited(changes, spec, edited)
     notes += _notes_on_changes(control, changes, spec, origin)
+    if recipe.parameters:
+        from flowctl.services.networks import changed_types
+
+        notes += changed_types.warnings(control, changes, spec, recipe.parameters)
     return Plan(
         recipe=msgspec.structs.replace(recipe, spec=spec, blobs=projects.blobs),
         revision=revision,

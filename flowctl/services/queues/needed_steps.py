@@ -18,7 +18,7 @@ from flowctl.services.control import Control
 from flowctl.text.formatting import first_of, plural
 
 
-def _runs_by_queue(control: Control, queues: Sequence[QueueName]) -> dict[QueueName, list[str]]:
+def runs_by_queue(control: Control, queues: Sequence[QueueName]) -> dict[QueueName, list[str]]:
     """Return the runs that still need each of these queues.
 
     A run needs a queue for a step, or for the outcome of its canvas.
@@ -37,7 +37,7 @@ def _runs_by_queue(control: Control, queues: Sequence[QueueName]) -> dict[QueueN
     return {queue: sorted(runs) for queue, runs in sorted(by_queue.items())}
 
 
-def _sentence(queue: QueueName, runs: Sequence[str]) -> str:
+def sentence(queue: QueueName, runs: Sequence[str]) -> str:
     """Return which runs need the socket with this queue."""
     verb = "needs" if len(runs) == 1 else "need"
     return (
@@ -49,10 +49,10 @@ def _sentence(queue: QueueName, runs: Sequence[str]) -> str:
 def warnings(control: Control, queues: Sequence[QueueName]) -> list[str]:
     """Return a warning for each of these queues that loses its consumer while open runs need it."""
     return [
-        f"{_sentence(queue, runs)}; without the socket, such a run stops there. "
+        f"{sentence(queue, runs)}; without the socket, such a run stops there. "
         "Keep the socket until these runs"
         f" have ended, or continue those that have stopped with `flowctl queue move {queue} SOCKET`"
-        for queue, runs in _runs_by_queue(control, queues).items()
+        for queue, runs in runs_by_queue(control, queues).items()
     ]
 
 
@@ -64,9 +64,9 @@ def refuse(control: Control, queues: Sequence[QueueName], forced: str) -> None:
     Raises:
         Refused: a run needs one.
     """
-    for queue, runs in _runs_by_queue(control, queues).items():
+    for queue, runs in runs_by_queue(control, queues).items():
         remedy = f"wait until these runs have ended, or let them stop there: {forced}"
-        raise Refused(_sentence(queue, runs), remedy=remedy)
+        raise Refused(sentence(queue, runs), remedy=remedy)
 
 
 def _canvases_naming(
@@ -77,16 +77,21 @@ def _canvases_naming(
     after = ""
     while page := traffic.canvases.page(after):
         after = page[-1].id
-        named = {
-            canvas.id: canvas
-            for canvas in page
-            if not queues.isdisjoint(map(present, _queues(canvas)))
-        }
-        roots = traffic.calls.find(list(named))
-        yield [named[root.id] for root in roots if _may_continue(root)]
+        named = [
+            canvas for canvas in page if not queues.isdisjoint(map(present, queues_of(canvas)))
+        ]
+        yield continuing(control, named)
 
 
-def _queues(canvas: Canvas) -> set[QueueName]:
+def continuing(control: Control, canvases: Sequence[Canvas]) -> list[Canvas]:
+    """Return those of the canvases whose steps may still run."""
+    by_id = {canvas.id: canvas for canvas in canvases}
+    roots = control.store.traffic.calls.find(list(by_id))
+    return [by_id[root.id] for root in roots if _may_continue(root)]
+
+
+def queues_of(canvas: Canvas) -> set[QueueName]:
+    """Return the queues of all steps of a canvas, and that of its exit."""
     steps = (node for _, node in nodes(canvas.program) if isinstance(node, Step))
     return {canvas.exit, *map(canvas.queue_of, steps)}
 

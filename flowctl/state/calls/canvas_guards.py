@@ -46,7 +46,7 @@ def after_handler(database: Database, canvas: Canvas, step: StepEnd) -> StepEnd 
     if not (rows and isinstance(guard, Guard)):
         return None
     delete(database, CanvasSlotRow, is_held)
-    outcome = _outcome(rows[0][0]) if guard.always or step.reraises else step.outcome
+    outcome = held_outcome(rows[0][0]) if guard.always or step.reraises else step.outcome
     return replace(step, pointer=pointer_of(canvas, path), outcome=outcome)
 
 
@@ -57,7 +57,8 @@ def _body(outcome: Value | Failure) -> bytes:
     return b"%b\n%b" % (outcome.content_type.encode(), outcome.body)
 
 
-def _outcome(stored: bytes) -> Value | Failure:
+def held_outcome(stored: bytes) -> Value | Failure:
+    """Return the outcome in the slot of a guard."""
     first_line, _, body = stored.partition(b"\n")
     content_type = first_line.decode()
     return decoding.decode(body, Failure) if content_type == FAILURE else Value(body, content_type)

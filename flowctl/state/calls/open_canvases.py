@@ -4,11 +4,15 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Sequence
+from typing import NamedTuple
 
-from flowctl.model.calls.canvas import Canvas
+from flowctl.model.calls.canvas import Canvas, Guard
 from flowctl.model.calls.pointers import Path, read_path
+from flowctl.model.calls.values import JSON, Value
 from flowctl.model.ids import CallId
 from flowctl.model.states import CallStatus
+from flowctl.planning.canvas import at
+from flowctl.state.calls.canvas_guards import held_outcome
 from flowctl.state.calls.open_steps import OpenStep, Progress, open_steps
 from flowctl.state.db.bulk_sql import chunks
 from flowctl.state.db.canvas_tables import CanvasFailureRow, CanvasNodeRow, CanvasRow, CanvasSlotRow
@@ -17,6 +21,14 @@ from flowctl.state.db.rows import select
 from flowctl.state.db.traffic_tables import CallRow
 
 _PAGE = 200
+
+
+class WaitingResult(NamedTuple):
+    """The JSON of a result that waits for the other items of its list, or for a handler."""
+
+    canvas: Canvas
+    path: Path
+    body: bytes
 
 
 class OpenCanvases(Repository):
@@ -62,6 +74,22 @@ class OpenCanvases(Repository):
             [id_ for progress in progresses for id_ in progress.deciding_calls()]
         )
         return {progress.canvas.id: list(open_steps(progress, statuses)) for progress in progresses}
+
+    @reading
+    def results(self, canvases: Sequence[Canvas], limit: int) -> list[WaitingResult]:
+        """Return up to `limit` of the results that wait in the canvases of one page."""
+        by_id = {canvas.id: canvas for canvas in canvases}
+        row = CanvasSlotRow
+        fields = (row.canvas, row.path, row.position, row.body)
+        rows = select(self.database, fields, row.canvas.in_(list(by_id)), limit=limit)
+        results = []
+        for id_, text, position, stored in rows:
+            path = read_path(text) or ()
+            is_held = isinstance(at(by_id[id_].program, path), Guard)
+            outcome = held_outcome(stored) if is_held else Value(stored)
+            if isinstance(outcome, Value) and outcome.body and outcome.content_type == JSON:
+                results.append(WaitingResult(by_id[id_], (*path, position), outcome.body))
+        return results
 
     def _patterns(self, ids: Sequence[str]) -> defaultdict[str, dict[Path, tuple[int, int]]]:
         row = CanvasNodeRow

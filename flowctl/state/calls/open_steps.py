@@ -37,6 +37,7 @@ class OpenStep:
 
     queue: QueueName
     """That of its socket, under the name that it had when the canvas started."""
+    step: Step
     path: Path | None = None
     """Its position, if its message was sent; None while it awaits an earlier step or a retry."""
 
@@ -70,13 +71,13 @@ def open_steps(progress: Progress, statuses: Mapping[CallId, CallStatus]) -> Ite
     while waiting:
         path, node = waiting.pop()
         if isinstance(node, Step):
-            yield OpenStep(canvas.queue_of(node), None if path in progress.failed else path)
+            yield OpenStep(canvas.queue_of(node), node, None if path in progress.failed else path)
             continue
         started, later = _open_children(progress, statuses, path, node)
         waiting += [((*path, index), at(node, (index,))) for index in reversed(started)]
         for _, inner in (descendant for child in later for descendant in nodes(child)):
             if isinstance(inner, Step):
-                yield OpenStep(canvas.queue_of(inner))
+                yield OpenStep(canvas.queue_of(inner), inner)
 
 
 def _open_children(
