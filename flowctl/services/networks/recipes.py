@@ -543,7 +543,7 @@ def _check_previous_daemons(control: Control, changes: Changes) -> None:
         if isinstance(spec := change.after, SocketSpec)
         if spec.limit and spec.limit.covers_composition
     ]
-    if covering and control.store.traffic.unrun_calls.has_previous_daemons():
+    if covering and control.store.traffic.previous_daemons.may_run():
         raise Refused(
             f"daemons of {PREVIOUS} would ignore `covers` in the limit of {covering[0]}",
             remedy="upgrade all hosts first; see flowctl ls agents",
