@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 from msgspec import structs
 
-from flowctl import App, Composition, LocalFlow, parallel
+from flowctl import App, Composition, Failure, LocalFlow, parallel
 from flowctl.errors import Refused
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.networks.limits import PartitionLimit
@@ -264,3 +264,35 @@ def test_the_key_is_refused_while_daemons_of_the_previous_release_run(
     monkeypatch.setattr(previous_release, "has_daemons", lambda _database: True)
     with pytest.raises(Refused, match="would ignore `covers`"):
         recipes.check(control, planned)
+
+
+@app.task
+def clean_up(failure: Failure | None) -> Composition[str]:
+    return review.s("clean-up")
+
+
+@pytest.mark.parametrize("end", ["deadline", "cancel run", "failure"])
+def test_the_place_is_free_after_the_handlers(shop: LocalFlow, end: str) -> None:
+    BROKEN.add("first")
+    PLANS["first"] = lambda: (review.s("first") | work).options(deadline="1h").always(clean_up)
+    first = order.send("ann", "first")
+    order.send("ann", "next")
+    assert asked(shop) == ["first"]
+    if end == "deadline":
+        shop.advance("2h")
+    elif end == "failure":
+        approval_of(shop, "first").approve()
+    else:
+        first.cancel(run=True)
+    assert asked(shop) == ["clean-up"]
+    approval_of(shop, "clean-up").approve()
+    assert asked(shop) == ["next"]
+
+
+def test_a_deadline_frees_the_place(shop: LocalFlow) -> None:
+    PLANS["first"] = lambda: work.options(delay="3h").s("late").options(deadline="1h")
+    order.send("ann", "first")
+    order.send("ann", "next")
+    assert asked(shop) == []
+    shop.advance("2h")
+    assert (asked(shop), RAN) == (["next"], [])
