@@ -168,9 +168,9 @@ class Cancels(Repository):
     @writing
     def cancel_canvas(self, canvas_id: CallId) -> bool:
         """Close a canvas and those nested in it; return whether it exists."""
-        bump_revision(self.database)
         rows = CanvasRows(self.database)
         canvas = rows.lock([canvas_id]).get(canvas_id)
+        bump_revision(self.database)  # after the lock of the canvas, as in a commit
         if canvas is None:
             return False
         Closing(rows, CANCELLED).cancel(canvas)
@@ -184,11 +184,10 @@ class Cancels(Repository):
 
         Canvases with handlers are only closed, and end after these.
         """
-        bump_revision(self.database)
-        now = self.database.clock.now()
         in_run = CallRow.run_id == run_id
         ids = CallRow.select(CallRow.id).where(in_run)
         canvases = self._lock_canvases(CanvasRow.id.in_(ids))
+        bump_revision(self.database)  # after the locks of the canvases, as in a commit
         reopen_left_values(self.database, ids)
         values = self._let_go(ids)
         drop(self.database, [run_id])
@@ -196,7 +195,7 @@ class Cancels(Repository):
         query = CallRow.select(CallRow.id).where(in_run, CallRow.status.in_(list(ACTIVE)))
         event = Event(
             id=0,
-            at=now,
+            at=self.database.clock.now(),
             kind="run",
             object=run_id,
             action="cancelled",

@@ -250,10 +250,11 @@ class Canvases:
             if (canvas := locked.get(step.pointer.canvas)) and (end := self._accept(canvas, step))
         ]
         # First, so that the other steps of this commit start nothing in the closed parts.
-        for step in steps:
-            if _is_final(locked[step.pointer.canvas], step):
-                closing = Closing(self.rows, WITH_OUTER)
-                closing.after_final_failure(locked[step.pointer.canvas], step.pointer.path)
+        Closing(self.rows, WITH_OUTER).after_final_failures(
+            (locked[step.pointer.canvas], step.pointer.path)
+            for step in steps
+            if _is_final(locked[step.pointer.canvas], step)
+        )
         dropped = defaultdict[str, list[CallId]](list)
         for step in steps:
             canvas = locked[step.pointer.canvas]

@@ -11,7 +11,7 @@ Only the handlers of the guards that have started still run there, with all that
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 
 from flowctl.model.calls.call_events import BY_USER
 from flowctl.model.calls.canvas import Canvas, place_id
@@ -54,6 +54,7 @@ class Closing:
         self._rows = rows
         self._kind = kind
         self._parts: list[tuple[Canvas, Path]] = []
+        self._marked: dict[CallId, LockedCanvas] = {}
 
     def cancel(self, canvas: LockedCanvas) -> None:
         """Close a whole canvas. That is a final failure for the canvases around it."""
@@ -62,9 +63,10 @@ class Closing:
             self._close_outwards(*outer)
         self._drop()
 
-    def after_final_failure(self, canvas: LockedCanvas, path: Path) -> None:
-        """Close the other branches, up to the part that omits, keeps or catches the failure."""
-        self._close_outwards(canvas, path)
+    def after_final_failures(self, steps: Iterable[tuple[LockedCanvas, Path]]) -> None:
+        """Close the other branches, up to the parts that omit, keep or catch these failures."""
+        for canvas, path in steps:
+            self._close_outwards(canvas, path)
         self._drop()
 
     def after_deadline(self, canvas: LockedCanvas, path: Path) -> None:
@@ -128,14 +130,17 @@ class Closing:
         self._rows.end_patterns(id_, (), CallStatus.CANCELLED, database.clock.now())
 
     def _mark(self, canvas: LockedCanvas, part: Path, cause: str) -> None:
-        canvas.closed = canvas.closed | {path_text(part): cause}
+        canvas.closed[path_text(part)] = cause
         canvas.has_failures = True
-        self._rows.save(canvas)
+        self._marked[canvas.tree.id] = canvas
         self._parts.append((canvas.tree, part))
 
     def _drop(self) -> None:
+        """Store the closed parts, and the keys by which workers drop their steps."""
         if not self._parts:
             return
+        for canvas in self._marked.values():
+            self._rows.save(canvas)
         keys: list[str] = []
         for tree, part in self._parts:
             keys += map(with_dropped_steps, (tree.run_id, tree.nest or tree.id))
@@ -166,7 +171,7 @@ def _inner_canvases(rows: CanvasRows, id_: CallId, part: Path) -> dict[CallId, P
     prefix = Pointer(id_, part).text()
     is_inner = CanvasRow.outer_step >= prefix, CanvasRow.outer_step < f"{prefix}~"
     texts = dict(select(rows.database, [CanvasRow.id, CanvasRow.outer_step], *is_inner))
-    texts |= previous_release.inner_canvases(rows, id_)
+    texts |= previous_release.inner_canvases(rows, id_, part)
     pointers = {inner: read_pointer(text) for inner, text in texts.items()}
     return {
         inner: pointer.path

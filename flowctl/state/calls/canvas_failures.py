@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Sequence
+from functools import cache
 
 from peewee import SQL
 
@@ -94,15 +95,18 @@ class CanvasFailures:
 
     def give_up(self, steps: Sequence[str]) -> None:
         """End the other branches of running canvases, since these failed steps get no retry."""
+        is_running = cache(self._rows.has_open_steps)  # closing changes no strand
+        failed = []
         for breakage in self.breakages((), steps):
             pointer: Pointer | None = breakage.pointer
             while pointer and (canvas := self._rows.lock([pointer.canvas]).get(pointer.canvas)):
-                if self._rows.has_open_steps(pointer.canvas):
+                if is_running(pointer.canvas):
                     position = _at_position(canvas.tree, [pointer.path])
                     update(self._database, CanvasFailureRow, position, failure=BY_USER)
-                    Closing(self._rows, CANCELLED).after_final_failure(canvas, pointer.path)
+                    failed.append((canvas, pointer.path))
                     break
                 pointer = read_pointer(canvas.tree.outer)
+        Closing(self._rows, CANCELLED).after_final_failures(failed)
 
     def _clear(self, canvas: LockedCanvas, paths: Sequence[Path]) -> list[CallId]:
         """Remove failures; return the calls that no longer carry a failure outwards."""
@@ -113,7 +117,7 @@ class CanvasFailures:
         )
         if not deleted:
             return []
-        if not (canvas.closed or self._rows.failed_strands(tree.id, ())):
+        if not (canvas.closed or self._rows.has_failure(tree.id, ())):
             canvas.has_failures = False
             self._rows.save(canvas)
         renew_deadlines(self._database, tree, paths)

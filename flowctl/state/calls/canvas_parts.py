@@ -26,6 +26,9 @@ from flowctl.state.calls.canvas_rows import (
 from flowctl.state.db.canvas_tables import CanvasFailureRow, CanvasNodeRow, CanvasSlotRow
 from flowctl.state.db.rows import delete, select
 
+_LAST_BRANCHES = 16
+"""The branches at the end of a list that are searched for an open step."""
+
 
 class FailedParts:
     """Ends parts of one canvas; what follows is added to `changes`."""
@@ -38,27 +41,60 @@ class FailedParts:
         self._changes = changes
         self._canvas = canvas
         self._tree = canvas.tree
+        self._forgotten: set[Path] = set()
 
     def end(self, touched: Mapping[Path, CallId]) -> None:
         """End the parts around these positions, each with its owner, that have no step left."""
         tree = self._tree
-        owners = {
-            part: owner
-            for path, owner in touched.items()
+        last_touched = {
+            part: path
+            for path in touched
             for part in parts_around(tree.program, path)
             if self._ends_separately(part)
         }
-        for part in sorted(owners, key=len, reverse=True):
-            failed = self._rows.failed_strands(tree.id, part)
-            if not failed or failed < self._rows.strands(tree.id, part):
+        for part in sorted(last_touched, key=len, reverse=True):
+            if not self._has_only_failures(part, last_touched[part]):
                 continue
+            owner = touched[last_touched[part]]
             if part:
-                self._tolerate(part, owners[part])
+                self._tolerate(part, owner)
             elif self._canvas.closed.get("") in FROM_OUTSIDE:
-                self._ends.end_cancelled(tree, owners[part])
+                self._ends.end_cancelled(tree, owner)
             else:
                 cause, failure = self._failure_of(part)
-                self._ends.fail(tree, failure, cause, owners[part])
+                self._ends.fail(tree, failure, cause, owner)
+        if self._forgotten:
+            self._save_without_forgotten()
+
+    def _has_only_failures(self, part: Path, touched: Path) -> bool:
+        """Return whether all strands of a part have failed; `touched` is a position in it."""
+        id_ = self._tree.id
+        if not self._rows.has_failure(id_, part) or self._has_open_branch(part, touched):
+            return False
+        return not self._rows.has_open_steps(id_, part)
+
+    def _has_open_branch(self, part: Path, touched: Path) -> bool:
+        """Return whether a long list around a position has a step left in its last branches.
+
+        Branches start in order, so these end late. Until then, no commit has to count all strands.
+        """
+        id_ = self._tree.id
+        row = CanvasNodeRow
+        around = [path_text(touched[:depth]) for depth in range(len(part), len(touched))]
+        if not around:
+            return False
+        is_long = [row.canvas == id_, row.path.in_(around), row.total > _LAST_BRANCHES]
+        is_incomplete = row.arrived < row.total
+        lists = select(self._rows.database, [row.path, row.total], *is_long, is_incomplete)
+        branches = (
+            (*(read_path(text) or ()), index)
+            for text, total in lists
+            for index in reversed(range(total - _LAST_BRANCHES, total))
+        )
+        return any(
+            self._rows.has_open_steps(id_, branch) and not self._rows.has_ended(id_, branch)
+            for branch in branches
+        )
 
     def _ends_separately(self, part: Path) -> bool:
         """Return false for the branch of a list in a closed part, with which it ends."""
@@ -97,14 +133,18 @@ class FailedParts:
 
     def _forget(self, part: Path) -> None:
         """End the patterns of a part, and delete its state."""
-        canvas = self._canvas
         id_ = self._tree.id
         status = CallStatus.FAILED if self._tree.is_composition else CallStatus.CANCELLED
         self._rows.end_patterns(id_, part, status, self._changes.now)
         for table in (CanvasFailureRow, CanvasNodeRow, CanvasSlotRow):
             delete(self._rows.database, table, *inside(table, id_, part))
-        prefix = f"{path_text(part)}."
+        self._forgotten.add(part)
+
+    def _save_without_forgotten(self) -> None:
+        """Store that no part is closed in the forgotten ones; once, as there may be thousands."""
+        canvas = self._canvas
+        prefixes = tuple(f"{path_text(part)}." for part in self._forgotten)
         closed = canvas.closed.items()
-        canvas.closed = {text: why for text, why in closed if not f"{text}.".startswith(prefix)}
-        canvas.has_failures = bool(canvas.closed or self._rows.failed_strands(id_, ()))
+        canvas.closed = {text: why for text, why in closed if not f"{text}.".startswith(prefixes)}
+        canvas.has_failures = bool(canvas.closed) or self._rows.has_failure(self._tree.id, ())
         self._rows.save(canvas)

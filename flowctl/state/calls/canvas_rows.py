@@ -17,7 +17,7 @@ from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Any
 
-from peewee import fn
+from peewee import SQL, fn
 
 from flowctl.model.addresses import QueueName
 from flowctl.model.calls.canvas import STEP_FAILED, Canvas, Deadline, Step, children, place_id
@@ -32,7 +32,7 @@ from flowctl.state.db.canvas_tables import CanvasFailureRow, CanvasNodeRow, Canv
 from flowctl.state.db.database import Database
 from flowctl.state.db.deferred_writes import DeferredWrites
 from flowctl.state.db.fields import micros
-from flowctl.state.db.rows import count, select, update
+from flowctl.state.db.rows import cached_sql, count, select, update
 from flowctl.state.db.traffic_tables import CallRow
 from flowctl.state.networks import canvas_deletion
 
@@ -167,15 +167,21 @@ class CanvasRows:
 
     def strands(self, canvas: CallId, part: Path) -> int:
         """Return the number of strands of a part that has started."""
-        further = fn.COALESCE(fn.SUM(CanvasNodeRow.total - CanvasNodeRow.arrived - 1), 0)
-        is_incomplete = CanvasNodeRow.arrived < CanvasNodeRow.total
-        query = CanvasNodeRow.select(further)
-        query = query.where(*inside(CanvasNodeRow, canvas, part), is_incomplete)
-        return 1 + int(self.database.rows(query)[0][0])
+        further = SQL("COALESCE(SUM(total - arrived - 1), 0)")
+        where = [*inside(CanvasNodeRow, canvas, part), CanvasNodeRow.arrived < CanvasNodeRow.total]
+        statement = cached_sql(
+            self.database, ("strands",), where, lambda: CanvasNodeRow.select(further).where(*where)
+        )
+        return 1 + int(self.database.execute(*statement).fetchone()[0])
 
     def failed_strands(self, canvas: CallId, part: Path) -> int:
         """Return the number of strands of a part whose steps have failed or were dropped."""
         return count(self.database, CanvasFailureRow, *inside(CanvasFailureRow, canvas, part))
+
+    def has_failure(self, canvas: CallId, part: Path) -> bool:
+        """Return whether a step of a part has failed or was dropped."""
+        where = inside(CanvasFailureRow, canvas, part)
+        return bool(select(self.database, [CanvasFailureRow.path], *where, limit=1))
 
     def has_open_steps(self, canvas: CallId, part: Path = ()) -> bool:
         """Return whether a step is left to run in a part that has started."""

@@ -68,7 +68,6 @@ from flowctl.state.calls.canvas_rows import (
     FROM_OUTSIDE,
     CanvasRows,
     LockedCanvas,
-    patterns_of,
 )
 from flowctl.state.calls.open_canvases import OpenCanvases
 from flowctl.state.calls.outbox import put
@@ -222,10 +221,11 @@ def _has_ended_in_outer(rows: CanvasRows, canvas: LockedCanvas) -> bool:
     return bool(has_failed) or not outer.is_closed_at(pointer.path)
 
 
-def inner_canvases(rows: CanvasRows, id_: CallId) -> dict[CallId, str]:
-    """Return the canvases without `outer_step` that descend from one, each with its `outer`."""
+def inner_canvases(rows: CanvasRows, id_: CallId, part: Path) -> dict[CallId, str]:
+    """Return the canvases without `outer_step` below the patterns of a part, with their `outer`."""
     ids: list[CallId] = []
-    for parents in chunks([id_, *patterns_of(rows.database, [id_])]):
+    patterns = rows.pattern_ids(id_, part)
+    for parents in chunks(patterns if part else [id_, *patterns]):
         query = CanvasRow.select(CanvasRow.id).join(CallRow, on=(CallRow.id == CanvasRow.id))
         # A canvas is deleted when it finishes. A loop has any number of finished rounds.
         is_child = [SQL("parent <> ''"), CallRow.parent.in_(parents), SQL("status <> 'finished'")]
