@@ -260,10 +260,14 @@ class CallHandlers:
     def _summary(self, token: Token, call_id: CallId) -> RunSummary:
         control = self._session.control
         limited = control.limit_to(token)
-        recorded = control.store.traffic.calls.find([call_id])
-        for call in recorded:
+        try:
+            call = calls.find(control, call_id)
+        except NotFound:
+            may_read = not token.sockets  # only a record shows that a run is a caller's own
+        else:
             _check_record(control, token, call)
-        if recorded or not token.sockets:  # only a record shows that a run is a caller's own
+            may_read = True
+        if may_read:
             with suppress(NotFound):
                 return run_summaries.read(limited, call_id)
         summary = run_summaries.without_record(limited, call_id)

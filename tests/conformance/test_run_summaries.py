@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from datetime import UTC, datetime, timedelta
 from typing import Any
 
 import pytest
@@ -94,6 +95,14 @@ def test_the_rows_do_not_grow_with_the_lists(flow: LocalFlow, store: Store) -> N
     handle = inner.map(["plain"] * 8).send()
     assert handle.run_summary().parts_of(work) == Parts(16, 16)
     assert len(store.dump()["part_count"]) <= 3  # two tasks, and the sender may be another writer
+
+
+def test_the_counts_expire_with_the_last_call(flow: LocalFlow, store: Store) -> None:
+    work.map(["one", "two"]).send()
+    assert store.dump()["part_count"]
+    while store.traffic.calls.expire(datetime.now(UTC) + timedelta(days=9), 100):
+        pass
+    assert store.dump()["part_count"] == []
 
 
 def test_the_database_of_0_6_0_shows_the_open_lists(
