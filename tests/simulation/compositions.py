@@ -261,7 +261,7 @@ class Composition:
             callers.add(node.name)
             step = self._step(node, arguments, place)
             if step.failure:
-                return Failed((step,))
+                return Failed((step,), is_waiting=step.failure == "deadline")
             output = arguments["x"] if node.kind == "approval" else values.output(node, arguments)
             returned = values.returned(node, arguments)
             place = replace(place.below(0), own=output)

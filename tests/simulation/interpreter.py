@@ -66,6 +66,8 @@ class Expected:
     """The calls that may be on record with the type of a step: canvases, and tasks if that step was cancelled."""
     spare: Counter[tuple[str, str]] = field(default_factory=Counter)
     """The socket and input of each step that only a disturbance would make run."""
+    caught: Counter[tuple[str, str]] = field(default_factory=Counter)
+    """The socket and type of each failure that is caught, and of each step that a deadline ends."""
     guarded: set[tuple[str, str]] = field(default_factory=set)
     """The socket and input of each step inside a part whose failure is caught."""
     descriptions: set[values.Described] = field(default_factory=set)
@@ -369,6 +371,8 @@ class Interpreter:
         if has_own_record:
             failures = expected.failures if step.is_certain else expected.possible_failures
             failures[step.node.name, step.failure] += 1
+        elif step.failure != "cancelled":
+            expected.caught[step.node.name, step.failure] += 1
         composition = self._compositions[call]
         is_reported = composition.has_own_failure or not step.is_caught
         if call.node.is_canvas_processor or (is_reported and not has_own_record):

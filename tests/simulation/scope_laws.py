@@ -193,7 +193,7 @@ class ScopeLaws:
         node = self._flow.nodes[purge.socket]
         is_plain = not any(plug.gather or plug.argument for plug in self._flow.entering(node.name))
         counts = (expected.ledger, expected.possible, expected.failures, expected.possible_failures)
-        counts += (expected.spare,)
+        counts += (expected.spare, expected.caught)
         count = sum(own[entry] for own in counts for entry in own if entry[0] == node.name)
         if is_plain and node.kind in FUNCTIONS and not node.cancels:
             started = {attempt.call for attempt in attempts if attempt.socket == node.name}

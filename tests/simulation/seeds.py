@@ -62,6 +62,7 @@ TESTED = (
         range(325, 334),
         _operations_took_place,
     ),
+    Seeds("guards", SERIES["guards"], range(15), range(15, 40), _most_are_accepted),
     # These reach laws that the other quick seeds do not; see `test_laws.py`.
     Seeds("resumed-streams", SERIES["flows"], (39,)),
     Seeds("delayed-histories", SERIES["histories"], (34, 817, 971)),

@@ -202,7 +202,7 @@ def _fails_itself(composition: Composition) -> bool:
 
 
 def _is_task(node: Node) -> bool:
-    return node.kind == "task" and node.network == HOME
+    return node.kind == "task" and node.network == HOME and node.role != "reraises"
 
 
 def _failed(attempts: list[Attempt]) -> list[Attempt]:

@@ -12,7 +12,8 @@ from flowctl.model.calls.plug_messages import with_task_input
 from flowctl.planning import composition_ends
 from flowctl.services.records import retention
 from flowctl.services.runs import found_runs
-from flowctl.state.calls import debouncing, reused_keys, run_rows
+from flowctl.state.calls import cancels, debouncing, reused_keys, run_rows
+from flowctl.state.calls.canvas_rows import CanvasRows
 from flowctl.state.calls.timers import Timers
 from tests.simulation import report
 from tests.simulation.series import SERIES
@@ -51,6 +52,16 @@ def test_a_run_that_ends_without_its_queued_calls_is_noticed(monkeypatch):
 def test_a_cancellation_that_workers_ignore_is_noticed(monkeypatch):
     monkeypatch.setattr(Cancellations, "covers", lambda _self, _message: False)
     assert is_noticed("step after its cancellation", "disturbances", range(25))
+
+
+def test_a_cancelled_run_that_skips_its_handlers_is_noticed(monkeypatch):
+    monkeypatch.setattr(cancels, "close_for_handlers", lambda _rows, _ids: set())
+    assert is_noticed("work is neither complete nor cleaned up", "guards", range(1, 200, 5))
+
+
+def test_a_handler_that_does_not_wait_for_other_branches_is_noticed(monkeypatch):
+    monkeypatch.setattr(CanvasRows, "strands", lambda _self, _canvas, _part: 1)
+    assert is_noticed("step after its clean-up", "guards", range(0, 200, 5))
 
 
 def test_a_debounce_that_supersedes_nothing_is_noticed(monkeypatch):
