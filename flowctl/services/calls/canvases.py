@@ -137,9 +137,8 @@ def prepare(
         Refused: daemons of the previous release could not run it.
     """
     if options.lifetime:
-        raise InvalidInput(
-            "a canvas cannot expire", remedy="set `queue: {ttl: ...}` on its sockets"
-        )
+        remedy = "set `queue: {ttl: ...}` on its sockets"
+        raise InvalidInput("a canvas cannot expire", remedy=remedy)
     program, home, known = resolve_canvas(control, whole(program), network)
     control.store.traffic.previous_daemons.check_composition(program)
     payloads = sendable(control, home, payloads)
