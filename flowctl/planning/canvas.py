@@ -308,7 +308,7 @@ def pointer_of(canvas: Canvas, path: Path) -> Pointer:
     for index in path:
         if _takes_failure(node, index):
             keep = True
-            is_caught = _catches(node)
+            is_caught = is_caught or _catches(node)
         has_deadline = has_deadline or isinstance(node, Deadline)
         is_handler = isinstance(node, Guard) and index == HANDLER
         node = _child(node, index)

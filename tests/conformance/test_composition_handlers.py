@@ -135,6 +135,15 @@ def test_a_list_keeps_failures_beside_results(flow: LocalFlow, store: Store) -> 
     assert status(store, handle) is RunStatus.DONE
 
 
+def test_items_that_a_caught_failure_ends_do_not_fail_the_run(
+    flow: LocalFlow, store: Store
+) -> None:
+    BROKEN.add("a")
+    body = parallel(review.map(["b"], on_failure="omit"), work.s("a"))
+    handle = body.catch(recover, "spare").send()
+    assert (handle.result(), status(store, handle)) == ("spare", RunStatus.DONE)
+
+
 def test_the_retry_of_a_failed_handler_continues_the_composition(flow: LocalFlow) -> None:
     PLANS["top"] = lambda: work.s("a").always(tidy, "files") | work
     BROKEN.add("files")

@@ -36,9 +36,7 @@ class StepCall:
     failure: str
     """The type; empty if its function has succeeded, or its value was approved; "deadline" if it never ends."""
     is_caught: bool = False
-    """Whether a task receives its failure."""
-    is_guarded: bool = False
-    """Whether a part around it is caught, and may end it without a failure of the run."""
+    """Whether a part around it catches failures, so that its own is none of the run."""
     is_spare: bool = False
     """Whether it runs only if its `catch` is ended from outside."""
     is_certain: bool = True
@@ -100,7 +98,6 @@ class _Place:
     path: Path = ()
     extent: Path = ()
     is_caught: bool = False
-    is_guarded: bool = False
     is_spare: bool = False
 
     def below(self, index: int) -> _Place:
@@ -109,8 +106,7 @@ class _Place:
     def tolerated(self, index: int, *, is_caught: bool) -> _Place:
         """Return the place of a branch or body whose failure goes no further."""
         path = (*self.path, index)
-        is_guarded = self.is_guarded or is_caught
-        return replace(self, path=path, extent=path, is_caught=is_caught, is_guarded=is_guarded)
+        return replace(self, path=path, extent=path, is_caught=self.is_caught or is_caught)
 
 
 def of_canvas(node: Node) -> Part:
@@ -283,7 +279,6 @@ class Composition:
                 place.extent,
                 self._failure(node, arguments),
                 is_caught=place.is_caught,
-                is_guarded=place.is_guarded,
                 is_spare=place.is_spare,
             )
             self.steps[place.path] = step

@@ -351,7 +351,7 @@ class Interpreter:
             return
         if not step.is_certain:
             expected.possible[step.entry] += 1
-        if step.is_guarded:
+        if step.is_caught:
             expected.guarded.add(step.entry)
         if step.failure:
             self._count_failure(call, step)

@@ -49,6 +49,8 @@ result.
 STEP_FAILED = Failure(type="step", message="one of its steps has no result", step="")
 """The failure of the patterns around a failed step of a composition."""
 DEADLINE_PASSED = Failure(type=DEADLINE, message="it has not ended before its deadline")
+COMPOSITION = "composition"
+"""Names a sent composition whose root is a guard or a deadline: "deadline failed" would mislead."""
 DEEPEST = 200
 """Maximum nesting of patterns."""
 

@@ -23,9 +23,12 @@ from flowctl.errors import (
 from flowctl.model.addresses import SocketName, address_of, has_network, queue_prefix
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.canvas import (
+    COMPOSITION,
     DEEPEST,
     Canvas,
     Composed,
+    Deadline,
+    Guard,
     Launch,
     Node,
     Pipeline,
@@ -147,7 +150,8 @@ def prepare(
     scope = control.store.renaming.history().network_scope(home) if options.key else home
     ids = call_ids(f"{scope}.canvas", options.key, range(first, first + len(payloads)))
     ids = keys.latest_ids(control, home, options.key, ids)
-    name, attributes = name_of(program), run_attributes(options)
+    name = COMPOSITION if isinstance(program, Guard | Deadline) else name_of(program)
+    attributes = run_attributes(options)
     canvases = [
         Canvas(
             id=id_,

@@ -16,7 +16,6 @@ from __future__ import annotations
 import logging
 from collections.abc import Iterable, Sequence
 from functools import partial
-from math import inf
 from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
@@ -109,11 +108,9 @@ def end_dropped_steps(control: Control, keys: Sequence[str]) -> int:
 def enforce_deadlines(control: Control) -> float:
     """Close the parts whose deadlines have passed; return the seconds until the next one."""
     deadlines = control.store.traffic.deadlines
-    while (first := deadlines.first()) is not None:
-        if (left := (first - control.clock.now()).total_seconds()) > 0:
-            return left
+    while (left := deadlines.seconds_left()) <= 0:
         deadlines.enforce()
-    return inf
+    return left
 
 
 def end_expired(control: Control, dead: QueueName, pages: Iterable[Sequence[Message]]) -> None:

@@ -21,15 +21,15 @@ from flowctl.model.addresses import (
     socket_of,
 )
 from flowctl.model.calls.calls import Call
-from flowctl.model.calls.canvas import Step, nodes
+from flowctl.model.calls.canvas import COMPOSITION, Step, nodes
 from flowctl.model.ids import CallId
 from flowctl.model.networks.flow import Socket
 from flowctl.services.control import Control
 from flowctl.services.records import send_warnings
 from flowctl.text.formatting import first_of
 
-CATCH = "catch"
-"""The `name_of` a guard whose handler may not run."""
+_MAY_CATCH = ("catch", COMPOSITION)
+"""The names of the patterns that may have a handler which has not run."""
 
 
 def check(control: Control, call_id: CallId, sockets: Sequence[Socket]) -> bool:
@@ -72,7 +72,7 @@ def _queues_of_steps(control: Control, call_id: CallId) -> tuple[set[QueueName],
         return {history.present(_queue(canvas.network, name)) for name in names}, False
     run = control.store.traffic.calls.run(call_id)
     steps = _recorded_steps(run, call_id)
-    may_lack_steps = any(call.socket == CATCH or call.failure for call in run)
+    may_lack_steps = any(call.socket in _MAY_CATCH or call.failure for call in run)
     return {history.present(_queue(call.network, call.socket)) for call in steps}, may_lack_steps
 
 

@@ -47,6 +47,7 @@ from flowctl.planning.canvas_transaction import Arrival, CanvasChanges, Place, S
 from flowctl.state.calls import previous_release
 from flowctl.state.calls.call_rows import PROGRESS, error_of, write_calls
 from flowctl.state.calls.canvas_closing import ENDED_BY_BRANCH, REASONS, Closing
+from flowctl.state.calls.canvas_deadlines import due_at
 from flowctl.state.calls.canvas_ends import CanvasEnds
 from flowctl.state.calls.canvas_failures import CanvasFailures
 from flowctl.state.calls.canvas_guards import after_handler, hold
@@ -325,7 +326,10 @@ class Canvases:
             self._parts.start(*started)
 
     def _write_nodes(self, changes: CanvasChanges) -> None:
-        rows = [(*node, 0, deadline and micros(deadline)) for *node, deadline in changes.nodes]
+        rows = [
+            (*node, 0, deadline and micros(due_at(self._database, deadline)))
+            for *node, deadline in changes.nodes
+        ]
         changes.nodes = []
         columns = ("canvas", "path", "total", "arrived", "due_at")
         insert_new(self._database, "canvas_node", columns, rows)

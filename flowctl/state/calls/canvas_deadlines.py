@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from datetime import datetime
+from math import inf
 
 from peewee import SQL
 
@@ -20,7 +21,7 @@ from flowctl.state.calls.canvas_closing import Closing
 from flowctl.state.calls.canvas_rows import AFTER_DEADLINE, CanvasRows, LockedCanvas
 from flowctl.state.db.canvas_tables import CanvasNodeRow
 from flowctl.state.db.database import Database, Repository, reading, writing
-from flowctl.state.db.rows import select, update
+from flowctl.state.db.rows import select, server_time, update
 from flowctl.state.db.traffic_tables import CallRow
 
 _BATCH = 200
@@ -33,17 +34,17 @@ class Deadlines(Repository):
     """The deadlines that have not been enforced."""
 
     @reading
-    def first(self) -> datetime | None:
-        """Return the earliest one."""
+    def seconds_left(self) -> float:
+        """Return the seconds until the earliest one; infinity without any."""
         fields = [CanvasNodeRow.due_at]
         rows = select(self.database, fields, _HAS_DEADLINE, order=fields, limit=1)
-        return rows[0][0] if rows else None
+        return (rows[0][0] - server_time(self.database)).total_seconds() if rows else inf
 
     @writing
     def enforce(self) -> int:
         """Close the parts of some that have passed; return their number."""
         row = CanvasNodeRow
-        is_due = [_HAS_DEADLINE, row.due_at <= self.database.clock.now()]
+        is_due = [_HAS_DEADLINE, row.due_at <= server_time(self.database)]
         fields = (row.canvas, row.path)
         due = select(self.database, fields, *is_due, order=[row.due_at], limit=_BATCH)
         rows = CanvasRows(self.database)
@@ -71,7 +72,14 @@ def renew_deadlines(database: Database, canvas: Canvas, steps: Sequence[Path]) -
     for path in sorted({step[:depth] for step in steps for depth in range(len(step))}):
         node = at(canvas.program, path)
         if isinstance(node, Deadline):
-            update(database, CanvasNodeRow, _is_at(canvas.id, path), due_at=moment_of(node.at, now))
+            renewed = due_at(database, moment_of(node.at, now))
+            update(database, CanvasNodeRow, _is_at(canvas.id, path), due_at=renewed)
+
+
+def due_at(database: Database, deadline: datetime) -> datetime:
+    """Return a deadline on the clock of the database server, which all hosts share."""
+    now = database.clock.now()
+    return deadline + (server_time(database) - now) if database.driver.now else deadline
 
 
 def _is_at(canvas: CallId, path: Path) -> list[object]:

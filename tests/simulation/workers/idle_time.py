@@ -91,9 +91,8 @@ class IdleTime:
     def _next_listed_time(self) -> float:
         """Return the next end of a delay, a debounce or a timeout, as `flowctl ls waits` shows them, or a deadline."""
         now = self._clock.now()
-        times = [wait.due_at for wait in self._waits()]
-        times.append(self._control.store.traffic.deadlines.first())
-        left = [(time - now).total_seconds() for time in times if time]
+        left = [(wait.due_at - now).total_seconds() for wait in self._waits() if wait.due_at]
+        left.append(self._control.store.traffic.deadlines.seconds_left())
         return self._clock.seconds + min((seconds for seconds in left if seconds > 0), default=inf)
 
     def _waits(self) -> list[Wait]:
