@@ -75,22 +75,28 @@ def test_calls_are_recorded_while_postgres_builds_their_index(
         Schema(store._database).migrate_to(OLDEST_SCHEMA)
         other.autocommit = True
         cursor = other.cursor()
-        cursor.execute("SET statement_timeout = '1s'")
 
         def rows_of(query: str) -> list[tuple[object, ...]]:
             cursor.execute(query)
             return cursor.fetchall()
 
+        def is_waiting() -> bool:
+            with long_writer.cursor() as observer:
+                observer.execute("SELECT 1 FROM pg_locks WHERE NOT granted")
+                return bool(observer.fetchall())
+
         long_writer.cursor().execute(write)  # a build waits for the end of this transaction
         if was_interrupted:
+            create = "CREATE INDEX CONCURRENTLY call_run_status ON call (run_id)"
+            build = thread.submit(cursor.execute, create)
+            until(is_waiting, "the build waits")
+            other.cancel()  # a pooler would not keep a timeout of the session
             with pytest.raises(psycopg2.errors.QueryCanceled):
-                cursor.execute("CREATE INDEX CONCURRENTLY call_run_status ON call (run_id)")
+                build.result(TIMEOUT)
         migration = thread.submit(store.migrate)
         try:
-            until(
-                lambda: rows_of("SELECT 1 FROM pg_locks WHERE NOT granted"), "the migration waits"
-            )
-            cursor.execute(write)
+            until(is_waiting, "the migration waits")
+            cursor.execute(f"SET LOCAL lock_timeout = '1s'; {write}")
             assert rows_of(is_valid) == [(False,)]
         finally:
             long_writer.commit()
