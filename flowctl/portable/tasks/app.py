@@ -365,7 +365,7 @@ if TYPE_CHECKING:
     # mypy needs the overloads for a plain `Composition`, although the unions include it.
     class _Decorator(Protocol):
         @overload
-        def __call__(self, function: Callable[P, _Never], /) -> Task[P, _Never]: ...
+        def __call__(self, function: Callable[P, _Never], /) -> Task[P, _Never]: ...  # type: ignore[overload-overlap]
         @overload
         def __call__(self, function: Callable[P, _Awaited[_Never]], /) -> AsyncTask[P, _Never]: ...
         @overload
@@ -383,7 +383,7 @@ if TYPE_CHECKING:
 
     class _ContextDecorator(Protocol):
         @overload
-        def __call__(self, function: _WithContext[P, _Never], /) -> Task[P, _Never]: ...
+        def __call__(self, function: _WithContext[P, _Never], /) -> Task[P, _Never]: ...  # type: ignore[overload-overlap]
         @overload
         def __call__(
             self, function: _WithContext[P, _Awaited[_Never]], /
@@ -450,7 +450,7 @@ class App:
         return f"App({self.name!r})"
 
     @overload
-    def task(self, function: Callable[P, _Never], /) -> Task[P, _Never]: ...
+    def task(self, function: Callable[P, _Never], /) -> Task[P, _Never]: ...  # type: ignore[overload-overlap]
     @overload
     def task(self, function: Callable[P, _Awaited[_Never]], /) -> AsyncTask[P, _Never]: ...
     @overload
