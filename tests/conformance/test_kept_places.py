@@ -71,7 +71,7 @@ def shop(flow: LocalFlow) -> LocalFlow:  # noqa: F811
     return flow
 
 
-def asked(shop: LocalFlow) -> list[str]:
+def undecided(shop: LocalFlow) -> list[str]:
     """The orders that wait for a person."""
     shop.resume()
     return sorted(approval.value for approval in shop.approvals(review))
@@ -92,7 +92,7 @@ def fail_first(shop: LocalFlow, plan: Callable[[], Any] = lambda: work.s("x")) -
     PLANS["first"] = plan
     BROKEN.update("xy")
     handles = order.send("ann", "first"), order.send("ann", "next")
-    assert asked(shop) == []
+    assert undecided(shop) == []
     return handles
 
 
@@ -102,16 +102,16 @@ def test_orders_of_a_customer_run_one_after_the_other(shop: LocalFlow) -> None:
     for customer, name in (("ann", "a1"), ("ann", "a2"), ("ann", "a3"), ("bob", "b1")):
         order.send(customer, name)
     charge.send("ann")
-    assert (asked(shop), RAN) == (["a1", "b1"], [])
+    assert (undecided(shop), RAN) == (["a1", "b1"], [])
     approval_of(shop, "a1").approve()
-    assert (asked(shop), RAN) == (["a3", "b1"], [])
+    assert (undecided(shop), RAN) == (["a3", "b1"], [])
     approval_of(shop, "a3").approve()
-    assert (asked(shop), RAN) == (["b1"], ["charge ann"])
+    assert (undecided(shop), RAN) == (["b1"], ["charge ann"])
 
 
 def test_other_limits_do_not_cover_the_composition(shop: LocalFlow) -> None:
     uncovered.send_many(["a", "b"])
-    assert asked(shop) == ["a", "b"]
+    assert undecided(shop) == ["a", "b"]
 
 
 @pytest.mark.parametrize("end", ["reject", "cancel", "cancel run"])
@@ -120,23 +120,23 @@ def test_a_final_end_frees_the_place(shop: LocalFlow, end: str) -> None:
     PLANS["first"] = lambda: part.s("inner") | work
     first = order.send("ann", "first")
     order.send("ann", "next")
-    assert asked(shop) == ["first"]
+    assert undecided(shop) == ["first"]
     if end == "reject":
         approval_of(shop, "first").reject()
     else:
         first.cancel(run=end == "cancel run")
-    assert (asked(shop), RAN) == (["next"], [])
+    assert (undecided(shop), RAN) == (["next"], [])
 
 
 def test_a_cancelled_run_keeps_its_place_until_its_steps_have_ended(shop: LocalFlow) -> None:
     first = order.send("ann", "first")
     order.send("ann", "next")
-    assert asked(shop) == ["first"]
+    assert undecided(shop) == ["first"]
     traffic = shop._control.store.traffic
     traffic.cancels.cancel_run(first.id)
     sockets = {SOCKET: shop._control.store.flows.socket("tasks.order", "orders").spec}
     assert traffic.partitions.take(sockets, "worker", [([SOCKET], 1)]).calls == []
-    assert asked(shop) == ["next"]
+    assert undecided(shop) == ["next"]
 
 
 def test_a_failed_order_keeps_its_place_until_its_retry_has_ended(shop: LocalFlow) -> None:
@@ -147,22 +147,22 @@ def test_a_failed_order_keeps_its_place_until_its_retry_has_ended(shop: LocalFlo
     assert reason in second.trace().waits[second.id]
     PLANS["outer"] = lambda: order.s("ann", "last")
     outer = part.send("outer")
-    assert asked(shop) == []
+    assert undecided(shop) == []
     assert reason in shop._control.store.traffic.runs.state(outer.id).reason
     BROKEN.clear()
     retry(shop)
-    assert asked(shop) == ["x"]
+    assert undecided(shop) == ["x"]
     approval_of(shop, "x").approve()
-    assert asked(shop) == ["next"]
+    assert undecided(shop) == ["next"]
 
 
 def test_the_place_is_free_when_all_failed_steps_are_given_up(shop: LocalFlow) -> None:
     fail_first(shop, lambda: work.map(["x", "y"]))
     one, other = failed_at(shop, "work")
     removed_failures.remove(shop._control, [one])
-    assert asked(shop) == []
+    assert undecided(shop) == []
     removed_failures.remove(shop._control, [other])
-    assert asked(shop) == ["next"]
+    assert undecided(shop) == ["next"]
 
 
 @pytest.mark.parametrize("end", ["errors rm", "cancel run", "retention"])
@@ -175,7 +175,7 @@ def test_a_failed_order_can_be_ended(shop: LocalFlow, end: str) -> None:
         traffic.cancels.cancel_run(first.id)
     else:
         traffic.calls.delete(CallFilter(run_id=first.id))
-    assert asked(shop) == ["next"]
+    assert undecided(shop) == ["next"]
 
 
 def test_an_order_that_is_omitted_or_closed_from_outside_frees_its_place(shop: LocalFlow) -> None:
@@ -187,9 +187,9 @@ def test_an_order_that_is_omitted_or_closed_from_outside_frees_its_place(shop: L
     part.send("omitting")
     part.send("closed")
     order.send("ann", "next")
-    assert (asked(shop), RAN) == (["beside"], ["x", "x"])
+    assert (undecided(shop), RAN) == (["beside"], ["x", "x"])
     approval_of(shop, "beside").reject()
-    assert asked(shop) == ["next"]
+    assert undecided(shop) == ["next"]
 
 
 @pytest.mark.parametrize("customers", ["ann ann ann ann", "eve ann ann ann"])
@@ -198,11 +198,11 @@ def test_a_loop_keeps_its_place_through_all_rounds(shop: LocalFlow, customers: s
     for number, customer in enumerate(later):
         PLANS[f"round {number}"] = lambda n=number, c=customer: order.s(c, f"round {n + 1}")
     order.send(first, "round 0")
-    assert asked(shop) == ["round 3"]
+    assert undecided(shop) == ["round 3"]
     order.send("ann", "next")
-    assert asked(shop) == ["round 3"]
+    assert undecided(shop) == ["round 3"]
     approval_of(shop, "round 3").approve()
-    assert asked(shop) == ["next"]
+    assert undecided(shop) == ["next"]
 
 
 def test_steps_share_the_place_of_their_composition_one_at_a_time(shop: LocalFlow) -> None:
@@ -211,30 +211,30 @@ def test_steps_share_the_place_of_their_composition_one_at_a_time(shop: LocalFlo
     order.send("ann", "first")
     order.send("ann", "next")
     for name in ("ann", "other"):
-        assert asked(shop) == [name]
+        assert undecided(shop) == [name]
         approval_of(shop, name).approve()
-    assert (asked(shop), RAN) == (["next"], ["charge ann"])
+    assert (undecided(shop), RAN) == (["next"], ["charge ann"])
 
 
 def test_shared_places_do_not_exceed_a_higher_concurrency(shop: LocalFlow) -> None:
     PLANS["first"] = lambda: parallel(pair.s("ann", "a"), pair.s("ann", "b"))
     for name in ("first", "second", "third"):
         pair.send("ann", name)
-    assert asked(shop) == ["a", "second"]
+    assert undecided(shop) == ["a", "second"]
 
 
 def test_other_branches_of_the_run_do_not_share_the_place(shop: LocalFlow) -> None:
     PLANS["both"] = lambda: parallel(order.s("ann", "a"), work.s("b") | part)
     PLANS["b"] = lambda: order.s("ann", "c")
     part.send("both")
-    assert asked(shop) == ["a"]
+    assert undecided(shop) == ["a"]
 
 
 @pytest.mark.parametrize("limit", [PartitionLimit(by="customer", concurrency=2), None])
 def test_waiting_calls_follow_a_changed_limit(shop: LocalFlow, limit: Any) -> None:
     for name in ("first", "second", "third"):
         order.send("ann", name)
-    assert asked(shop) == ["first"]
+    assert undecided(shop) == ["first"]
     store = shop._control.store
     spec = structs.replace(store.flows.socket("tasks.order", "orders").spec, limit=limit)
     store.traffic.partitions.apply_changes([SOCKET])
@@ -244,11 +244,11 @@ def test_waiting_calls_follow_a_changed_limit(shop: LocalFlow, limit: Any) -> No
 
 def test_a_removed_socket_keeps_the_place_and_a_purge_frees_it(shop: LocalFlow) -> None:
     order.send("ann", "first")
-    assert asked(shop) == ["first"]
+    assert undecided(shop) == ["first"]
     store = shop._control.store
     store.traffic.held.tidy_missing(SOCKET, is_renamed=True)
     order.send("ann", "next")
-    assert asked(shop) == ["first"]
+    assert undecided(shop) == ["first"]
     sockets = {SOCKET: store.flows.socket("tasks.order", "orders").spec}
     store.flows.delete_network("orders", purge=True)
     assert len(store.traffic.partitions.take(sockets, "worker", [([SOCKET], 1)]).calls) == 1
@@ -277,22 +277,22 @@ def test_the_place_is_free_after_the_handlers(shop: LocalFlow, end: str) -> None
     PLANS["first"] = lambda: (review.s("first") | work).options(deadline="1h").always(clean_up)
     first = order.send("ann", "first")
     order.send("ann", "next")
-    assert asked(shop) == ["first"]
+    assert undecided(shop) == ["first"]
     if end == "deadline":
         shop.advance("2h")
     elif end == "failure":
         approval_of(shop, "first").approve()
     else:
         first.cancel(run=True)
-    assert asked(shop) == ["clean-up"]
+    assert undecided(shop) == ["clean-up"]
     approval_of(shop, "clean-up").approve()
-    assert asked(shop) == ["next"]
+    assert undecided(shop) == ["next"]
 
 
 def test_a_deadline_frees_the_place(shop: LocalFlow) -> None:
     PLANS["first"] = lambda: work.options(delay="3h").s("late").options(deadline="1h")
     order.send("ann", "first")
     order.send("ann", "next")
-    assert asked(shop) == []
+    assert undecided(shop) == []
     shop.advance("2h")
-    assert (asked(shop), RAN) == (["next"], [])
+    assert (undecided(shop), RAN) == (["next"], [])

@@ -123,10 +123,10 @@ class PreviousDaemons(Repository):
         """Return whether one runs; an agent can start a worker of its release at any time."""
         if has_daemons(self.database):
             return True
-        is_heard = AgentRow.heartbeat_at > server_time(self.database) - _AGENT_SILENCE
+        is_recent = AgentRow.heartbeat_at > server_time(self.database) - _AGENT_SILENCE
         is_alive = AgentRow.status.in_(sorted(ALIVE))
         is_previous = AgentRow.version == PREVIOUS
-        return bool(select(self.database, [AgentRow.version], is_previous, is_alive, is_heard))
+        return bool(select(self.database, [AgentRow.version], is_previous, is_alive, is_recent))
 
     def check_composition(self, program: Node) -> None:
         """Raise `Refused` if one of them could meet a node or a pointer that it does not know.
