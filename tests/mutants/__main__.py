@@ -14,7 +14,6 @@ import random
 import subprocess
 from collections import Counter
 from collections.abc import Iterator, Sequence
-from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from tests.mutants import changes, population
@@ -33,15 +32,15 @@ def main() -> None:
     suite = Suite(ROOT, "tests.mutants.suite", includes_slow=options.slow)
     measurement = Measurement(suite, drawn)
     targets = "`make test` and `make test-slow`" if options.slow else "`make test`"
-    print(f"{len(measurement.unchanged)} seeds of {targets}", flush=True)
+    seconds = sum(result.seconds for result in measurement.unchanged.values())
+    print(f"{len(measurement.unchanged)} seeds of {targets}, {seconds:.0f} CPU seconds", flush=True)
     for case, result in measurement.unchanged.items():
         if result.laws:
             print(f"not counted, because the unchanged engine breaks it: {case}: {result.laws}")
     verdicts = []
-    with ThreadPoolExecutor(options.jobs) as pool:
-        for number, verdict in zip(drawn, pool.map(measurement.judge, drawn), strict=True):
-            print("", *describe(number, drawn[number], verdict), sep="\n", flush=True)
-            verdicts.append(verdict)
+    for number, verdict in measurement.verdicts(options.jobs):
+        print("", *describe(number, drawn[number], verdict), sep="\n", flush=True)
+        verdicts.append(verdict)
     print("", *summary(verdicts), sep="\n")
 
 

@@ -1,4 +1,4 @@
-"""Compiles copies of modules, with one change or with the probes of many. The parsed source stays as it is."""
+"""Compiles copies of modules, with changes or with their probes. The parsed source stays as it is."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import ast
 import copy
 import marshal
 from collections import defaultdict
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from pathlib import Path
 
 from tests.mutants import probes
@@ -19,11 +19,10 @@ _Rewrite = Callable[[ast.AST, ast.AST], ast.AST]
 _NEED_OPERANDS = ("bound", "term")
 
 
-def changed(root: Path, change: Change) -> Modules:
-    def rewrite(node: ast.AST, copied: ast.AST) -> ast.AST:
-        return change.edit.after if node is change.edit.before else copied
-
-    return _compiled(root, change.file, change.tree, rewrite)
+def changed(root: Path, *changes: Change) -> Modules:
+    """Return modules with changes, of which none may lie within another."""
+    edits = {change.edit.before: change.edit.after for change in changes}
+    return _all_compiled(root, changes, edits.get)
 
 
 def probed(root: Path, changes: Mapping[int, Change]) -> Modules:
@@ -40,8 +39,12 @@ def probed(root: Path, changes: Mapping[int, Change]) -> Modules:
             copied = _with_probe(copied, number, probe)
         return copied
 
+    return _all_compiled(root, changes.values(), rewrite)
+
+
+def _all_compiled(root: Path, changes: Iterable[Change], rewrite: _Rewrite) -> Modules:
     modules: Modules = {}
-    for file, tree in {change.file: change.tree for change in changes.values()}.items():
+    for file, tree in {change.file: change.tree for change in changes}.items():
         modules |= _compiled(root, file, tree, rewrite)
     return modules
 

@@ -87,7 +87,7 @@ def judge(folder, before, after, **limits):
     measurement = Measurement(Suite(folder, "toy"), {1: change})
     measurement._suite = replace(measurement._suite, **limits)
     (folder / "ran").write_text("")
-    return measurement.judge(1), (folder / "ran").read_text().split()
+    return dict(measurement.verdicts())[1], (folder / "ran").read_text().split()
 
 
 def test_a_change_runs_where_it_makes_a_difference_until_a_new_law_is_broken(tmp_path):
