@@ -21,7 +21,8 @@ class GuardLaws:
         self._lost = [attempt for attempt in trial.ledger.lost() if attempt.run in runs]
         steps = (step for own in expected.compositions for step in own.steps.values())
         self._places = Counter(step.entry for step in steps)
-        guards = (guard for own in expected.compositions for guard in own.guards.values())
+        guards = [guard for own in expected.compositions for guard in own.guards.values()]
+        self._catching = {guard.handler.entry for guard in guards if guard.form == "catch"}
         self._guards = [guard for guard in guards if self._identifiable([guard.handler])]
 
     def undisturbed(self) -> Iterator[Violation]:
@@ -74,4 +75,5 @@ class GuardLaws:
         if any(step.extent != guard.extent for step in guard.body):
             return True
         functions = (step for step in guard.body if step.node.kind != "approval")
-        return all(self._of([step], succeeded) for step in self._identifiable(functions))
+        needed = (step for step in functions if step.entry not in self._catching)
+        return all(self._of([step], succeeded) for step in self._identifiable(needed))

@@ -65,12 +65,14 @@ TESTED = (
     Seeds("guards", SERIES["guards"], range(15), range(15, 40), _most_are_accepted),
     # These reach laws that the other quick seeds do not; see `test_laws.py`.
     Seeds("resumed-streams", SERIES["flows"], (39,)),
+    Seeds("interrupted-guards", SERIES["guards"], (210, 931)),
     Seeds("delayed-histories", SERIES["histories"], (34, 817, 971)),
     # These once broke a law.
     Seeds("cyclic-steps", SERIES["workers"], (30,)),
     Seeds("repaired-flows", SERIES["flows"], (358, 611, 5027), (3073,)),
     Seeds("repaired-histories", _repaired_history, (23, 1006, 1007)),
     Seeds("repaired-disturbances", SERIES["disturbances"], (111, 139)),
+    Seeds("repaired-guards", SERIES["guards"], (576,)),
     Seeds("repaired-workers", SERIES["workers"], (0, 1047)),
     Seeds("repaired-disturbed-workers", SERIES["disturbed-workers"], (1010,)),
     Seeds("rare-flows", draw_plugs, (8471, 10092, 12909, 17709, 19319)),
