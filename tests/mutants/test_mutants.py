@@ -98,6 +98,15 @@ def test_a_change_runs_where_it_makes_a_difference_until_a_new_law_is_broken(tmp
     assert not list(tmp_path.rglob("engine*.pyc"))
 
 
+def test_changes_that_share_a_pass_get_their_own_verdicts(tmp_path, monkeypatch):
+    monkeypatch.setattr("tests.mutants.measurement.FIRST_CASES", 0)
+    (tmp_path / "toy.py").write_text(SUITE)
+    by_text = {change.after: change for change in changes_of(tmp_path, ENGINE)}
+    drawn = {1: by_text["count > 10"], 2: by_text["items and False"]}
+    verdicts = dict(Measurement(Suite(tmp_path, "toy"), drawn).verdicts())
+    assert verdicts == {1: Verdict(affected=3, case="ten", law="ten"), 2: Verdict(affected=1)}
+
+
 def test_a_change_that_no_case_reaches_is_missed(tmp_path):
     assert judge(tmp_path, "count + 1", "count") == (Verdict(affected=0), [])
 
