@@ -1,0 +1,1 @@
+"""A service that fetches, reads, classifies and indexes batches of documents."""
