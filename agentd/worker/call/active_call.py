@@ -32,6 +32,7 @@ from flowctl.model.calls.field_paths import Scalar, StoredField, with_fields
 from flowctl.model.calls.held_calls import Place
 from flowctl.model.calls.inputs import ARGUMENTS, as_json
 from flowctl.model.calls.messages import Failure, Gather, Message, Outgoing
+from flowctl.model.calls.pointers import read_pointer
 from flowctl.model.calls.tags import TagRow
 from flowctl.model.calls.values import BYTES, JSON, NULL, Value
 from flowctl.model.networks.nodes import CANVASES, ProcessorType
@@ -204,10 +205,18 @@ class ActiveCall(Struct):
         return self.place is None and self.route.socket.spec.has_partitions
 
     @property
-    def keeps_place(self) -> bool:
-        """Whether a limit counts it, so that it must not end before its function has."""
+    def has_successor_on_failure(self) -> bool:
+        """Whether its canvas continues if it fails, with a handler or without its result."""
+        pointer = read_pointer(self.message.canvas) if self.message.canvas else None
+        return pointer is not None and pointer.keep
+
+    @property
+    def ends_with_function(self) -> bool:
+        """Whether it must not end before its function has, because another call would overlap."""
         limit = self.route.socket.spec.limit
-        return bool(limit and limit.concurrency)
+        if limit and limit.concurrency:
+            return True
+        return any(call.has_successor_on_failure for call in self.members or [self])
 
     @property
     def is_awaited(self) -> bool:

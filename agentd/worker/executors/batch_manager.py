@@ -166,14 +166,14 @@ class BatchManager(ExecutorManager):
     def cancel(
         self, matches: Callable[[Message], bool], outcome: MakeOutcome = from_cancellation
     ) -> None:
-        """End the matching calls of batches at once, or with their batch if a limit counts them.
+        """End the matching calls of batches at once, or with their batch if others wait for that.
 
         A batch is interrupted when all of its calls are cancelled.
         """
         self._worker.returned(self.withdraw_batches())
         for batch in self._started.values():
             for call in unfinished(batch):
-                if call.keeps_place and matches(call.message):
+                if call.ends_with_function and matches(call.message):
                     self.ending.setdefault(id(call), outcome)
         others = (call for call in self._with_members(()) if id(call) not in self.ending)
         ended = [call for call in others if matches(call.message)]

@@ -3,8 +3,8 @@
 Every frame names its call. A timeout or a cancellation ends only that call. If the call does not
 end, its outcome is reported without it, and the executor retires. If the executor does not even
 answer, it is killed, and its other calls run again. An outcome that frees a place under the
-`concurrency` of a limit, or that starts the function again, waits for the end of the function or of
-the process.
+`concurrency` of a limit, that a canvas continues from, or that starts the function again, waits for
+the end of the function or of the process.
 """
 
 from __future__ import annotations
@@ -236,7 +236,7 @@ class ConcurrentExecutor:
         self._stop_timing(call)
         self._interruptions[call_id] = Interruption(partial(outcome, call, self._clock), inf)
         self._set_deadline(self._interruptions[call_id], ANSWER_SECONDS)
-        is_exclusive = call.keeps_place or (is_timeout and _runs_again_after_timeout(call))
+        is_exclusive = call.ends_with_function or (is_timeout and _runs_again_after_timeout(call))
         if is_exclusive:
             self._exclusive.add(call_id)
         head = {"id": call_id, "is_timeout": is_timeout, "waits_for_threads": is_exclusive}

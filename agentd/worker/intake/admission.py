@@ -117,6 +117,12 @@ def end_cancelled(call: ActiveCall, admission: Admission) -> Decision | None:
     return admission.fail(CANCELLED) if is_cancelled else None
 
 
+def look_up_cancelled_step(call: ActiveCall, admission: Admission) -> Decision | None:
+    """Keep the copy of a cancelled step from starting a handler while another worker runs it."""
+    is_copy = call.may_be_duplicate and call.place is None and call.has_successor_on_failure
+    return Action.LOOK_UP if is_copy and end_cancelled(call, admission) else None
+
+
 def pass_on_result(call: ActiveCall, admission: Admission) -> Decision | None:
     """End a message with a composition's outcome: it is no input, so no socket rule applies."""
     if call.message.plug != RESULT_PLUG:
@@ -267,6 +273,7 @@ def count_start(call: ActiveCall, admission: Admission) -> Decision | None:
 
 ARRIVAL_RULES: list[Rule] = [
     refuse_cycle,
+    look_up_cancelled_step,
     end_cancelled,
     refuse_endless_loop,
     pass_on_result,
@@ -517,6 +524,8 @@ class Admission:
             decisions.add(call, Action.SKIP)
         elif call.state is CallState.JOINING and (held := hold_for_partition(call, self)):
             decisions.add(call, held)
+        elif call.state is CallState.LOOKING_UP and look_up_cancelled_step(call, self):
+            decisions.add(call, self.fail(CANCELLED))
         elif call.state is CallState.LOOKING_UP and (outcome := pass_on_result(call, self)):
             decisions.add(call, outcome)
         elif call.state in (CallState.JOINING, CallState.LOOKING_UP):

@@ -15,6 +15,7 @@ from agentd.worker.intake.admission import Admission, Decisions
 from flowctl.clock import SystemClock
 from flowctl.model.calls.canvas import BOUND
 from flowctl.model.calls.held_calls import Place
+from flowctl.model.calls.pointers import Pointer
 from flowctl.model.calls.tickets import ABSENT
 from flowctl.model.ids import alone
 from flowctl.model.networks.flow import Argument, Task
@@ -102,6 +103,18 @@ def test_a_possible_duplicate_starts_once_after_its_lookup(
     for _ in range(2):  # the committer repeats its steps after an outage
         assert admission.admit([call], 0.0) == Decisions()
     assert executors.started == (["c1", "c2"] if flag == "redelivered" else ["c2", "c1"])
+
+
+def test_the_copy_of_a_cancelled_step_before_a_handler_ends_only_after_its_lookup(
+    admission: Admission, executors: Executors
+) -> None:
+    executors.room = 0
+    admission.admit([new("c2")], 0.0)
+    call = new(redelivered=True, canvas=Pointer("k1", (0,), keep=True).text())
+    admission.cancellations.take([alone("c1")])
+    assert admission.admit([call], 0.0) == Decisions(lookups=[call])
+    [(ended, outcome)] = admission.admit([call], 0.0).ended
+    assert (ended, outcome.failure.type) == (call, "cancelled")
 
 
 def test_calls_behind_a_redelivered_one_start_when_it_turns_out_to_have_ended(

@@ -17,6 +17,7 @@ from agentd.worker.executors.many_calls import ANSWER_SECONDS, THREAD_SECONDS
 from agentd.worker.executors.process import Phase
 from agentd.worker.intake.prefetch import MeanDuration
 from agentd.worker.status_report import snapshot
+from flowctl.model.calls.pointers import Pointer
 from flowctl.model.networks.limits import PartitionLimit, Retry
 from tests import executor_harness
 from tests.flows import item, processor, route
@@ -254,6 +255,31 @@ def test_stuck_call_with_a_limit_or_a_retry_fails_when_it_or_its_process_ends(
         {"late": "timeout"},
         release == "late",
     )
+
+
+@pytest.mark.parametrize("caller", CALLERS)
+def test_cancelled_step_ends_with_its_thread_so_that_no_handler_overlaps(
+    start: Start, caller: str
+) -> None:
+    stand = start(UNINTERRUPTIBLE + CALLERS[caller])
+    (executor,) = stand.crew.pool
+    step = item(route(), call_id="step", body=b'"step"')
+    step.message = replace(step.message, canvas=Pointer("c1", (0,), keep=True).text())
+    stand.crew.take(step)
+    stand.start("other")
+    stand.until_marked("step", "other")
+    stand.crew.cancel(lambda message: message.id == "step")
+
+    def is_stuck_or_ended() -> bool:
+        stand.clock.seconds += 0.1
+        stand.crew.end_late(0.0)
+        return executor.process.phase is Phase.RETIRING or bool(stand.ended)
+
+    stand.turn_until(is_stuck_or_ended)
+    assert not stand.ended
+    (stand.folder / "step.end").touch()
+    stand.until_ended(1)
+    assert stand.failures == {"step": "cancelled"}
 
 
 def test_stuck_call_without_attempts_left_fails_at_once(start: Start) -> None:
