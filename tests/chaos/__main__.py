@@ -13,6 +13,7 @@ from pathlib import Path
 
 from tests.chaos.awaited import CALLS
 from tests.chaos.canvases import CANVASES
+from tests.chaos.ingest import INGEST
 from tests.chaos.joins import JOINED
 from tests.chaos.messages import MESSAGES
 from tests.chaos.pairs import PAIRS, pair
@@ -23,6 +24,7 @@ MODES = {
     "messages": MESSAGES,
     "calls": CALLS,
     "canvases": CANVASES,
+    "ingest": INGEST,
     "joins": JOINED,
     "partitions": PARTITIONS,
 }

@@ -12,6 +12,7 @@ from flowctl.services.calls.replies import Requester
 from flowctl.services.control import Control
 from flowctl.services.networks import sockets
 from tests.chaos import messages
+from tests.chaos.runner import applied
 
 
 def recipe(journal: Path, concurrency: int) -> str:
@@ -40,4 +41,4 @@ class Calls(messages.Batches):
             self.sent.accepted[call_id] = turn
 
 
-CALLS = replace(messages.MESSAGES, rate=300.0, recipe=recipe, producer=Calls)
+CALLS = replace(messages.MESSAGES, rate=300.0, deploy=applied(recipe), producer=Calls)

@@ -18,7 +18,7 @@ from flowctl.services.calls import canvases
 from flowctl.services.calls.calls import json_payload
 from flowctl.services.control import Control
 from tests.chaos.checker import Verdict
-from tests.chaos.runner import Producer, Trial
+from tests.chaos.runner import Producer, Trial, applied
 
 CODE = """
 import os
@@ -131,4 +131,4 @@ def drain(_control: Control) -> None:
     """A canvas that has ended leaves nothing on its way: its calls are counted by their ids."""
 
 
-CANVASES = Trial(set(STAGES), 4.0, recipe, Canvases, has_ended, drain, judge)
+CANVASES = Trial(set(STAGES), 4.0, applied(recipe), Canvases, has_ended, drain, judge)

@@ -26,6 +26,8 @@ class Verdict:
     executions: int = 0
     again: int = 0
     """Executions beyond the first of a call."""
+    ends: Counter[str] = field(default_factory=Counter)
+    """How many have ended in each way, where there are several right ones."""
 
     @property
     def again_share(self) -> float:
@@ -34,9 +36,14 @@ class Verdict:
 
     def sentence(self) -> str:
         """Say it."""
-        return (
+        counts = (
             f"{self.accepted} accepted, {self.unknown} unknown: {len(self.lost)} lost, "
-            f"{len(self.doubled)} doubled, {len(self.wrong)} wrong; {self.executions} executions, "
+            f"{len(self.doubled)} doubled, {len(self.wrong)} wrong"
+        )
+        if self.ends:
+            return "\n".join([f"{counts}; {dict(self.ends)}", *self.lost, *self.wrong])
+        return (
+            f"{counts}; {self.executions} executions, "
             f"{self.again} of them repeats ({100 * self.again_share:.2f} %)"
         )
 

@@ -19,7 +19,7 @@ from flowctl.model.ids import CallId, RunId, new_id
 from flowctl.model.states import CallStatus
 from flowctl.services.control import Control
 from tests.chaos.checker import Verdict
-from tests.chaos.runner import Producer, Trial, idle
+from tests.chaos.runner import Producer, Trial, applied, idle
 from tests.cluster import until
 
 CODE = """
@@ -196,4 +196,4 @@ def fits(join: str, pair: Pair) -> bool:
     return (left, right) == SIDES and (join != "pair.run" or one == other)
 
 
-JOINED = Trial({*SIDES, "pair"}, 100.0, recipe, Numbers, are_joined, drain, judge)
+JOINED = Trial({*SIDES, "pair"}, 100.0, applied(recipe), Numbers, are_joined, drain, judge)

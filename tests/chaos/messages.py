@@ -14,7 +14,7 @@ from flowctl.model.states import CallStatus
 from flowctl.services.control import Control
 from tests.chaos import checker
 from tests.chaos.checker import Verdict
-from tests.chaos.runner import Producer, Trial, idle
+from tests.chaos.runner import Producer, Trial, applied, idle
 from tests.cluster import until
 
 STAGES = ("one", "two", "three")
@@ -128,4 +128,4 @@ def judge(control: Control, producer: Batches, journal: Path) -> Verdict:
     return checker.judge(sent.accepted, sent.unknown, results(control), PLUGS, journal)
 
 
-MESSAGES = Trial(set(STAGES), 100.0, recipe, Batches, has_ended, drain, judge)
+MESSAGES = Trial(set(STAGES), 100.0, applied(recipe), Batches, has_ended, drain, judge)

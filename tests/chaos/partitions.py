@@ -17,7 +17,7 @@ from flowctl.model.states import CallStatus
 from flowctl.services.control import Control
 from flowctl.services.queues import queues
 from tests.chaos.checker import Verdict
-from tests.chaos.runner import Producer, Trial
+from tests.chaos.runner import Producer, Trial, applied
 from tests.cluster import until
 
 QUEUES = ("chaos.one.ordered", "chaos.one.shared", "chaos.two.shared")
@@ -132,4 +132,4 @@ def judge(_control: Control, producer: Updates, ledger: Path) -> Verdict:
     )
 
 
-PARTITIONS = Trial({"one", "two"}, 200.0, recipe, Updates, has_ended, drain, judge)
+PARTITIONS = Trial({"one", "two"}, 200.0, applied(recipe), Updates, has_ended, drain, judge)

@@ -14,7 +14,7 @@ import threading
 import time
 from abc import ABC, abstractmethod
 from collections import Counter
-from collections.abc import Callable, Set
+from collections.abc import Callable, Iterator, Set
 from dataclasses import dataclass
 from pathlib import Path
 from typing import ClassVar, Generic, TypeVar
@@ -54,6 +54,20 @@ class Producer(threading.Thread, ABC):
 
 
 P = TypeVar("P", bound=Producer)
+Deploy = Callable[[Cluster, Path], contextlib.AbstractContextManager[None]]
+"""It gets the path of a journal, in which functions note each execution."""
+
+
+def applied(recipe: Callable[[Path, int], str]) -> Deploy:
+    """Return the deployment of a recipe, which is made from the journal and a concurrency."""
+
+    @contextlib.contextmanager
+    def deploy(cluster: Cluster, journal: Path) -> Iterator[None]:
+        (cluster.home / "recipe.yaml").write_text(recipe(journal, 2))
+        cluster.flowctl("apply", str(cluster.home / "recipe.yaml"), "-y")
+        yield
+
+    return deploy
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,8 +78,8 @@ class Trial(Generic[P]):
     """Those that must serve before anything is sent."""
     rate: float
     """How much is sent a second, unless somebody says."""
-    recipe: Callable[[Path, int], str]
-    """From a journal, where functions note each execution, and a number of cpus to the recipe."""
+    deploy: Deploy
+    """Applies the network for as long as the trial lasts."""
     producer: Callable[[Control, float], P]
     """What sends so much a second."""
     has_ended: Callable[[Control, P], bool]
@@ -150,10 +164,8 @@ def wreak(
 ) -> Verdict:
     """Run a trial for `seconds`, or until `count` were accepted or `kills` done; drain, and judge."""
     journal = cluster.home / "journal"
-    (cluster.home / "recipe.yaml").write_text(trial.recipe(journal, 2))
-    cluster.flowctl("apply", str(cluster.home / "recipe.yaml"), "-y")
-    with cluster.control() as control:
-        until(lambda: running_processors(control) == trial.processors, "all processors serve")
+    with trial.deploy(cluster, journal), cluster.control() as control:
+        until(lambda: running_processors(control) >= trial.processors, "all processors serve")
         producer = trial.producer(control, rate or trial.rate)
         killer = Killer(cluster, seed, pause, outages or [])
         enough = math.inf if count is None else count
