@@ -10,6 +10,7 @@ import contextlib
 import os
 import random
 import sys
+import tempfile
 import time
 from collections.abc import Iterator
 from dataclasses import dataclass
@@ -64,9 +65,12 @@ def deployed(cluster: Cluster, _journal: Path) -> Iterator[None]:
     data = cluster.home / "ingest-data"
     data.mkdir()
     cluster.env |= {"INGEST_DATA": str(data), "INGEST_TOKEN": "chaos-token"}
+    cluster.flowctl("secret", "new-key")
     with contextlib.chdir(EXAMPLE):
         cluster.flowctl("apply", "ingest.tasks:app", "-y")
-    with mock.patch.dict(os.environ, cluster.env), contextlib.closing(tasks.app):
+    # Servers that restart inherit these, and must not look like processes of the cluster.
+    variables = cluster.env | {"FLOWCTL_HOME": f"{cluster.home}/.", "TMPDIR": tempfile.gettempdir()}
+    with mock.patch.dict(os.environ, variables), contextlib.closing(tasks.app):
         for transaction in (store.transaction, outside.transaction):
             with transaction() as database:
                 database.execute("PRAGMA journal_mode = WAL")
