@@ -271,7 +271,17 @@ def clean_up(failure: Failure | None) -> Composition[str]:
     return review.s("clean-up")
 
 
-@pytest.mark.parametrize("end", ["deadline", "cancel run", "failure"])
+@pytest.mark.parametrize(
+    ("state_url", "end"),
+    [
+        ("sqlite", "deadline"),  # on Postgres, it follows the clock of the server
+        ("sqlite", "cancel run"),
+        ("sqlite", "failure"),
+        ("postgres", "cancel run"),
+        ("postgres", "failure"),
+    ],
+    indirect=["state_url"],
+)
 def test_the_place_is_free_after_the_handlers(shop: LocalFlow, end: str) -> None:
     BROKEN.add("first")
     PLANS["first"] = lambda: (review.s("first") | work).options(deadline="1h").always(clean_up)
@@ -289,6 +299,7 @@ def test_the_place_is_free_after_the_handlers(shop: LocalFlow, end: str) -> None
     assert undecided(shop) == ["next"]
 
 
+@pytest.mark.parametrize("state_url", ["sqlite"], indirect=True)
 def test_a_deadline_frees_the_place(shop: LocalFlow) -> None:
     PLANS["first"] = lambda: work.options(delay="3h").s("late").options(deadline="1h")
     order.send("ann", "first")
