@@ -21,7 +21,7 @@ from hypothesis import strategies as st
 from flowctl.portable.converters.conversion import converter
 from flowctl.portable.converters.scalar_types import Mismatch
 from flowctl.portable.tasks.signatures import schema_of
-from flowctl.services.calls.argument_checks import _contract
+from flowctl.recipe.load.typed_contracts import contract_of
 
 T = TypeVar("T")
 
@@ -171,7 +171,7 @@ def test_a_value_of_a_plain_type_arrives_and_matches_its_schema(kind: Kind, data
     found = converter(kind.hint)
     written = json.loads(json.dumps(found.dump(value), allow_nan=False))
     assert described(found.load(written)) == described(value)
-    contract = _contract(json.dumps(schema_of(found), separators=(",", ":")))
+    contract = contract_of(json.dumps(schema_of(found), separators=(",", ":")))
     assert contract.violations(written) == []
 
 

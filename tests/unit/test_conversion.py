@@ -35,7 +35,7 @@ from hypothesis import given, strategies
 from flowctl.portable.converters.conversion import converter
 from flowctl.portable.converters.scalar_types import Mismatch
 from flowctl.portable.tasks.signatures import Signature, arguments_of, schema_of
-from flowctl.services.calls.argument_checks import _contract
+from flowctl.recipe.load.typed_contracts import contract_of
 
 T = TypeVar("T")
 UserId = NewType("UserId", int)
@@ -237,7 +237,7 @@ def test_a_value_arrives_as_it_was_sent_and_matches_its_schema(
     assert json.loads(json.dumps(found.dump(value))) == wire
     arrived = found.load(wire)
     assert (arrived, type(arrived)) == (value, type(value))
-    contract = _contract(json.dumps(schema_of(found), separators=(",", ":")))
+    contract = contract_of(json.dumps(schema_of(found), separators=(",", ":")))
     assert contract.violations(wire) == []
     assert contract.violations([{"unknown": [[]]}] if annotation is not tuple else 1)
 
