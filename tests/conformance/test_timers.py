@@ -307,6 +307,21 @@ def test_cancelled_timers_are_due_once_all_workers_know_of_the_cancellation(
     assert {timer.message.id for timer in store.timers.fire(9)} == {"single", "member"}
 
 
+def test_later_cancellations_do_not_delay_the_confirmed_ones(control: Control) -> None:
+    store = control.store
+    names = ["first", "second", "third"]
+    store.timers.add([stores.outgoing(name, delay=YEAR) for name in names])
+    cancelled = CancelledTimers(control)
+    counts = []
+    for name in names:  # the worker is always one behind
+        position = store.traffic.cancels.last_cancellation()
+        worker = Confirmation(network="shop", deployment="d", worker="w", pid=1, position=position)
+        store.worker_reports.confirm(worker, 600)
+        store.traffic.cancels.cancel(CallId(name))
+        counts.append(cancelled.run(store.revision()))
+    assert counts == [0, 1, 1]
+
+
 def test_a_cancellation_by_one_team_leaves_the_timers_of_another(store: Store) -> None:
     store.timers.add([stores.outgoing("c1", SAVE, YEAR), stores.outgoing("c1", "mail.a.b", YEAR)])
     assert store.timers.expedite(["mail:call/c1"]) == 1

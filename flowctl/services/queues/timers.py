@@ -106,6 +106,11 @@ class CancelledTimers:
         """The last cancellation that was applied."""
         self._revision: int | None = None
         self._recheck_at = 0.0
+        self._unapplied: tuple[int, int, list[str]] | None = None
+        """The revision, position and keys that workers have yet to confirm.
+
+        Later keys are not added: while failures keep closing parts, the newest is never confirmed.
+        """
 
     def run(self, revision: int) -> int:
         """Apply new cancellations, each of which changes the revision; return how many calls."""
@@ -114,17 +119,25 @@ class CancelledTimers:
         if now >= self._recheck_at:
             self._position = 0
             self._revision = None
+            self._unapplied = None
             self._recheck_at = now + RECHECK
-        if revision == self._revision:
-            return 0
-        position, keys = store.traffic.cancels.cancelled_after(self._position)
-        if keys and store.worker_reports.unconfirmed_workers(position):
-            return 0  # such a worker would run the call, and even before its time
-        count = store.traffic.cancels.end_late_values(keys) if keys else 0
-        if keys and (store.timers.seconds_left() is not None or store.traffic.waits.holds_calls()):
+        count = 0
+        while revision != self._revision:
+            if self._unapplied is None:
+                self._unapplied = revision, *store.traffic.cancels.cancelled_after(self._position)
+            read_revision, position, keys = self._unapplied
+            if keys and store.worker_reports.unconfirmed_workers(position):
+                break  # such a worker would run the call, and even before its time
+            count += self._apply(keys) if keys else 0
+            self._position = position
+            self._revision = read_revision
+            self._unapplied = None
+        return count
+
+    def _apply(self, keys: Sequence[str]) -> int:
+        store = self._control.store
+        count = store.traffic.cancels.end_late_values(keys)
+        if store.timers.seconds_left() is not None or store.traffic.waits.holds_calls():
             count += store.timers.expedite(keys)
             count += backlog.release_held(self._control, store.traffic.waits.cancelled(keys))
-        count += unrun_calls.end_dropped_steps(self._control, keys) if keys else 0
-        self._position = position
-        self._revision = revision
-        return count
+        return count + unrun_calls.end_dropped_steps(self._control, keys)
