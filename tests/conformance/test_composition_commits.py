@@ -17,6 +17,7 @@ from msgspec import structs
 
 from flowctl.errors import Refused
 from flowctl.model.calls.call_queries import CallFilter
+from flowctl.model.calls.cancellation_keys import keys_of
 from flowctl.model.calls.canvas import FAILURE, Deadline, Guard, Parallel
 from flowctl.model.calls.commits import Finished
 from flowctl.model.calls.messages import RESULT_PLUG, Outgoing
@@ -78,6 +79,15 @@ def drop_all(store: Store, steps: list[Outgoing]) -> None:
     assert store.traffic.cancels.are_dropped(sorted(keys)) == keys
     for sent in steps:
         assert commit(store, cancel_commit(sent)) == []
+
+
+def test_a_queued_step_stays_dropped_after_the_records_have_expired(store: Store) -> None:
+    (queued,) = commit(store, returned_commit(ONE))
+    traffic = store.traffic
+    assert traffic.cancels.cancel_canvas(CallId("task"))
+    assert traffic.dropped_steps.end(CallId("task"), [(0,)]).won == {queued.message.id}
+    assert traffic.calls.expire(datetime.max.replace(tzinfo=UTC), 10, with_cancellations=True) == 2
+    assert traffic.cancels.are_dropped(sorted(keys_of(queued.message)))
 
 
 def test_a_step_that_returns_a_composition_after_the_cancellation_starts_nothing(

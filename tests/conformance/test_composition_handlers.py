@@ -18,11 +18,13 @@ from tests.scoped_app import (
     calls_at,
     entry,
     flow,
+    gathered,
     inner,
     on_error,
     recover,
     retry,
     review,
+    scatter,
     tidy,
     undo,
     waiting,
@@ -199,6 +201,22 @@ def test_a_cancellation_waits_for_what_a_handler_returns_and_sends(
     assert (RAN[-1], status(store, handle)) == ("sent", RunStatus.CANCELLED)
 
 
+def test_a_cancellation_leaves_the_values_that_follow_from_a_handler(
+    flow: LocalFlow, store: Store
+) -> None:
+    def clean_up() -> None:
+        scatter.send(["early", "late"])
+
+    PLANS.update(files=clean_up, early=lambda: work.s("early"), late=lambda: review.s("late"))
+    handle = review.s("a").always(tidy, "files").send()
+    cancel(flow, handle, "run")
+    assert store.traffic.cancels.end_late_values([handle.id]) == 0
+    cancel(flow, handle, "run")
+    waiting(flow)["late"].approve()
+    assert flow.results(gathered) == [["early", "late"]]
+    assert status(store, handle) is RunStatus.CANCELLED
+
+
 def test_the_cancellation_of_a_handler_stops_it(flow: LocalFlow, store: Store) -> None:
     PLANS["files"] = lambda: review.s("may delete") | work
     handle = review.s("a").always(tidy, "files").send()
@@ -264,5 +282,16 @@ def test_a_retry_starts_the_deadline_again(flow: LocalFlow) -> None:
     retry(flow)
     flow.advance("59m")
     assert list(waiting(flow)) == ["a"]
+    flow.advance("1m")
+    assert (waiting(flow), handle.call.failure.type) == ({}, "deadline")
+
+
+@skips_time
+def test_a_retry_beside_an_open_step_leaves_the_deadline(flow: LocalFlow) -> None:
+    BROKEN.add("a")
+    handle = parallel(work.s("a"), review.s("b")).options(deadline="1h").send()
+    flow.advance("59m")
+    BROKEN.clear()
+    retry(flow)
     flow.advance("1m")
     assert (waiting(flow), handle.call.failure.type) == ({}, "deadline")

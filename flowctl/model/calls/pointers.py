@@ -13,7 +13,8 @@ Path = tuple[int, ...]
 """The path of a node: indexes of children from the root; chunks of a segment count as children."""
 
 CAUGHT_MARK = "+"
-_MARKS = f"?!{CAUGHT_MARK}^*@"
+HANDLER_MARK = "^"
+_MARKS = f"?!{CAUGHT_MARK}{HANDLER_MARK}*@"
 """The marks in the text of a pointer, in the order of its flags. 0.6.0 knows the first two."""
 MARKS_AFTER_CAUGHT = _MARKS.partition(CAUGHT_MARK)[2]
 

@@ -35,8 +35,9 @@ from flowctl.model.calls.calls import Event
 from flowctl.model.calls.failed_tickets import Aftermath, after_cancellation
 from flowctl.model.calls.joining import FIELD_KEY
 from flowctl.model.calls.messages import Message
+from flowctl.model.calls.pointers import HANDLER_MARK
 from flowctl.model.calls.tickets import Tickets
-from flowctl.model.ids import CallId, RunId, alone, in_network, not_spared, spared, steps_of
+from flowctl.model.ids import CallId, RunId, alone, in_network, not_spared, spared
 from flowctl.model.networks.collectors import Collectors
 from flowctl.model.states import ACTIVE, TERMINAL, CallStatus
 from flowctl.state.calls import previous_release
@@ -68,6 +69,8 @@ from flowctl.state.networks.collectors import read_collectors
 from flowctl.state.networks.removal import reopen_left_values
 
 _DROPPED = "SELECT id, at FROM dropped WHERE id = {0}"
+_CLEANS_UP = '%"cleans_up":true%'
+"""Matches a stored `Message` with that flag; `**` is peewee's ILIKE."""
 _WAITING_VALUES = f"""SELECT id, network FROM call WHERE run_id = {{0}} AND {IS_OPEN_CALL}
 AND status || '' = 'waiting' AND (SELECT 1 FROM slot WHERE call_id = call.id LIMIT 1) = 1"""
 
@@ -189,9 +192,10 @@ class Cancels(Repository):
         canvases = self._lock_canvases(CanvasRow.id.in_(ids))
         bump_revision(self.database)  # after the locks of the canvases, as in a commit
         reopen_left_values(self.database, ids)
-        values = self._let_go(ids)
+        in_scope = [in_run, *self._outside_of_clean_up(run_id)]
+        values = self._let_go(CallRow.select(CallRow.id).where(*in_scope))
         drop(self.database, [run_id])
-        self._end_waiting(run_id, canvases)
+        self._end_waiting(in_scope, canvases)
         query = CallRow.select(CallRow.id).where(in_run, CallRow.status.in_(list(ACTIVE)))
         event = Event(
             id=0,
@@ -210,15 +214,32 @@ class Cancels(Repository):
             canvases=len(canvases),
         )
 
-    def _end_waiting(self, run_id: RunId, canvases: Sequence[CallId]) -> None:
+    def _outside_of_clean_up(self, run_id: RunId) -> list[Any]:
+        """Return the conditions that exclude the held calls and values that follow from handlers.
+
+        Only their messages tell that, so there are none for an account with hidden payloads.
+        """
+        from flowctl.state.accounts.accounts import Accounts  # only now: workers do not need them
+
+        database = self.database
+        in_run = CallRow.run_id == run_id
+        is_handler = CallRow.canvas.contains(HANDLER_MARK)
+        if database.is_older or not select(database, [CallRow.id], in_run, is_handler, limit=1):
+            return []
+        if (account := Accounts(database).current()) and account.hides_payloads:
+            return []
+        ids = CallRow.select(CallRow.id).where(in_run)
+        return [CallRow.id.not_in(_cleaning_up(table, ids)) for table in (SlotRow, HeldCallRow)]
+
+    def _end_waiting(self, in_scope: Sequence[Any], canvases: Sequence[CallId]) -> None:
         """End the canvases and waiting calls of a run, except those that its clean-up needs."""
         rows = CanvasRows(self.database)
         kept = close_for_handlers(rows, canvases)
         rows.forget(sorted(set(canvases) - kept))
         if not kept:
-            self._close([CallRow.run_id == run_id])
+            self._close(in_scope)
             return
-        is_waiting = [CallRow.run_id == run_id, CallRow.status == CallStatus.WAITING]
+        is_waiting = [*in_scope, CallRow.status == CallStatus.WAITING]
         ids = {id_ for (id_,) in select(self.database, [CallRow.id], *is_waiting)}
         for some in chunks(sorted(kept)):
             ids -= {*some, *patterns_of(self.database, some)}
@@ -239,7 +260,9 @@ class Cancels(Repository):
         for names in cancelled_names(keys):
             rows = look_up(self.database, _WAITING_VALUES, [(run_id,) for run_id in names.runs])
             ids += [id_ for id_, network in rows if names.network in ("", network)]
-        return ids
+        parts = (self.database.rows(_cleaning_up(SlotRow, some)) for some in chunks(ids))
+        cleaning_up = {id_ for rows in parts for (id_,) in rows}
+        return [id_ for id_ in ids if id_ not in cleaning_up]
 
     @writing
     def _end_values(self, ids: Sequence[CallId]) -> int:
@@ -311,6 +334,11 @@ class Cancels(Repository):
         return delete(self.database, DroppedRow, DroppedRow.at < before)
 
 
+def _cleaning_up(table: Any, ids: Any) -> Any:
+    """Return the query for those of these calls whose messages in a table follow from handlers."""
+    return table.select(table.call_id).where(table.call_id.in_(ids), table.message**_CLEANS_UP)
+
+
 def _is_held(ids: Sequence[str]) -> Any:
     """Return the condition that the message of one of these calls is held."""
     held = HeldCallRow.select(HeldCallRow.call_id).where(HeldCallRow.call_id.in_(ids))
@@ -318,15 +346,15 @@ def _is_held(ids: Sequence[str]) -> Any:
 
 
 def forget_cancelled(database: Database, calls: Iterable[tuple[str, str, str]]) -> None:
-    """Delete the cancellations of calls (ID, network, status) and their steps, but not of runs.
+    """Delete the cancellations of calls (ID, network, status), but not of steps and runs.
 
     A key that is sent again makes the same ID. Those of failed calls remain, too: their dead
-    letters must not run.
+    letters must not run. The message of a step that has ended may still be in a paused queue.
     """
     keys = []
     for id_, network, status in calls:
-        own = [steps_of(id_)] if status == CallStatus.FAILED else [steps_of(id_), alone(id_)]
-        keys += [*own, *(in_network(network, key) for key in own)]
+        if status != CallStatus.FAILED:
+            keys += [alone(id_), in_network(network, alone(id_))]
     delete_keys(database, "dropped", "id", keys)
 
 

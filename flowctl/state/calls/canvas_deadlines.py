@@ -6,6 +6,7 @@ has failed before stays open to a retry, with which the deadline begins again.
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Sequence
 from datetime import datetime
 from math import inf
@@ -66,12 +67,14 @@ def _is_running(rows: CanvasRows, canvas: LockedCanvas, path: Path) -> bool:
     return rows.has_open_steps(id_, path)
 
 
-def renew_deadlines(database: Database, canvas: Canvas, steps: Sequence[Path]) -> None:
-    """Let the deadlines around failed steps that are retried begin again."""
+def renew_deadlines(rows: CanvasRows, canvas: Canvas, steps: Sequence[Path]) -> None:
+    """Let the deadlines around reopened steps begin again, unless other steps are open there."""
+    database = rows.database
     now = database.clock.now()
-    for path in sorted({step[:depth] for step in steps for depth in range(len(step))}):
+    reopened = Counter(step[:depth] for step in steps for depth in range(len(step)))
+    for path, count in sorted(reopened.items()):
         node = at(canvas.program, path)
-        if isinstance(node, Deadline):
+        if isinstance(node, Deadline) and rows.open_strands(canvas.id, path) <= count:
             renewed = due_at(database, moment_of(node.at, now))
             update(database, CanvasNodeRow, _is_at(canvas.id, path), due_at=renewed)
 

@@ -120,7 +120,7 @@ class CanvasFailures:
         if not (canvas.closed or self._rows.has_failure(tree.id, ())):
             canvas.has_failures = False
             self._rows.save(canvas)
-        renew_deadlines(self._database, tree, paths)
+        renew_deadlines(self._rows, tree, paths)
         patterns = {place_id(tree.id, near) for path in paths for near in around(path)}
         has_ended = CallRow.status.in_([CallStatus.CANCELLED, CallStatus.FAILED])
         for some in chunks(sorted(patterns)):

@@ -185,7 +185,11 @@ class CanvasRows:
 
     def has_open_steps(self, canvas: CallId, part: Path = ()) -> bool:
         """Return whether a step is left to run in a part that has started."""
-        return self.strands(canvas, part) > self.failed_strands(canvas, part)
+        return self.open_strands(canvas, part) > 0
+
+    def open_strands(self, canvas: CallId, part: Path) -> int:
+        """Return the number of strands of a started part whose steps are left to run."""
+        return self.strands(canvas, part) - self.failed_strands(canvas, part)
 
     def has_ended(self, canvas: CallId, part: Path) -> bool:
         """Return whether the pattern around a part has taken its outcome, or has itself ended."""
