@@ -68,10 +68,19 @@ class Cancellations:
         self._left = {
             key: call
             for key, call in self._left.items()
-            if held.get(key) is call and not (id(call) in ending or self._may_finish(call.message))
+            if held.get(key) is call
+            and not (_may_outlast(call, ending) or self._may_finish(call.message))
         }
         if self._left:
             return 0
         position = self.unconfirmed
         self.unconfirmed = 0
         return position
+
+
+def _may_outlast(call: ActiveCall, ending: Container[int]) -> bool:
+    """Return whether a call may end after the confirmation, with its batch.
+
+    The scheduler would end a step that is not recorded as running, and so start its handler.
+    """
+    return id(call) in ending and (call.is_recorded or not call.message.canvas)

@@ -67,3 +67,13 @@ def test_a_cancelled_call_behind_a_running_one_never_starts(stand: Stand) -> Non
     assert outcome.failure is not None
     assert outcome.failure.type == "cancelled"
     assert (stand.folder / "journal").read_text() == "0\n"
+
+
+def test_a_step_in_a_running_batch_delays_the_confirmation_until_it_is_recorded() -> None:
+    step = item(route(), call_id="step", canvas="canvas:0")
+    held = {(step.message.id, 1): step}
+    cancellations = Cancellations()
+    cancellations.start([alone("step")], 7, held)
+    assert cancellations.position_to_confirm(held, {id(step)}) == 0
+    step.is_recorded = True
+    assert cancellations.position_to_confirm(held, {id(step)}) == 7

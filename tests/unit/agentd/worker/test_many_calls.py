@@ -257,14 +257,17 @@ def test_stuck_call_with_a_limit_or_a_retry_fails_when_it_or_its_process_ends(
     )
 
 
-@pytest.mark.parametrize("caller", CALLERS)
+@pytest.mark.parametrize(
+    ("caller", "is_caught"), [*((caller, False) for caller in CALLERS), ("to_thread", True)]
+)
 def test_cancelled_step_ends_with_its_thread_so_that_no_handler_overlaps(
-    start: Start, caller: str
+    start: Start, caller: str, is_caught: bool
 ) -> None:
     stand = start(UNINTERRUPTIBLE + CALLERS[caller])
     (executor,) = stand.crew.pool
     step = item(route(), call_id="step", body=b'"step"')
-    step.message = replace(step.message, canvas=Pointer("c1", (0,), keep=True).text())
+    pointer = Pointer("c1", (0,), keep=True, is_caught=is_caught)
+    step.message = replace(step.message, canvas=pointer.text())
     stand.crew.take(step)
     stand.start("other")
     stand.until_marked("step", "other")
