@@ -14,10 +14,11 @@ if TYPE_CHECKING:
     from flowctl.portable.formats.failure_values import Failure
     from flowctl.portable.formats.file_copies import FileCopy
     from flowctl.portable.tasks.app import App, Context, Task
-    from flowctl.portable.tasks.approvals import Approved, PendingApproval
+    from flowctl.portable.tasks.approvals import Approved
     from flowctl.portable.tasks.attempts import Fail, Retry
     from flowctl.portable.tasks.compositions import Composition
     from flowctl.portable.tasks.handles import Handle
+    from flowctl.portable.tasks.pending_approvals import PendingApproval
     from flowctl.portable.tasks.run_summaries import RunSummary
     from flowctl.portable.tasks.sending import Dispatcher
 
@@ -61,7 +62,7 @@ _PLACES = {
     "FlowError": "flowctl.errors",
     "Handle": "flowctl.portable.tasks.handles",
     "LocalFlow": "flowctl.client",
-    "PendingApproval": "flowctl.portable.tasks.approvals",
+    "PendingApproval": "flowctl.portable.tasks.pending_approvals",
     "Retry": "flowctl.portable.tasks.attempts",
     "Route": "flowctl.authoring",
     "RunSummary": "flowctl.portable.tasks.run_summaries",
@@ -101,3 +102,7 @@ from flowctl import portable  # noqa: E402
 
 # An assignment, not a call: in an executor, `portable` may be that of an older release.
 portable.load_cluster_dispatcher = _load_cluster_dispatcher
+if not portable.__path__[0].startswith(__path__[0]):
+    from flowctl import added_modules
+
+    added_modules.install()

@@ -26,7 +26,8 @@ _PORTABLE = {
     **dict.fromkeys(("Fail", "Retry"), "flowctl.portable.tasks.attempts"),
     "Failure": "flowctl.portable.formats.failure_values",
     "FileCopy": "flowctl.portable.formats.file_copies",
-    **dict.fromkeys(("Approved", "PendingApproval"), "flowctl.portable.tasks.approvals"),
+    "Approved": "flowctl.portable.tasks.approvals",
+    "PendingApproval": "flowctl.portable.tasks.pending_approvals",
     "RunSummary": "flowctl.portable.tasks.run_summaries",
     "Composition": _COMPOSITIONS,
 }

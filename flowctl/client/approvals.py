@@ -15,7 +15,8 @@ from flowctl.model.calls.tags import selector
 from flowctl.model.networks.flow import Socket
 from flowctl.portable.converters.scalar_types import Mismatch
 from flowctl.portable.formats.sender_warnings import warn_sender
-from flowctl.portable.tasks.approvals import Approval, PendingApproval, Tags
+from flowctl.portable.tasks.approvals import Approval
+from flowctl.portable.tasks.pending_approvals import PendingApproval, Tags
 from flowctl.services.calls import approvals
 from flowctl.services.control import Control
 from flowctl.services.records import tags as run_tags

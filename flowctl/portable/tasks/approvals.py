@@ -5,19 +5,19 @@ from __future__ import annotations
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 from functools import cached_property
-from typing import TYPE_CHECKING, Any, Generic, Iterable, Literal, Mapping, TypeVar, Union
+from typing import TYPE_CHECKING, Any, Generic, Literal, TypeVar
 
 from flowctl.portable.converters.conversion import converter
 from flowctl.portable.converters.scalar_types import Converter, Mismatch
 from flowctl.portable.tasks import sending
 from flowctl.portable.tasks.compositions import Chain, Composable, Composition, with_options
+from flowctl.portable.tasks.pending_approvals import PendingApproval, Tags
 from flowctl.portable.tasks.step_options import read_options
 from flowctl.portable.tasks.steps import Step, kept_arguments
 
 T = TypeVar("T")
 R = TypeVar("R")
 PROCESSOR = "approvals"
-Tags = Union[Mapping[str, object], Iterable[str]]
 
 if TYPE_CHECKING:
     _Base = Composable[[T], R]
@@ -37,20 +37,6 @@ class Approved(Generic[T]):
     by: str
     """An account, `NAME (link)`, or `NAME (via ACCOUNT)` if a program has given the name."""
     comment: str
-
-
-@dataclass(frozen=True)
-class PendingApproval(Generic[T]):
-    """A value that waits for a decision."""
-
-    id: str
-    """The call of the approval, for `approve` and `reject`."""
-    value: T
-    run_id: str
-    tags: tuple[str, ...]
-    """Those of its run, such as `order=4711`."""
-    since: datetime
-    expires_at: datetime | None
 
 
 class Approval(_Base[T, R]):
