@@ -122,4 +122,4 @@ def test_schemathesis_finds_no_fault(api: Api, token: str, tools: Path, tmp_path
         # Streams do not end, and annotations describe what a function expects, but are not enforced.
         "--exclude-path", "/v1/events/stream", "--exclude-path", "/v1/networks/shop/sockets/price.mean",
     )  # fmt: skip
-    assert "Tested: 21" in result, result
+    assert "Tested: 22" in result, result

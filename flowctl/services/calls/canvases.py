@@ -147,9 +147,7 @@ def prepare(
     payloads = sendable(control, home, payloads)
     now = control.clock.now()
     reply_to = control.broker.reply_address(home) if expects_reply else ""
-    scope = control.store.renaming.history().network_scope(home) if options.key else home
-    ids = call_ids(f"{scope}.canvas", options.key, range(first, first + len(payloads)))
-    ids = keys.latest_ids(control, home, options.key, ids)
+    ids = _ids(control, home, options.key, range(first, first + len(payloads)))
     name = COMPOSITION if isinstance(program, Guard | Deadline) else name_of(program)
     attributes = run_attributes(options)
     canvases = [
@@ -180,6 +178,13 @@ def prepare(
         tags=tags,
         inputs=inputs,
     )
+
+
+def _ids(control: Control, network: str, key: str, positions: range) -> list[CallId]:
+    """Return the IDs of new canvases; a key determines them."""
+    scope = control.store.renaming.history().network_scope(network) if key else network
+    ids = call_ids(f"{scope}.canvas", key, positions)
+    return keys.latest_ids(control, network, key, ids)
 
 
 def start(control: Control, begun: Begun) -> Committed:

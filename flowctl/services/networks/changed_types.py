@@ -28,7 +28,7 @@ from flowctl.recipe.changes.renames import moves
 from flowctl.services.control import Control
 from flowctl.services.networks import waiting_values
 from flowctl.services.networks.waiting_values import Indexes
-from flowctl.services.queues import needed_steps
+from flowctl.services.queues import needed_steps, stored_calls
 from flowctl.text.formatting import first_of, one_line, plural, printable
 
 MOST_RUNS = 5_000
@@ -168,7 +168,7 @@ class _Search:
         with_approver = {socket.queue for socket in sockets if socket.spec.with_approver}
         query = HeldQuery(network=self._target.name, reason=HoldReason.APPROVAL)
         for offset in range(0, MOST_RUNS, _PAGE):
-            page = self._traffic.held.calls(query, limit=_PAGE, offset=offset)
+            page = stored_calls.held_calls(self._control, query, limit=_PAGE, offset=offset)
             self._canvases = {}
             for held in page:
                 if held.message.content_type == JSON:
