@@ -36,6 +36,11 @@ assert flowctl.portable.__file__.startswith(agent)
 from flowctl.portable.tasks import sending
 
 assert sending.dispatcher() is sys.modules["flowctl.client.tasks"].CLUSTER
+
+import inspect
+from flowctl.client import handles, local_flow
+
+assert not any(map(inspect.isabstract, [handles.Handle, local_flow._Dispatcher]))
 """
 
 
