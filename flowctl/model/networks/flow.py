@@ -441,6 +441,12 @@ class ProcessorSpec(Struct, frozen=True, kw_only=True):
         """The path in `python`, for which nothing is built; empty if that is a version."""
         return self.python if self.python.startswith("/") else ""
 
+    @property
+    def may_return_compositions(self) -> bool:
+        """Whether its functions can be the tasks of an `App`."""
+        is_foreign = self.source.kind is SourceKind.COMMAND or self.source.application
+        return self.type is ProcessorType.TASK and not (self.network or is_foreign)
+
 
 class AgentSpec(Struct, frozen=True, kw_only=True):
     """The settings of an agent in a recipe."""

@@ -162,9 +162,7 @@ def _check_socket(path: str, owner: ProcessorSpec, socket: SocketSpec, notes: No
 def _check_max_rounds(path: str, owner: ProcessorSpec, socket: SocketSpec, notes: Notes) -> None:
     if socket.max_rounds is None or owner.type is ProcessorType.APPROVAL:  # it lists its own keys
         return
-    source = owner.source
-    is_foreign = source.kind is SourceKind.COMMAND or source.application
-    if owner.type is not ProcessorType.TASK or owner.network or is_foreign:
+    if not owner.may_return_compositions:
         notes.add(path, "only a task of an App can return a call of itself", "remove it")
 
 

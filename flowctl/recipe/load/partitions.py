@@ -10,8 +10,6 @@ from collections.abc import Iterator, Sequence
 from flowctl.model.addresses import socket_name
 from flowctl.model.networks.flow import ProcessorSpec, SocketSpec, Track
 from flowctl.model.networks.limits import PartitionLimit, QueueLimits, RateScope
-from flowctl.model.networks.nodes import ProcessorType
-from flowctl.model.networks.source import SourceKind
 from flowctl.recipe.syntax.diagnostics import Notes
 
 ON_CANVAS = "has no effect on a canvas, whose call ends when its first steps are sent"
@@ -62,9 +60,7 @@ def _problems(owner: ProcessorSpec, socket: SocketSpec) -> Iterator[_Problem]:
 
 
 def _cover_problems(owner: ProcessorSpec, limit: PartitionLimit) -> Iterator[_Problem]:
-    source = owner.source
-    is_foreign = source.kind is SourceKind.COMMAND or source.application
-    if owner.type is not ProcessorType.TASK or owner.network or is_foreign:
+    if not owner.may_return_compositions:
         yield "limit.covers", "only a task of an App can return a composition", "remove it"
     if limit.rate:
         message = "a limit that covers a composition has no rate"

@@ -315,9 +315,9 @@ def with_positions(calls: Sequence[Call], find: FindCalls) -> list[Call]:
     known = {call.id: call for call in calls}
     unplaced = list(filter(_may_lack_position, calls))
     while parents := {call.parent for call in unplaced if call.parent} - known.keys():
-        found = find(sorted(parents))
-        known |= {call.id: call for call in found}
-        unplaced = [call for call in found if not has_socket(call.socket)]
+        records = find(sorted(parents))
+        known |= {call.id: call for call in records}
+        unplaced = [call for call in records if not has_socket(call.socket)]
     placed = {call.id: call for call in _with_positions(list(known.values()))}
     return [placed[call.id] for call in calls]
 

@@ -96,8 +96,10 @@ class ReusedKeys(Repository):
         """Return the deleted calls whose steps were dropped; the same ID would make those again."""
         keys: dict[str, CallId] = {with_dropped_steps(id_): id_ for id_ in ids}
         keys |= {in_network(network, key): id_ for key, id_ in keys.items()}
-        found = {keys[row[0]] for row in look_up(self.database, _DROPPED, [(key,) for key in keys])}
-        return found - {row[0] for row in look_up(self.database, _END, [(id_,) for id_ in found])}
+        rows = look_up(self.database, _DROPPED, [(key,) for key in keys])
+        closed = {keys[row[0]] for row in rows}
+        recorded = look_up(self.database, _END, [(id_,) for id_ in closed])
+        return closed - {row[0] for row in recorded}
 
     @reading
     def sent_after_cancellation(self, network: str, messages: Sequence[Message]) -> list[Message]:

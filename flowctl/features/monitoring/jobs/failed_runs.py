@@ -25,8 +25,8 @@ class FailedRunMeter:
         began = self._control.clock.monotonic()
         if began >= self._due:
             self._readings = {
-                ("network", found.network, found.network, "unhandled"): (runs, found.sentence)
-                for found, runs in checks.failed_runs(self._control)
+                ("network", finding.network, finding.network, "unhandled"): (runs, finding.sentence)
+                for finding, runs in checks.failed_runs(self._control)
             }
             ended = self._control.clock.monotonic()
             self._due = ended + _REST_FACTOR * (ended - began)
