@@ -43,6 +43,8 @@ def recover(failure: Failure, name: str) -> str:
 @app.task
 def undo(failure: Failure, name: str) -> NoReturn:
     RAN.append(f"undo {name}: {failure.type}")
+    if f"undo {name}" in BROKEN:
+        raise KeyError(name)
     raise failure
 
 

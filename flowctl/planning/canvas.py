@@ -60,8 +60,6 @@ class Send(Move):
 
     step: Step
     value: Value
-    in_closed_part: bool = False
-    """Whether it is a handler inside a closed part, where nothing can take its failure."""
 
 
 @dataclass(frozen=True, slots=True)

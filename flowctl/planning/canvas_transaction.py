@@ -214,7 +214,7 @@ def _too_large(what: str, value: Value) -> Failure:
 def _step_message(canvas: Canvas, move: Send, now: datetime) -> Outgoing:
     queue = canvas.queue_of(move.step)
     pointer = pointer_of(canvas, move.path)
-    if move.in_closed_part:
+    if pointer.is_handler:  # its failure is a dead letter, even if an outer part continues
         pointer = structs.replace(pointer, keep=False, is_caught=False)
     message = canvas.message(move.path[:-1]).child(
         place_id(canvas.id, move.path),

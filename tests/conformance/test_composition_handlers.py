@@ -8,7 +8,8 @@ import pytest
 
 from flowctl import CallFailed, Failure, LocalFlow, parallel
 from flowctl.model.calls.runs import RunStatus
-from flowctl.services.calls import cancellations
+from flowctl.services.calls import cancellations, replays
+from flowctl.services.queues import queues
 from flowctl.state.store import Store
 from tests.scoped_app import (
     BROKEN,
@@ -51,6 +52,10 @@ def failure_of(handle: Any) -> str:
     with pytest.raises(CallFailed) as failed:
         handle.result()
     return failed.value.kind
+
+
+def dead_letters(flow: LocalFlow, task: str) -> int:
+    return len(queues.all_messages(flow._control, f"scopes.tasks.{task}.dead"))
 
 
 def saga() -> Any:
@@ -157,10 +162,100 @@ def test_the_retry_of_a_failed_handler_continues_the_composition(flow: LocalFlow
     assert RAN == ["a", "tidy files: none", "tidy files: none", "a"]
 
 
-def test_an_outer_handler_gets_the_failure_of_an_inner_one(flow: LocalFlow) -> None:
+@pytest.mark.quick("sqlite")
+def test_an_outer_handler_gets_the_failure_of_an_inner_one_which_is_a_dead_letter(
+    flow: LocalFlow, store: Store
+) -> None:
     BROKEN.update({"a", "files"})
-    assert work.s("a").always(tidy, "files").catch(recover, "spare").call() == "spare"
-    assert RAN[-1] == "recover spare: KeyError"
+    body = parallel(work.s("a").always(tidy, "files") | work, review.s("beside"))
+    handle = body.catch(recover, "spare").send()
+    assert (handle.result(), RAN[-1]) == ("spare", "recover spare: KeyError")
+    assert (dead_letters(flow, "tidy"), status(store, handle)) == (1, RunStatus.FAILED)
+    BROKEN.clear()
+    retry(flow)
+    assert (RAN[3:], status(store, handle)) == (["tidy files: ValueError"], RunStatus.DONE)
+
+
+@pytest.mark.parametrize("scope", ["call", "run"])
+def test_a_handler_that_started_before_a_cancellation_and_fails_is_a_dead_letter(
+    flow: LocalFlow, store: Store, scope: str
+) -> None:
+    BROKEN.update({"a", "files"})
+    PLANS["inner"] = lambda: review.s("files") | work
+    handle = work.s("a").always(tidy, "inner").always(tidy, "outer").send()
+    cancel(flow, handle, scope)
+    waiting(flow)["files"].approve()
+    assert RAN[-2:] == ["files", "tidy outer: cancelled"]
+    assert (dead_letters(flow, "work"), status(store, handle)) == (1, RunStatus.FAILED)
+    BROKEN.clear()
+    retry(flow)
+    assert (RAN[4:], status(store, handle)) == (["files"], RunStatus.CANCELLED)
+
+
+@pytest.mark.parametrize("is_nested", [False, True])
+def test_the_retry_of_a_handler_does_not_continue_an_omitted_item(
+    flow: LocalFlow, store: Store, is_nested: bool
+) -> None:
+    BROKEN.add("files")
+    PLANS["a"] = lambda: work.s("a").always(tidy, "files") | work
+    item = inner if is_nested else work.always(tidy, "files") | work
+    handle = (item.map(["a"], on_failure="omit") | after).send()
+    assert (handle.result(), dead_letters(flow, "tidy")) == ([], 1)
+    BROKEN.clear()
+    retry(flow)
+    assert RAN == ["a", "tidy files: none", "tidy files: none"]
+    assert status(store, handle) is RunStatus.DONE
+
+
+def test_a_replayed_handler_finishes_when_it_passes_on_its_failure(
+    flow: LocalFlow, store: Store
+) -> None:
+    BROKEN.update({"a", "undo a"})
+    handle = (work.s("a").catch(undo, "a") | work).send()
+    BROKEN.clear()
+    repeat = replays.replay(flow._control, calls_at(handle, "undo")[0].id)
+    flow.resume()
+    assert (RAN[2:], repeat.notes) == (["undo a: ValueError"], [])
+    assert (status(store, repeat), status(store, handle)) == (RunStatus.DONE, RunStatus.FAILED)
+
+
+def test_a_failed_send_of_a_handler_is_retried_in_a_cancelled_run(flow: LocalFlow) -> None:
+    def clean_up() -> None:
+        work.send("sent")
+
+    PLANS["files"] = clean_up
+    BROKEN.add("sent")
+    cancel(flow, review.s("a").always(tidy, "files").send(), "run")
+    BROKEN.clear()
+    retry(flow)
+    assert flow.results(work) == ["sent"]
+
+
+@pytest.mark.parametrize("scope", ["call", "run"])
+@skips_time
+def test_a_cancellation_prevails_over_a_deadline_whose_handlers_still_run(
+    flow: LocalFlow, store: Store, scope: str
+) -> None:
+    PLANS["files"] = lambda: review.s("may delete")
+    PLANS["below"] = lambda: review.s("a").always(tidy, "files").options(deadline="1h")
+    PLANS["top"] = lambda: inner.s("below") | work
+    handle = entry.send("top")
+    flow.advance("1h")
+    cancel(flow, handle, scope)
+    waiting(flow)["may delete"].approve()
+    assert (handle.status, status(store, handle)) == ("cancelled", RunStatus.CANCELLED)
+    assert flow.results(on_error) == []
+
+
+def test_a_final_failure_reaches_the_error_plugs_once(flow: LocalFlow) -> None:
+    BROKEN.add("files")
+    PLANS["top"] = lambda: parallel(review.s("a").always(tidy, "files"), review.s("b"))
+    handle = entry.send("top")
+    waiting(flow)["b"].reject()
+    BROKEN.clear()
+    retry(flow, calls_at(handle, "tidy"))
+    assert RAN == ["tidy files: cancelled"] * 2
+    assert [report["type"] for report in flow.results(on_error)] == ["rejected"]
 
 
 @pytest.mark.parametrize("scope", ["call", "run"])

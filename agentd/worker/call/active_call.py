@@ -208,7 +208,7 @@ class ActiveCall(Struct):
     def has_successor_on_failure(self) -> bool:
         """Whether its canvas continues if it fails, with a handler or without its result."""
         pointer = read_pointer(self.message.canvas) if self.message.canvas else None
-        return pointer is not None and pointer.keep
+        return pointer is not None and (pointer.keep or pointer.cleans_up)
 
     @property
     def ends_with_function(self) -> bool:

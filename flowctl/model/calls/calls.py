@@ -14,7 +14,7 @@ from msgspec import Struct
 
 from flowctl.model.addresses import SocketName, has_socket
 from flowctl.model.calls.messages import OMITTED, REJECTED, REMOVED, RESULT_PLUG, Failure
-from flowctl.model.calls.pointers import is_in_caught_part
+from flowctl.model.calls.pointers import is_in_caught_part, read_pointer
 from flowctl.model.calls.timing import WorkerTimes
 from flowctl.model.calls.values import Value
 from flowctl.model.ids import CallId, RunId
@@ -99,6 +99,12 @@ class Call(Struct, frozen=True):
         is_removed = self.failure is not None and self.failure.type == REMOVED
         has_no_result = self.status in (CallStatus.FAILED, CallStatus.CANCELLED)
         return has_no_result and not is_removed and is_in_caught_part(self.canvas)
+
+    @property
+    def is_handler(self) -> bool:
+        """Whether it is the task of a `catch` or `always`."""
+        pointer = read_pointer(self.canvas)
+        return pointer is not None and pointer.is_handler
 
     @property
     def fails_with_step(self) -> bool:

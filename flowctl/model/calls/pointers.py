@@ -31,7 +31,10 @@ class Pointer(Struct, frozen=True):
     is_caught: bool = False
     """With `keep`: whether a task receives the failure, which is then no failure of the run."""
     is_handler: bool = False
-    """Whether it is the task of a `catch` or `always`, which also runs in a closed part."""
+    """Whether it is the task of a `catch` or `always`, which also runs in a closed part.
+
+    Its message has neither `keep` nor `is_caught`: a failed undo must not go unnoticed.
+    """
     cleans_up: bool = False
     """Whether it is such a task, or follows from one; see `Message.cleans_up`."""
     has_deadline: bool = False

@@ -36,6 +36,7 @@ from flowctl.model.calls.call_events import AS_NEW_CALL
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call, Event
 from flowctl.model.calls.cancellation_keys import keys_of
+from flowctl.model.calls.canvas import HANDLER
 from flowctl.model.calls.joining import JOIN_TIMEOUT
 from flowctl.model.calls.messages import (
     Failure,
@@ -50,7 +51,7 @@ from flowctl.model.calls.replay_plans import repeat_id, retry_id
 from flowctl.model.calls.tickets import late_ticket
 from flowctl.model.calls.values import Value
 from flowctl.model.cluster.access import Right
-from flowctl.model.ids import CallId, RunId, new_id
+from flowctl.model.ids import CallId, RunId, alone, derived_id, new_id
 from flowctl.model.networks.collectors import Collector
 from flowctl.model.networks.flow import Socket
 from flowctl.model.states import TERMINAL, CallStatus
@@ -278,7 +279,7 @@ def replay(control: Control, name: str, edited: Payload | None = None) -> Repeat
     _send(control, socket, as_late(message, around))
     note(control, "replayed", [(old, AS_NEW_CALL + call_id)])
     ends = tuple(collector.socket for collector in around)
-    is_step = bool(control.store.traffic.calls.find_steps([old]))
+    is_step = not old.is_handler and bool(control.store.traffic.calls.find_steps([old]))
     return structs.replace(repeat_of(old, message), ends_before=ends, is_step=is_step)
 
 
@@ -411,7 +412,7 @@ def _send_from_records(
         message = structs.replace(message, parent=call.parent, plug=call.plug, argument=argument)
         if pointer := pointers.get(call.id):
             message = _in_canvas(control, call, message, pointer)
-        elif reported_failures.is_failed_handler(call):  # its canvas has ended without it
+        elif call.is_handler:  # its canvas has ended without it
             message = _as_same_step(control, call, message, call.canvas)
         elif socket.spec.stream or passed[call.id].count:  # its values and gathers belong to it
             message = _as_same_call(control, call, message)
@@ -459,7 +460,7 @@ def retriable(
 ) -> tuple[list[Call], list[str]]:
     """Return the calls that a retry by a filter runs, and a note for each kind of skipped call."""
     chosen, reports = reported_failures.by_cause(control, calls)
-    chosen, ended = by_cancelled_run(control, chosen)
+    chosen, ended = _by_dropped_retry(control, chosen)
     chosen, gone = by_removed_socket(control, chosen)
     awaited = control.store.traffic.retries.find_awaited(chosen)
     chosen, stranded = _by_missing_letter(control, chosen, {call.id for call in awaited})
@@ -500,6 +501,32 @@ def by_cancelled_run(control: Control, calls: Sequence[Call]) -> tuple[list[Call
     return _split(calls, lambda call: not ended[places[call.id][0]].isdisjoint(keys_of(call)))
 
 
+def _by_dropped_retry(control: Control, calls: Sequence[Call]) -> tuple[list[Call], list[Call]]:
+    """Split calls likewise, but keep those that a handler has sent: they outlast their run.
+
+    Only their dead letters show that.
+    """
+    _, cancelled = by_cancelled_run(control, calls)
+    if not cancelled:
+        return list(calls), []
+    letters = _letters_of(control, [call for call in cancelled if not call.canvas])
+    sent_by_handlers = [id_ for id_, letter in letters.items() if letter.cleans_up]
+    own_keys = control.store.traffic.cancels.are_dropped([alone(id_) for id_ in sent_by_handlers])
+    kept = {id_ for id_ in sent_by_handlers if alone(id_) not in own_keys}
+    dropped = {call.id for call in cancelled} - kept
+    return _split(calls, lambda call: call.id in dropped)
+
+
+def _letters_of(control: Control, calls: Sequence[Call]) -> dict[str, Message]:
+    """Return the dead letters of those of these calls that have one."""
+    letters: dict[str, Message] = {}
+    for (network, name), group in by_socket(control, calls).items():
+        ids: set[str] = {call.id for call in group}
+        found = dead_letters(control, dead_queue(queue_of(network, name)), ids)
+        letters |= {id_: found[id_] for id_ in ids & found.keys()}
+    return letters
+
+
 def _split(
     calls: Sequence[Call], is_skipped: Callable[[Call], bool]
 ) -> tuple[list[Call], list[Call]]:
@@ -536,16 +563,13 @@ def _by_missing_letter(
     control: Control, calls: Sequence[Call], needing: Set[str]
 ) -> tuple[list[Call], list[Call]]:
     """Return the calls that can be retried, and those of `needing` that have no dead letter."""
-    lost: set[str] = set()
-    doubted = [call for call in calls if call.id in needing]
-    for (network, name), group in by_socket(control, doubted).items():
-        ids: set[str] = {call.id for call in group}
-        lost |= ids - dead_letters(control, dead_queue(queue_of(network, name)), ids).keys()
+    doubted = [call for call in calls if call.id in needing and not _is_pattern(call)]
+    lost = {call.id for call in doubted} - _letters_of(control, doubted).keys()
     return _split(calls, lambda call: call.id in lost)
 
 
 def _refuse_cancelled(control: Control, calls: Sequence[Call]) -> None:
-    if gone := by_cancelled_run(control, calls)[1]:
+    if gone := _by_dropped_retry(control, calls)[1]:
         raise Refused(
             f"{gone[0].id} or its run was cancelled",
             remedy=f"flowctl replay {gone[0].id} runs it again as a new run",
@@ -680,11 +704,16 @@ def new_message(
 ) -> Message:
     """Return the message that repeats a call in a run, by default a new one.
 
-    With `once` it has a key.
+    With `once` it has a key. A handler remains one, so that it can pass on its failure.
     """
     options = SendOptions(run_id=run_id, replays=old.id, due=due, key=old.id if once else "")
     call_id = repeat_id(old.id) if once else CallId(new_id())
-    return Message.first(call_id, value, options, sent_at=control.clock.now())
+    message = Message.first(call_id, value, options, sent_at=control.clock.now())
+    if not old.is_handler:
+        return message
+    no_canvas = CallId(derived_id("alone", call_id))
+    pointer = Pointer(no_canvas, (HANDLER,), is_composition=True, is_handler=True)
+    return structs.replace(message, canvas=pointer.text())
 
 
 def _input_of(control: Control, old: Call, edited: Payload | None) -> Value:

@@ -26,7 +26,7 @@ from flowctl.model.calls.call_events import BY_USER
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.canvas import COMPLETE, START, Breakage, Canvas, result_id
 from flowctl.model.calls.messages import DEADLINE, INCOMPLETE, PURGED, REMOVED, RESULT_PLUG, Message
-from flowctl.model.calls.pointers import Pointer, read_pointer
+from flowctl.model.calls.pointers import Pointer
 from flowctl.model.calls.values import NULL
 from flowctl.model.ids import CallId, alone
 from flowctl.model.states import CallStatus
@@ -286,13 +286,7 @@ def _detached_steps(control: Control, calls: Sequence[Call]) -> list[CallId]:
         return []
     breakages = traffic.retries.breakages(causes=[step.id for step in steps])
     awaited = {breakage.cause for breakage in breakages} - traffic.retries.find_omitted(steps)
-    return [step.id for step in steps if step.id not in awaited and not is_failed_handler(step)]
-
-
-def is_failed_handler(call: Call) -> bool:
-    """Return whether a call is the task of a `catch` or `always`, and nothing takes its failure."""
-    pointer = read_pointer(call.canvas)
-    return pointer is not None and pointer.is_handler and not pointer.keep
+    return [step.id for step in steps if step.id not in awaited and not step.is_handler]
 
 
 def composing_calls(control: Control, steps: Sequence[Call]) -> list[Call]:

@@ -42,6 +42,7 @@ from flowctl.planning.canvas import (
     complete_list,
     enter,
     part_of,
+    pointer_of,
 )
 from flowctl.planning.canvas_transaction import Arrival, CanvasChanges, Place, StepEnd
 from flowctl.state.calls import previous_release
@@ -281,7 +282,7 @@ class Canvases:
         part = part_of(canvas.tree.program, pointer.path)
         if part and self.rows.has_ended(pointer.canvas, part):
             return False
-        if pointer.is_caught and _has_type(step, REMOVED):
+        if _has_type(step, REMOVED) and _is_in_caught_part(canvas, step):
             # Its message stays, and may be given to another task.
             return canvas.is_closed_at(pointer.path)
         if pointer.is_caught and _has_type(step, PURGED, *BROKER_REASONS):
@@ -452,7 +453,12 @@ def _is_final(canvas: LockedCanvas, step: StepEnd) -> bool:
     if not isinstance(step.outcome, Failure):
         return False
     is_passed_on = isinstance(at(canvas.tree.program, step.pointer.path), Guard)
-    return is_passed_on or step.pointer.is_caught or step.outcome.type in _FINAL
+    return is_passed_on or _has_type(step, *_FINAL) or _is_in_caught_part(canvas, step)
+
+
+def _is_in_caught_part(canvas: LockedCanvas, step: StepEnd) -> bool:
+    """Return whether a task gets the failure of a step; the pointer of a handler hides that."""
+    return pointer_of(canvas.tree, step.pointer.path).is_caught
 
 
 def _dropped_for(canvas: LockedCanvas, step: StepEnd) -> str | None:

@@ -24,6 +24,7 @@ from flowctl.state.calls import previous_release
 from flowctl.state.calls.canvas_rows import (
     AFTER_DEADLINE,
     CANCELLED,
+    FROM_OUTSIDE,
     WITH_OUTER,
     CanvasRows,
     LockedCanvas,
@@ -78,7 +79,7 @@ class Closing:
         self._drop()
 
     def drop_step(self, canvas: LockedCanvas, path: Path) -> None:
-        """Keep a step from running if its message returns, even if it is a handler."""
+        """Keep a step from running if its message returns."""
         tree = canvas.tree
         keys = [with_dropped_steps(id_) for id_ in {tree.run_id, tree.nest or tree.id}]
         bump_revision(self._rows.database)
@@ -112,7 +113,9 @@ class Closing:
         """Close whole canvases, and all that are inside them."""
         closed = []
         for canvas in canvases:  # it grows during the iteration
-            if not canvas.is_closed_at(()):
+            cause = canvas.closing_cause(())
+            # A cancellation prevails over a failure or deadline whose steps have yet to end.
+            if cause is None or (self._kind == CANCELLED and cause not in FROM_OUTSIDE):
                 self._mark(canvas, (), self._kind)
                 closed.append(canvas.tree)
             canvases += self._rows.lock(_inner_canvases(self._rows, canvas.tree.id, ())).values()

@@ -108,7 +108,8 @@ class CanvasEnds:
         self._changes.answers.append(complaint_of(canvas, recorded))
         if outputs := self._pass_on_failure(canvas, failure, cause, owner):
             self._update(canvas, outputs=CallRow.outputs + outputs)
-        if is_caught:
+        # Otherwise the retry of a handler would continue a canvas that was omitted.
+        if is_caught or (canvas.is_tolerated and canvas.has_handlers):
             self._rows.forget([canvas.id])
 
     def _pass_on_failure(

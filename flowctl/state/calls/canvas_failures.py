@@ -115,7 +115,7 @@ class CanvasFailures:
             delete(self._database, CanvasFailureRow, *_at_position(tree, some))
             for some in chunks(paths)
         )
-        if not deleted:
+        if not deleted or canvas.is_closed_at(()):  # its end is final, and is reported once
             return []
         if not (canvas.closed or self._rows.has_failure(tree.id, ())):
             canvas.has_failures = False

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import replace
 
 from msgspec import structs
 
@@ -12,7 +11,7 @@ from flowctl.model.calls.messages import Failure
 from flowctl.model.calls.pointers import Path, path_text, read_path
 from flowctl.model.ids import CallId
 from flowctl.model.states import CallStatus
-from flowctl.planning.canvas import Break, Send, fail_child, is_guarded_body, parts_around
+from flowctl.planning.canvas import Break, fail_child, is_guarded_body, parts_around
 from flowctl.planning.canvas_transaction import CanvasChanges
 from flowctl.state.calls.canvas_closing import REASONS
 from flowctl.state.calls.canvas_ends import CanvasEnds
@@ -125,8 +124,6 @@ class FailedParts:
         moves = list(fail_child(tree.program, part, failure))
         if isinstance(moves[-1], Break):
             return
-        if isinstance(moves[-1], Send) and self._canvas.is_closed_at(part[:-1]):
-            moves[-1] = replace(moves[-1], in_closed_part=True)
         self._forget(part)
         self._changes.touch(tree, part, owner)
         self._changes.follow(tree, moves, cause, owner)
