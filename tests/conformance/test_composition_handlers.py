@@ -204,7 +204,8 @@ def test_the_retry_of_a_handler_does_not_continue_an_omitted_item(
     BROKEN.clear()
     retry(flow)
     assert RAN == ["a", "tidy files: none", "tidy files: none"]
-    assert status(store, handle) is RunStatus.DONE
+    assert [call.status for call in calls_at(handle, "tidy")] == ["finished"]
+    assert (flow.results(after), store.dump()["canvas"]) == ([[]], [])
 
 
 def test_a_replayed_handler_finishes_when_it_passes_on_its_failure(

@@ -78,6 +78,7 @@ def test_a_handler_that_raises_another_failure_fails_at_once(flow):
     (failure,) = half.catch(tasks.give_up).map([3], on_failure="keep").call()
     assert (failure.task, failure.type, failure.message) == ("give_up", "hopeless", "3 is odd")
     assert failure.description["attempt"] == 1
+    assert [call.socket for call in flow.failures()] == ["tasks.give_up"]
     assert flow.results(note) == []
 
 
