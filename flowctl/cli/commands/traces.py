@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable, Sequence
+from functools import partial
 from typing import Annotated
 
 import typer
@@ -25,6 +27,7 @@ from flowctl.model.calls.calls import Call
 from flowctl.render.basics.table import Document, builtin
 from flowctl.render.calls.traces import trace_document, trace_text
 from flowctl.services.calls import queued, replays, run_states
+from flowctl.services.calls.queued import Outline
 from flowctl.services.control import Control
 from flowctl.services.records import call_selectors, tags
 from flowctl.services.waits import waits
@@ -57,40 +60,48 @@ def trace(
     if bool(name) == bool(tag or ran_by):
         raise InvalidInput("give either an ID, or --tag or --ran-by", remedy="flowctl ls runs")
     with session.control() as control:
+        is_document = is_for_programs(session.flags)
+        read = partial(_whole_run if is_document else queued.outline, control)
         if name:
-            runs = [queued.run(control, name.removeprefix("run/").removeprefix("call/"))]
+            runs = [read(name.removeprefix("run/").removeprefix("call/"))]
         else:
             which = call_selectors.selecting(control, CallFilter(), tag, ran_by)
-            runs = _selected_runs(session, control, which, limit)
-        if is_for_programs(session.flags):
-            _show_documents(session, control, runs, is_list=not name)
+            ids = call_selectors.run_ids(control, which, limit + 1)
+            runs = _selected_runs(session, read, ids, limit)
+        if is_document:
+            _show_documents(session, control, [run.calls for run in runs], is_list=not name)
         else:
-            emit("\n".join(_text(control, run_calls, ascii_only=ascii_only) for run_calls in runs))
+            emit("\n".join(_text(control, run, ascii_only=ascii_only) for run in runs))
+
+
+def _whole_run(control: Control, name: str) -> Outline:
+    return Outline(queued.run(control, name))
 
 
 def _selected_runs(
-    session: Session, control: Control, which: CallFilter, limit: int
-) -> list[list[Call]]:
-    """Return the calls of the newest runs that match, oldest first.
+    session: Session, read: Callable[[str], Outline], ids: Sequence[str], limit: int
+) -> list[Outline]:
+    """Return the first `limit` of these runs, in reverse order.
 
     Runs that a join connects are returned once.
     """
-    ids = call_selectors.run_ids(control, which, limit + 1)
-    runs = list[list[Call]]()
+    runs = list[Outline]()
     if len(ids) > limit:
         print_message(session.flags, f"more runs match; these are the newest {limit} (see --limit)")
     for run_id in reversed(ids[:limit]):
         try:
-            run_calls = queued.run(control, run_id)
+            run = read(run_id)
         except NotFound as error:
             print_message(session.flags, f"run {run_id} has no recorded call: {error.remedy}")
             continue
-        if not any({call.id for call in run_calls} <= {call.id for call in run} for run in runs):
-            runs.append(run_calls)
+        call_ids = {call.id for call in run.calls}
+        if not any(call_ids <= {call.id for call in other.calls} for other in runs):
+            runs.append(run)
     return runs
 
 
-def _text(control: Control, run_calls: list[Call], *, ascii_only: bool) -> str:
+def _text(control: Control, run: Outline, *, ascii_only: bool) -> str:
+    run_calls = run.calls
     again = replays.of_run(control, run_calls)
     values = queued.large_results(control, run_calls)
     reasons = waits.explain(control, run_calls)
@@ -101,6 +112,7 @@ def _text(control: Control, run_calls: list[Call], *, ascii_only: bool) -> str:
         results=values,
         waits=reasons,
         tags=tags.of_run(control, run_calls[0].run_id),
+        left_out=run.left_out,
     )
 
 

@@ -507,8 +507,15 @@ def trace(control: Control, name: str, *, with_senders: bool = True) -> list[Cal
     These are the runs in which its values continue, and `with_senders` the values of other runs
     with their senders.
     """
+    return with_connected(control, run(control, name), with_senders=with_senders)
+
+
+def with_connected(
+    control: Control, run_calls: Sequence[Call], *, with_senders: bool = True
+) -> list[Call]:
+    """Return calls of one run, and what `trace` adds to them."""
     traffic = control.store.traffic
-    traced = run(control, name)
+    traced = list(run_calls)
     runs = {traced[0].run_id}
     unread = list(traced)
     while further := continuing_runs(control, unread, runs):

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
-from datetime import timedelta
+from datetime import datetime, timedelta
 from typing import Protocol, TypeVar
 
 from msgspec.structs import replace
@@ -17,6 +17,7 @@ from msgspec.structs import replace
 from flowctl.errors import StateDenied
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call, Result
+from flowctl.model.ids import RunId
 from flowctl.model.summaries import RunRow
 from flowctl.services.control import Control
 
@@ -58,27 +59,40 @@ def runs(
 
     Reading ends with the page on which `far` calls are reached; 0 reads all.
     """
+    records = control.store.traffic.calls
     final_before = control.clock.now() - _LATE
     to_come: dict[str, int] = {}
     """How many calls of each run that was yielded are still to be read."""
     calls_read = 0
-    for page in pages(control, replace(having, network=network)):
-        unknown = {call.run_id for call in page} - to_come.keys()
-        totals = {run.id: run for run in control.store.traffic.calls.run_totals(list(unknown))}
-        for call in page:
-            if call.run_id not in to_come:
-                if call.run_id not in totals:  # its calls were deleted meanwhile
+    for page in _runs_of_calls(control, replace(having, network=network), final_before):
+        unknown = {run_id for run_id, _ in page} - to_come.keys()
+        totals = {run.id: run for run in records.run_totals(list(unknown))} if unknown else {}
+        for run_id, is_old in page:
+            if run_id not in to_come:
+                if run_id not in totals:  # its calls were deleted meanwhile
                     continue
-                to_come[call.run_id] = totals[call.run_id].calls
-                yield totals[call.run_id]
-            to_come[call.run_id] -= 1
+                to_come[run_id] = totals[run_id].calls
+                yield totals[run_id]
+            to_come[run_id] -= 1
             # Forget a run after its last call, only to save memory. A recent run is kept: records
             # that its total lacks may still appear, and it would be yielded twice.
-            if to_come[call.run_id] <= 0 and call.received_at and call.received_at < final_before:
-                del to_come[call.run_id]
+            if to_come[run_id] <= 0 and is_old:
+                del to_come[run_id]
         calls_read += len(page)
         if 0 < far <= calls_read:
             return
+
+
+def _runs_of_calls(
+    control: Control, call_filter: CallFilter, old_before: datetime
+) -> Iterator[list[tuple[RunId, bool]]]:
+    """Yield the pages of `Calls.runs_after`."""
+    call_filter = replace(call_filter, limit=ROWS)
+    page, place = control.store.traffic.calls.runs_after(call_filter, None, old_before)
+    yield page
+    while place is not None:
+        page, place = control.store.traffic.calls.runs_after(call_filter, place, old_before)
+        yield page
 
 
 class _HasId(Protocol):

@@ -79,13 +79,14 @@ def describe(control: Control, match: Match) -> FoundRun:
     # `RunStatus` is declared by precedence: the first place gives the run its status.
     places.sort(key=lambda place: [*RunStatus].index(place.status))
     first = _first_call(control, match.run_id)
+    totals = control.store.traffic.calls.run_totals([match.run_id])
     return FoundRun(
         id=match.run_id,
         network=first.network if first else match.network,
         socket=first.socket if first else match.socket,
         began_at=(first and first.sent_at)
         or (match.at if match.at <= control.clock.now() else None),
-        calls=control.store.traffic.calls.count(CallFilter(run_id=match.run_id)),
+        calls=totals[0].calls if totals else 0,
         status=places[0].status,
         places=tuple(places),
         tags=tuple(tags.of_run(control, match.run_id)),
@@ -102,8 +103,8 @@ def _first_call(control: Control, run_id: RunId) -> Call | None:
 
 def _done(control: Control, runs: Sequence[Run], match: Match) -> list[RunPlace]:
     """Return the place of the last call of runs whose calls have all finished."""
-    filters = (CallFilter(run_id=run.state.id, sort="-finished_at", limit=1) for run in runs)
-    ends = [call for own in filters for call in control.store.traffic.calls.page_after(own)[0]]
+    records = control.store.traffic.calls
+    ends = [call for run in runs if (call := records.last_call(run.state.id))]
     if not ends:  # its records were deleted meanwhile
         return [RunPlace(RunStatus.DONE, match.network, match.socket, "", "")]
     last = max(ends, key=lambda call: call.finished_at or match.at)

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Sequence
+from contextlib import suppress
 from datetime import datetime, timedelta
 from typing import Any
 
@@ -23,7 +24,7 @@ from flowctl.model.calls.inputs import restore
 from flowctl.model.calls.messages import OMITTED
 from flowctl.model.calls.values import JSON, MAX_LISTED_INPUT, Value
 from flowctl.model.cluster.retention import NO_LETTERS, DeadLetterSockets
-from flowctl.model.ids import CallId
+from flowctl.model.ids import CallId, RunId
 from flowctl.model.states import ACTIVE, TERMINAL, CallStatus
 from flowctl.model.summaries import RunRow
 from flowctl.state.calls import previous_release
@@ -31,6 +32,7 @@ from flowctl.state.calls.call_conditions import HAS_OWN_FAILURE, OWN_STATUS, con
 from flowctl.state.calls.cancels import forget_cancelled
 from flowctl.state.calls.canvas_rows import patterns_of
 from flowctl.state.calls.left_values import delete_values
+from flowctl.state.calls.long_runs import LongRun, find_long, without_middle_rounds
 from flowctl.state.calls.previous_release import NOT_RELAY
 from flowctl.state.calls.reused_keys import forget_inputs
 from flowctl.state.calls.run_rows import forget_calls
@@ -55,6 +57,7 @@ from flowctl.state.records.tags import forget_tags
 _LISTED = tuple(name for name in Call.__struct_fields__ if name != "output")
 _NEVER = 2**62
 """Greater than every timestamp."""
+_UNFINISHED = [status for status in CallStatus if status is not CallStatus.FINISHED]
 _CHUNK = 500
 _LEAD = timedelta(minutes=1)
 _SHORT = 1000
@@ -138,6 +141,27 @@ class Calls(Repository):
         column, _ = _sort_column(filter)
         value = rows[-1][-2] if column is CallRow.at else getattr(calls[-1], column.name)
         return calls, (value, rows[-1][-1])
+
+    @reading
+    def runs_after(
+        self, call_filter: CallFilter, place: Place | None, old_before: datetime
+    ) -> tuple[list[tuple[RunId, bool]], Place | None]:
+        """Return what `page_after` does for a filter without `sort`, but much less of each call.
+
+        That is its run, and whether it was received before `old_before`.
+        """
+        where = [*conditions_of(self.database, call_filter)]
+        if place:
+            where += _beyond(call_filter, place)
+        is_old = CallRow.received_at < old_before
+        micros = SQL("at").alias("micros")  # converting all to times would double the cost
+        query = CallRow.select(CallRow.run_id, is_old, micros, CallRow.seq).where(*where)
+        page = self.database.rows(query.order_by(*_order(call_filter)).limit(call_filter.limit))
+        runs = [(run_id, bool(is_old)) for run_id, is_old, _, _ in page]
+        if len(page) < call_filter.limit:
+            return runs, None
+        *_, at, seq = page[-1]
+        return runs, (moment(at), seq)
 
     def _count_calls(self, where: Sequence[Any], most: int | None) -> int:
         if most is None:
@@ -299,10 +323,63 @@ class Calls(Repository):
         rows = select(self.database, columns(CallRow, _LISTED), *where, order=order)
         return [_call(row) for row in rows]
 
+    def outline(self, run_id: RunId) -> list[Call] | None:
+        """Return `run` without the middle rounds of its long loops; None if it has no such loop."""
+        with suppress(StateDenied):  # an account that may only call
+            return self._outline(run_id)
+        return None
+
+    @snapshot
+    def _outline(self, run_id: RunId) -> list[Call] | None:
+        run = find_long(self.database, [run_id]).get(run_id)
+        ids = without_middle_rounds(self.database, run_id, run) if run else None
+        return self.find(ids) if ids else None
+
+    def last_call(self, run_id: RunId) -> Call | None:
+        """Return the call of a run that has ended last; a composition rather than its last step."""
+        with suppress(StateDenied):  # an account that may only call
+            if run := self._find_long(run_id):
+                return self._last_call(CallRow.id.in_(run.landmarks))
+        return self._last_call(CallRow.run_id == run_id)
+
     @reading
+    def _find_long(self, run_id: RunId) -> LongRun | None:
+        return find_long(self.database, [run_id]).get(run_id)
+
+    @reading
+    def _last_call(self, among: Any) -> Call | None:
+        order = (CallRow.finished_at.is_null(), CallRow.finished_at.desc(), CallRow.at, CallRow.seq)
+        fields = columns(CallRow, _LISTED)
+        rows = select(self.database, fields, among, NOT_RELAY, order=order, limit=1)
+        return _call(rows[0]) if rows else None
+
     def run_totals(self, ids: Sequence[str]) -> list[RunRow]:
-        """Return the totals of these runs; unordered."""
-        in_runs = CallRow.run_id.in_(list(ids))
+        """Return the totals of these runs; unordered.
+
+        Of the finished calls of a long run, only the landmarks are read (`long_runs.py`).
+        """
+        with suppress(StateDenied):  # an account that may only call
+            return self._run_totals(ids)
+        return self._sum_runs(CallRow.run_id.in_(list(ids)), NOT_RELAY)
+
+    @snapshot
+    def _run_totals(self, ids: Sequence[str]) -> list[RunRow]:
+        long = find_long(self.database, ids)
+        short = [run_id for run_id in ids if run_id not in long]
+        totals = self._sum_runs(CallRow.run_id.in_(short), NOT_RELAY) if short else []
+        is_uncounted = SQL(IS_UNFINISHED) | (CallRow.id == CallRow.run_id)
+        for run_id, run in long.items():
+            is_unfinished = (CallRow.run_id == run_id) & CallRow.status.in_(_UNFINISHED)
+            chosen = (is_unfinished & SQL(IS_UNFINISHED)) | CallRow.id.in_(run.landmarks)
+            totals += [
+                structs.replace(row, calls=row.calls + run.counted)
+                for row in self._sum_runs(chosen, is_uncounted & NOT_RELAY)
+            ]
+        return totals
+
+    @reading
+    def _sum_runs(self, in_runs: Any, counts_as_call: Any) -> list[RunRow]:
+        """Return the totals of the records that meet a condition, by their runs."""
         began = (CallRow.sent_at, CallRow.received_at, CallRow.started_at)
         last = (CallRow.finished_at, CallRow.started_at)
         # The first call of a run is one without a parent, or else the earliest that is recorded.
@@ -313,7 +390,7 @@ class Calls(Repository):
         begins = {row[0]: row[1:] for row in self.database.rows(first.where(SQL("rank = 1")))}
         query = CallRow.select(
             CallRow.run_id,
-            _count_where(NOT_RELAY),
+            _count_where(counts_as_call),
             _count_where(HAS_OWN_FAILURE),
             _count_where(CallRow.status.in_(ACTIVE)),
             fn.MIN(fn.COALESCE(*began)),

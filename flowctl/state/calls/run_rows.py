@@ -7,7 +7,8 @@ and is deleted with that record at the latest. The message with which a client s
 row, so a run of one call pays for neither table.
 
 `finished_count` counts the finished records of a run, except the one with the ID of the run. Each
-process has a separate row, so that workers do not wait for each other.
+process has a separate row, so that workers do not wait for each other. The row names the call that
+it has counted last, from which `long_runs.py` reads the end of the run.
 """
 
 from __future__ import annotations
@@ -29,7 +30,7 @@ CallInRun = tuple[str, str]
 
 _KEY = ("run_id", "call_id")
 _QUEUED = (*_KEY, "queue", "parent", "cleans_up")
-_COUNTED = ("run_id", "writer", "calls")
+_COUNTED = ("run_id", "writer", "calls", "last_call")
 _LOSES_ALL_CALLS = """SELECT {0} AS run_id
 WHERE (EXISTS (SELECT 1 FROM finished_count WHERE run_id = {0})
     OR EXISTS (SELECT 1 FROM part_count WHERE run_id = {0}))
@@ -67,10 +68,12 @@ def close_recorded(database: Database, calls: Iterable[Call]) -> None:
 
 def finished_runs(calls: Iterable[Call]) -> list[RunId]:
     """Return the run of each of these records that `finished_count` includes."""
+    return [call.run_id for call in _counted(calls)]
+
+
+def _counted(calls: Iterable[Call]) -> list[Call]:
     later = (call for call in calls if str(call.id) != call.run_id)
-    return [
-        call.run_id for call in later if call.status is CallStatus.FINISHED and not call.is_relay
-    ]
+    return [call for call in later if call.status is CallStatus.FINISHED and not call.is_relay]
 
 
 def count_finished(
@@ -80,9 +83,14 @@ def count_finished(
 
     Do so once in a transaction, so that all lock the rows in the same order.
     """
-    if (runs := [*finished_runs(calls), *further]) and not database.is_older:
+    counted = _counted(calls)
+    if (runs := [*(call.run_id for call in counted), *further]) and not database.is_older:
         writer = writer_of(database)
-        rows = [(run_id, writer, count) for run_id, count in sorted(Counter(runs).items())]
+        last_calls = {call.run_id: call.id for call in counted}
+        rows = [
+            (run_id, writer, count, last_calls.get(run_id, ""))
+            for run_id, count in sorted(Counter(runs).items())
+        ]
         insert_rows(database, "finished_count", _COUNTED, rows, ADD_FINISHED)
 
 

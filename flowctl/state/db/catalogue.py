@@ -702,7 +702,7 @@ QUEUED_CALL = Declaration(
     older_schema="'' AS run_id, '' AS call_id, '' AS queue, '' AS parent, FALSE AS cleans_up",
 )
 
-_ADD_TO_COUNT = "INSERT, UPDATE (calls)"
+_ADD_TO_COUNT = "INSERT, UPDATE (calls, last_call)"
 FINISHED_COUNT = Declaration(
     table=traffic_tables.FinishedCountRow,
     network=Indirect("It is that of any call of the run."),
@@ -723,7 +723,7 @@ FINISHED_COUNT = Declaration(
     deletion=ByCode("networks/network_deletion.py", "A run may continue in another network."),
     retention=ByCode("calls/run_rows.py", "Counts are deleted with the last call of their run."),
     backup=Backup.RESTORED,
-    older_schema="'' AS run_id, 0 AS writer, 0 AS calls",
+    older_schema="'' AS run_id, 0 AS writer, 0 AS calls, '' AS last_call",
 )
 
 _ADD_TO_PARTS = "INSERT, UPDATE (done, total, failed)"

@@ -38,7 +38,8 @@ _OPEN_STATUSES = ", ".join(f"'{status}'" for status in CallStatus if status not 
 IS_OPEN_CALL = f"{IS_UNFINISHED} AND status IN ({_OPEN_STATUSES})"
 """The SQL condition that a recorded call has not ended."""
 ADD_FINISHED = (
-    "ON CONFLICT (run_id, writer) DO UPDATE SET calls = finished_count.calls + excluded.calls"
+    "ON CONFLICT (run_id, writer) DO UPDATE SET calls = finished_count.calls + excluded.calls,"
+    " last_call = COALESCE(NULLIF(excluded.last_call, ''), finished_count.last_call)"
 )
 """The rule by which rows are added to `finished_count`."""
 CLAIMS = "(SELECT call_id FROM call_owner WHERE queue <> '') AS claims"
@@ -153,6 +154,7 @@ class FinishedCountRow(Table):
     run_id = TextField()
     writer = BigIntegerField()
     calls = BigIntegerField()
+    last_call = TextField()
 
     class Meta:
         primary_key = CompositeKey("run_id", "writer")

@@ -10,11 +10,12 @@ CREATE TABLE queued_call (
 ${sqlite} WITHOUT ROWID
 ;
 
--- The finished calls of a run, except the one that has its ID, by the process that recorded them.
+-- The finished calls of a run, except the one that has its ID, by the process that recorded them, and the last of them.
 CREATE TABLE finished_count (
     run_id ${text} NOT NULL,
     writer BIGINT NOT NULL,
     calls BIGINT NOT NULL,
+    last_call ${text} NOT NULL,
     PRIMARY KEY (run_id, writer)
 )
 ${sqlite} WITHOUT ROWID

@@ -30,7 +30,7 @@ from flowctl.model.cluster.stored_values import (
 from flowctl.portable.formats.references import MARK, ids_in
 from flowctl.state.accounts.accounts import Accounts
 from flowctl.state.db import catalogue
-from flowctl.state.db.bulk_sql import chunks, delete_keys
+from flowctl.state.db.bulk_sql import chunks, delete_keys, look_up
 from flowctl.state.db.database import (
     Repository,
     idempotent_writing,
@@ -235,11 +235,9 @@ class StoredValues(Repository):
                         yield from ids_in(b64decode(body + b"=="))
 
     @reading
-    def results_with_references(self, run_id: str) -> dict[str, bytes]:
-        """Return the results of a run that contain references, by their call."""
-        sql = (
-            "SELECT call_id, body FROM result JOIN call ON call.id = call_id"
-            f" WHERE run_id = {self.database.driver.parameter}"
-            f" AND {contains(self.database.driver, 'body')}"
-        )
-        return {name: bytes(body) for name, body in self.database.execute(sql, [run_id]).fetchall()}
+    def results_with_references(self, ids: Sequence[str]) -> dict[str, bytes]:
+        """Return the results of these calls that contain references, by their call."""
+        refers = contains(self.database.driver, "body")
+        sql = f"SELECT call_id, body FROM result WHERE call_id = {{0}} AND {refers}"
+        rows = look_up(self.database, sql, [(id_,) for id_ in ids])
+        return {name: bytes(body) for name, body in rows}

@@ -18,12 +18,12 @@ from flowctl.render.basics.tones import Tone
 from flowctl.render.calls.call_tables import summarize_run
 from flowctl.render.calls.callpage import call_lines
 from flowctl.render.calls.found_runs import found_runs
+from flowctl.render.calls.traces import describe_left_out
 from flowctl.render.calls.waterfall import KEY, waterfall, with_colored_bar
 from flowctl.services.calls import calls, queued
 from flowctl.services.control import Control
 from flowctl.services.records import tags
 from flowctl.services.runs import found_runs as search
-from flowctl.services.waits import waits
 from flowctl.text.formatting import duration, plural
 from flowctl.tui.core.actions import Action, Group
 from flowctl.tui.core.background_reads import Read
@@ -44,6 +44,7 @@ class _Run(NamedTuple):
     selected: str
     """The ID of the call whose page was read."""
     page: list[Line]
+    left_out: int
 
 
 class Timeline(Grid):
@@ -99,7 +100,7 @@ class Trace(ListView):
         return Timeline()
 
     def reader(self) -> Read:
-        """Read all calls of the run, and the page of the selected one."""
+        """Read the calls of the run, and the page of the selected one."""
         about = self.place.about
         width = self.size.width or self.app.size.width
         assert about is not None
@@ -108,7 +109,8 @@ class Trace(ListView):
         self._selected = selected = self.grid.key.rpartition("/")[2]
 
         def read(control: Control) -> _Run:
-            run_calls = waits.with_held(control, calls.trace(control, about.name))
+            outline = queued.recorded_outline(control, about.name)
+            run_calls = outline.calls
             table = waterfall(run_calls, width - 4, control.clock.now())
             # At first, the call that the user came from is selected, or else the first failure.
             candidates = [call for call in run_calls if call.id == (selected or about.name)]
@@ -117,7 +119,7 @@ class Trace(ListView):
             page = []
             with suppress(Denied, NotFound):
                 page = call_lines(queued.records(control, calls.find(control, call.id)))
-            return _Run(board(table), summarize_run(run_calls), call.id, page)
+            return _Run(board(table), summarize_run(run_calls), call.id, page, outline.left_out)
 
         return read
 
@@ -146,9 +148,15 @@ class Trace(ListView):
         if not self.reading.value:
             return super().heading()
         run: RunRow = self.reading.value.totals
-        spans = [Span(f"run {run.id[:12]}", Tone.STRONG), Span(f"  {plural(run.calls, 'call')}")]
+        left_out = self.reading.value.left_out
+        total = plural(run.calls + left_out, "call")
+        spans = [Span(f"run {run.id[:12]}", Tone.STRONG), Span(f"  {total}")]
+        if left_out:
+            spans.append(Span(f" ({describe_left_out(left_out)})", Tone.DIM))
         if run.failed:
             spans.append(Span(f"  {run.failed:,} failed", Tone.BAD))
+        if run.caught:
+            spans.append(Span(f"  {run.caught:,} caught", Tone.NOTE))
         if run.running:
             spans.append(Span(f"  {run.running:,} running", Tone.WARN))
         if run.partial:
