@@ -9,11 +9,12 @@ checkers and import rules see them.
 from __future__ import annotations
 
 import sys
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
 from importlib import import_module
 from importlib.util import find_spec
 from types import MappingProxyType, ModuleType
-from typing import Any
+from typing import Any, cast
 
 _named: dict[str, _DeferredModule] = {}
 """The modules that were named before their import."""
@@ -46,9 +47,44 @@ class _DeferredModule:
         return repr(_module_of(self))
 
 
+class _Placeholder(_DeferredModule):
+    """Stands in `sys.modules` for a short time; see `deferring`."""
+
+    __slots__ = ()
+
+    def __getattribute__(self, attribute: str) -> Any:
+        if attribute == "__spec__" and _is_registered(self):  # each `import` reads it
+            return None
+        return getattr(_module_of(self), attribute)
+
+
+def _is_registered(deferred: _DeferredModule) -> bool:
+    return cast("object", sys.modules.get(object.__getattribute__(deferred, "name"))) is deferred
+
+
+def _unregister(deferred: _DeferredModule) -> None:
+    if _is_registered(deferred):
+        sys.modules.pop(object.__getattribute__(deferred, "name"), None)
+
+
+@contextmanager
+def deferring(name: str) -> Iterator[None]:
+    """Let `import NAME` inside the block wait for the first use of that module.
+
+    This is for a library that imports a large module for a part of it that flowctl does not use.
+    """
+    placeholder = _Placeholder(name)
+    sys.modules.setdefault(name, cast("ModuleType", placeholder))
+    try:
+        yield
+    finally:
+        _unregister(placeholder)
+
+
 def _module_of(deferred: _DeferredModule) -> ModuleType:
     name = object.__getattribute__(deferred, "name")
     if name not in _imported:
+        _unregister(deferred)
         _imported[name] = import_module(name)
     return _imported[name]
 

@@ -9,6 +9,7 @@ from flowctl.broker.base import Broker
 from flowctl.config.passwords import Candidates
 from flowctl.config.settings import redact
 from flowctl.errors import Misconfigured
+from flowctl.lazy_modules import deferring
 from flowctl.model.addresses import QueueName
 
 CONNECT_TIMEOUT = 15.0
@@ -76,7 +77,8 @@ def _open_rabbit(
     passwords: Candidates,
     is_ordered: Callable[[QueueName], bool],
 ) -> Broker:
-    from flowctl.broker.rabbit.broker import RabbitBroker
+    with deferring("asyncio"):  # pika imports it for an adapter that is not used here
+        from flowctl.broker.rabbit.broker import RabbitBroker
 
     return RabbitBroker(
         url, name=name, connect_timeout=connect_timeout, passwords=passwords, is_ordered=is_ordered

@@ -20,7 +20,7 @@ from typing import Any
 import msgspec
 
 from flowctl.errors import SchemaMismatch
-from flowctl.state.db import all_tables, tables, value_tables
+from flowctl.state.db import all_tables, fields, tables, value_tables
 from flowctl.state.db.database import (
     OLDEST_SCHEMA,
     SCHEMA_VERSION,
@@ -32,8 +32,7 @@ from flowctl.state.db.database import (
     writing,
 )
 from flowctl.state.db.drivers import Driver
-from flowctl.state.db.fields import JsonColumn, micros
-from flowctl.state.db.tables import Table, table_name
+from flowctl.state.db.stored_forms import micros
 
 _FILE = re.compile(r"(\d{4})_\w+\.sql")
 _NEEDS = re.compile(r"_needs_(\d{4})\.sql$")
@@ -126,10 +125,10 @@ class Schema(Repository):
         """Make the decoders of all JSON columns."""
         for table in all_tables.ALL:
             for column in table._meta.columns.values():  # noqa: SLF001
-                if isinstance(column, JsonColumn):
+                if isinstance(column, fields.JsonColumn):
                     column.decoder()
 
-    @snapshot
+    @reading
     def version(self) -> tuple[int, int]:
         """Return the present version (0 if there is none) and the required one."""
         return self._version(), required_version()
@@ -172,7 +171,7 @@ class Schema(Repository):
             return
         self.database.driver.confine(self.database.cursor())
         own_tables = self.own_tables()
-        if table_name(tables.AccountRow) in own_tables:
+        if tables.table_name(tables.AccountRow) in own_tables:
             account_sql.remove(self.database)
         sent_messages.remove(self.database)
         for _, name in migrations():
@@ -207,12 +206,12 @@ class Schema(Repository):
         """Return a consistent snapshot of all tables, without the content of large values."""
         chunks = value_tables.ValueChunkRow
         return {
-            table_name(table): [] if table is chunks else self._rows(table)
+            tables.table_name(table): [] if table is chunks else self._rows(table)
             for table in all_tables.ALL
         }
 
-    def _rows(self, table: type[Table]) -> list[dict[str, Any]]:
-        cursor = self.database.execute(f'SELECT * FROM "{table_name(table)}"')
+    def _rows(self, table: type[tables.Table]) -> list[dict[str, Any]]:
+        cursor = self.database.execute(f'SELECT * FROM "{tables.table_name(table)}"')
         names = [column[0] for column in cursor.description]
         rows = [dict(zip(names, row, strict=True)) for row in cursor.fetchall()]
         return [msgspec.to_builtins(row, enc_hook=bytes) for row in rows]

@@ -65,6 +65,7 @@ if TYPE_CHECKING:
     from flowctl.state.networks.queue_traits import QueueTraits
     from flowctl.state.networks.rollouts import Rollouts
     from flowctl.state.networks.secret import Secrets
+    from flowctl.state.networks.socket_reader import SocketReader
     from flowctl.state.records.call_totals import CallTotals
     from flowctl.state.records.events import Events
     from flowctl.state.records.learned_sends import LearnedSends
@@ -96,11 +97,16 @@ class _once(Generic[T]):  # noqa: N801 - used like `property`
             return cached[self._name]  # type: ignore[no-any-return]
 
 
-def _repository(module: str, name: str) -> Any:
-    """Return a property for the repository of this name, which is imported at its first use."""
+def _repository(module: str, name: str, *, uses_peewee: bool = True) -> Any:
+    """Return a property for the repository of this name, which is imported at its first use.
+
+    Those that a plain send needs do not import peewee for it.
+    """
 
     def make(store: Store | Traffic) -> Any:
-        database = store._database  # noqa: SLF001 - first: the driver decides what peewee imports
+        database = store._database  # noqa: SLF001
+        if uses_peewee:
+            _ = database.compiler  # first: the driver decides what peewee imports
         return getattr(import_module(f"flowctl.{module}"), name)(database)
 
     return _once(make)
@@ -213,6 +219,10 @@ class Store:
 
     flows: Flows = _repository("state.networks.flows", "Flows")
     """The desired state: networks, processors, sockets, plugs."""
+    sockets: SocketReader = _repository(
+        "state.networks.socket_reader", "SocketReader", uses_peewee=False
+    )
+    """Sockets with their tasks."""
     rollouts: Rollouts = _repository("state.networks.rollouts", "Rollouts")
     """New versions that run beside the previous ones."""
     fleet: Fleets = _repository("state.fleet.fleet", "Fleets")
@@ -267,13 +277,15 @@ class Store:
     """Library entries that users added."""
     tokens: Tokens = _repository("state.accounts.tokens", "Tokens")
     """Tokens of the HTTP API."""
-    accounts: Accounts = _repository("state.accounts.accounts", "Accounts")
+    accounts: Accounts = _repository("state.accounts.accounts", "Accounts", uses_peewee=False)
     """Accounts that the server authenticates."""
     connections: Connections = _repository("state.backends.connections", "Connections")
     """The connections that the server allows."""
     disk_space: DiskSpace = _repository("state.disk_space", "DiskSpace")
     """The unused space in a database file."""
     _schema: Schema = _repository("state.schema", "Schema")
+    _versions: Schema = _repository("state.schema", "Schema", uses_peewee=False)
+    """The same, only for reading the version of the schema and the revision."""
 
     @_once
     def traffic(self) -> Traffic:
@@ -310,7 +322,7 @@ class Store:
     def schema(self) -> tuple[int, int]:
         """Return the present schema version (0: none) and the required one."""
         try:
-            return self._schema.version()
+            return self._versions.version()
         except SchemaMismatch as error:
             return error.found, error.required
 
@@ -337,7 +349,7 @@ class Store:
         try:
             self.check_schema()
         except SchemaMismatch as error:
-            if error.found < error.required or not self._schema.is_compatible():
+            if error.found < error.required or not self._versions.is_compatible():
                 raise
 
     def check_for_sender(self) -> None:
@@ -350,12 +362,12 @@ class Store:
         try:
             self.check_compatible()
         except SchemaMismatch as error:
-            if not self._schema.accept_older(error.found):
+            if not self._versions.accept_older(error.found):
                 raise
 
     def revision(self) -> int:
         """Return a number that increases with every change of the desired state."""
-        return self._schema.revision()
+        return self._versions.revision()
 
     def listen(self, act: Callable[[], None]) -> ChangeListener:
         """Call `act` in a separate thread soon after each change that `revision` counts.

@@ -1,4 +1,4 @@
-"""An application that only sends imports only what a send needs."""
+"""An application that only sends imports and asks only what a send needs."""
 
 import os
 import re
@@ -56,6 +56,15 @@ import sys
 print(*(name for name, module in sys.modules.items() if "." not in name or not hasattr(module, "__path__")))
 print(sum(name.startswith("flowctl") for name in sys.modules))
 """
+MOST_QUERIES = 8
+"""The clock, the account, the socket and its network; two each for the schema and the revision."""
+PRINT_REQUESTS = """
+from flowctl.state.db.database import Database
+
+cursor, transact = Database.cursor, Database._transact
+Database.cursor = lambda self: print("query") or cursor(self)
+Database._transact = lambda *given: print("transaction") or transact(*given)
+"""
 
 Run = Callable[[str], str]
 
@@ -99,5 +108,12 @@ def test_send_imports_neither_planning_nor_rendering_nor_administration(
     assert sorted(filter(UNUSED_FOLDERS.match, modules)) == []
     assert modules & UNUSED_LIBRARIES == set()
     assert int(count) <= MOST_MODULES
-    if sender != "celery" and "pika" not in modules:
-        assert modules & {"asyncio", "yaml"} == set()
+    if sender != "celery":
+        assert modules & {"asyncio", "peewee", "yaml"} == set()
+
+
+@pytest.mark.parametrize("sender", ["flow", "task"])
+def test_first_send_makes_few_queries_and_no_transaction(run: Run, sender: str) -> None:
+    requests = run(PRINT_REQUESTS + SENDS[sender]).split()
+    assert set(requests) == {"query"}
+    assert len(requests) <= MOST_QUERIES

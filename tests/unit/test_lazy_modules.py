@@ -11,7 +11,7 @@ import pytest
 from flowctl import lazy_modules
 
 PACKAGE = """
-from flowctl.lazy_modules import load_on_first_use
+from flowctl.lazy_modules import deferring, load_on_first_use
 
 load_on_first_use(__name__, {"price": "prices"})
 """
@@ -89,3 +89,28 @@ def test_daemon_imports_named_modules_and_later_ones_at_once() -> None:
     from lazy_shop import slow
 
     assert slow is sys.modules["lazy_shop.slow"]
+
+
+def test_import_inside_of_deferring_waits_for_the_first_use(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    (tmp_path / "seldom_used.py").write_text("VALUE = 7\n")
+    (tmp_path / "its_importer.py").write_text("import seldom_used\n")
+    monkeypatch.syspath_prepend(tmp_path)
+    with lazy_modules.deferring("seldom_used"):
+        importer = __import__("its_importer")
+    assert "seldom_used" not in sys.modules
+    assert importer.seldom_used.VALUE == sys.modules["seldom_used"].VALUE == 7
+    with lazy_modules.deferring("seldom_used"):
+        assert __import__("seldom_used").__file__ == str(tmp_path / "seldom_used.py")
+    assert "seldom_used" in sys.modules
+
+
+def test_use_inside_of_deferring_imports_the_module(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    (tmp_path / "used_at_once.py").write_text("VALUE = 7\n")
+    monkeypatch.syspath_prepend(tmp_path)
+    with lazy_modules.deferring("used_at_once"):
+        assert __import__("used_at_once").VALUE == 7
+    assert type(sys.modules["used_at_once"]) is type(sys)

@@ -24,7 +24,9 @@ def make_ready(control: Control, *, allow_newer: bool = False, allow_older: bool
     Raises:
         SchemaMismatch: the database is older or newer than this program.
     """
-    version, _ = control.store.schema()
+    version, required = control.store.schema()
+    if version == required:
+        return
     if version == 0 and control.settings.state.startswith("sqlite:"):
         control.store.migrate()
     if allow_older:

@@ -39,7 +39,7 @@ def find(control: Control, address: str) -> Socket:
     """
     network, name = split(control, address)
     if not has_socket(name):
-        of_processor = control.store.flows.sockets(network, name)
+        of_processor = control.store.sockets.matching(network=network, processor=name)
         if len(of_processor) == 1:
             return of_processor[0]
         if of_processor:
@@ -47,8 +47,10 @@ def find(control: Control, address: str) -> Socket:
             raise NotFound(
                 "socket", name, near=first, remedy=f"{name} has {len(of_processor)} sockets"
             )
+    elif len(named := control.store.sockets.matching(network=network, name=name)) == 1:
+        return named[0]
     try:
-        return control.store.flows.socket(name, network)
+        return control.store.flows.socket(name, network)  # its errors say what is wrong
     except NotFound:
         from flowctl.services.networks import embedded  # loads the grammar of recipes
 
@@ -131,7 +133,7 @@ def of_function(control: Control, module: str, task: str, network: str = "") -> 
 
 def list_sockets(control: Control, network: str = "", processor: str = "") -> list[Socket]:
     """Return sockets: all, or those of a network, a processor."""
-    return list(control.store.flows.sockets(scope(control, network), processor))
+    return control.store.sockets.matching(network=scope(control, network), processor=processor)
 
 
 def of_applications(control: Control, framework: str) -> dict[str, dict[str, Socket]]:

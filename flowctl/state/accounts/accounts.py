@@ -10,9 +10,8 @@ from msgspec import structs
 
 from flowctl.errors import Conflict, InvalidInput, NotFound, Refused
 from flowctl.model.cluster.access import Account, Right, Token
+from flowctl.state.db import rows, tables
 from flowctl.state.db.database import Repository, reading, representable, writing
-from flowctl.state.db.rows import delete, insert, load, update
-from flowctl.state.db.tables import AccountRow, TokenRow
 
 T = TypeVar("T")
 
@@ -26,7 +25,7 @@ class Accounts(Repository):
     @reading
     def list_accounts(self) -> list[Account]:
         """Return the accounts that the present one may see: administrators see all."""
-        return load(self.database, Account, AccountRow) if self._is_served else []
+        return rows.load(self.database, Account, tables.AccountRow) if self._is_served else []
 
     @reading
     def find(self, name: str) -> Account | None:
@@ -54,9 +53,9 @@ class Accounts(Repository):
         """
         has_rules = "SELECT to_regprocedure('flowctl_limited_to(text)') IS NOT NULL"
         if self._is_served and self.database.execute(has_rules).fetchone()[0]:
-            rows = self.database.unlimited.execute("SELECT flowctl_limited_to(%s)", (network,))
-            return [login for (login,) in rows.fetchall()]
-        tokens = load(self.database.unlimited, Token, TokenRow)
+            cursor = self.database.unlimited.execute("SELECT flowctl_limited_to(%s)", (network,))
+            return [login for (login,) in cursor.fetchall()]
+        tokens = rows.load(self.database.unlimited, Token, tables.TokenRow)
         return [f"token {token.name}" for token in tokens if network in token.networks]
 
     def limits(self) -> tuple[str, ...]:
@@ -154,7 +153,7 @@ class Accounts(Repository):
                 f"the database server already has a role {account.name}",
                 remedy="choose another name",
             )
-        insert(self.database, AccountRow, [structs.asdict(account)])
+        rows.insert(self.database, tables.AccountRow, [structs.asdict(account)])
         self._check_role(account)
         self.set_password(account.name, password)
 
@@ -167,8 +166,8 @@ class Accounts(Repository):
         """
         values = structs.asdict(account)
         name = values.pop("name")
-        if not self._is_served or not update(
-            self.database, AccountRow, [AccountRow.name == name], **values
+        if not self._is_served or not rows.update(
+            self.database, tables.AccountRow, [tables.AccountRow.name == name], **values
         ):
             raise _not_found(name)
         self._check_role(account)
@@ -213,7 +212,9 @@ class Accounts(Repository):
         """
         if self._is_served and self.database.execute("SELECT session_user").fetchone()[0] == name:
             raise Refused(f"{name} is your own account", remedy="use another administrator")
-        if not self._is_served or not delete(self.database, AccountRow, AccountRow.name == name):
+        if not self._is_served or not rows.delete(
+            self.database, tables.AccountRow, tables.AccountRow.name == name
+        ):
             raise _not_found(name)
 
     def _check_role(self, account: Account) -> None:
@@ -232,7 +233,8 @@ class Accounts(Repository):
         return self.database.driver.has_accounts
 
     def _find(self, name: str) -> Account | None:
-        return next(iter(load(self.database, Account, AccountRow, AccountRow.name == name)), None)
+        is_named = tables.AccountRow.name == name
+        return next(iter(rows.load(self.database, Account, tables.AccountRow, is_named)), None)
 
 
 def _not_found(name: str) -> NotFound:

@@ -109,7 +109,6 @@ class SqliteDriver(Driver):
         self._bells = Path(f"{self.path}.bells")
         self._known = 0
         """Inode of the file used last."""
-        load_peewee()
 
     def compiler(self, run: Callable[..., Any]) -> Any:
         """Return the peewee database that writes SQL of this dialect and executes by `run`."""

@@ -18,7 +18,7 @@ import threading
 import weakref
 from collections.abc import Callable, Sequence
 from contextlib import suppress
-from functools import cache, partial, wraps
+from functools import cache, cached_property, partial, wraps
 from typing import Any, Concatenate, ParamSpec, TypeVar
 
 from flowctl.clock import (
@@ -136,8 +136,12 @@ class Database(ProcessBound):
         self.lost_at: float | None = None
         """The monotonic time since which the server is unreachable; None while it answers."""
         self._begin()
-        self.compiler = driver.compiler(self.execute)
         self.statements = _statements(driver.name)
+
+    @cached_property
+    def compiler(self) -> Any:
+        """The peewee database that writes SQL of this dialect; its first use imports peewee."""
+        return self.driver.compiler(self.execute)
 
     @property
     def unlimited(self) -> Database:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from datetime import UTC, datetime, timedelta
+from datetime import datetime
 from enum import StrEnum
 from typing import Any
 
@@ -12,28 +12,28 @@ from msgspec.structs import replace
 from peewee import BigIntegerField, BlobField, TextField
 
 from flowctl import decoding
-from flowctl.errors import Misconfigured
 from flowctl.model.networks.flow import ProcessorSpec, SocketSpec, SourceKind
 from flowctl.model.networks.limits import Scale
 from flowctl.model.networks.webhooks import Scheme, Webhook
+from flowctl.state.db.stored_forms import EPOCH, micros, moment, read_json, with_present_webhook
 
-EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
+__all__ = [
+    "EPOCH",
+    "BytesColumn",
+    "EnumColumn",
+    "JsonColumn",
+    "ProcessorSpecColumn",
+    "SocketSpecColumn",
+    "TextColumn",
+    "TimeColumn",
+    "clean",
+    "encode",
+    "micros",
+    "moment",
+]
+
 _PROJECT = "~project (upgrade this agent) "
 """No path of a recipe begins with a tilde."""
-_MICROSECOND = timedelta(microseconds=1)
-_EXACT = 2**32 * 1_000_000
-"""Microseconds (until the year 2106) up to which a float of seconds is exact to the microsecond."""
-
-
-def micros(moment: datetime) -> int:
-    """Return an aware time as microseconds since 1970."""
-    quick = round(moment.timestamp() * 1e6)
-    return quick if 0 <= quick < _EXACT else (moment - EPOCH) // _MICROSECOND
-
-
-def moment(value: int) -> datetime:
-    """Return the aware UTC time of microseconds since 1970."""
-    return EPOCH + timedelta(microseconds=value)
 
 
 def encode(value: object) -> str:
@@ -122,14 +122,7 @@ class JsonColumn(TextField):
         """Return the value."""
         if value is None:
             return None
-        try:
-            return (self._decode or self.decoder())(value)
-        except msgspec.MsgspecError as error:
-            raise Misconfigured(
-                f"the database contains a {self.name} that this version of flowctl cannot read: "
-                f"{error}",
-                remedy="upgrade flowctl on this host",
-            ) from error
+        return read_json(self._decode or self.decoder(), value, self.name)
 
 
 class _PolicyScale(msgspec.Struct):
@@ -168,10 +161,6 @@ class ProcessorSpecColumn(JsonColumn):
         return replace(spec, source=replace(source, project=source.project or "/unknown"))
 
 
-class _ReplacedWebhook(msgspec.Struct):
-    replaced_webhook: Webhook | None = None
-
-
 class SocketSpecColumn(JsonColumn):
     """A socket; a webhook whose address was replaced is stored under another key.
 
@@ -193,10 +182,7 @@ class SocketSpecColumn(JsonColumn):
     def python_value(self, value: Any) -> Any:
         """Return the socket."""
         spec = super().python_value(value)
-        if spec is None or '"replaced_webhook"' not in value:
-            return spec
-        webhook = decoding.decode(value, _ReplacedWebhook).replaced_webhook
-        return replace(spec, webhook=webhook or spec.webhook)
+        return None if spec is None else with_present_webhook(spec, value)
 
 
 class BytesColumn(BlobField):

@@ -20,14 +20,13 @@ from flowctl.model.networks.flow import (
     Processor,
     Socket,
     SocketSpec,
-    Task,
     Topology,
 )
 from flowctl.model.networks.naming import plug_name
 from flowctl.model.networks.pages import Page
 from flowctl.model.states import Desired
 from flowctl.state.db.database import Database
-from flowctl.state.db.rows import find, load, select, within
+from flowctl.state.db.rows import cached_sql, find, load, select, within
 from flowctl.state.db.tables import (
     AgentSpecRow,
     DeploymentRow,
@@ -35,14 +34,11 @@ from flowctl.state.db.tables import (
     PlugRow,
     ProcessorRow,
     SocketRow,
-    TaskRow,
-    columns,
 )
 from flowctl.state.networks import locks
 from flowctl.state.networks.socket_pauses import IS_PAUSED
+from flowctl.state.networks.socket_reader import read_sockets
 
-_SOCKET = tuple(name for name in Socket.__struct_fields__ if name not in ("task", "paused"))
-_Key = tuple[str, str, str]
 OwnSocket = tuple[SocketSpec, bool]
 """A socket of a processor, and whether it is paused."""
 
@@ -121,12 +117,12 @@ def processor(database: Database, name: str, network: str = "") -> Processor:
 
 def sockets(database: Database, *where: Any) -> list[Socket]:
     """Return the sockets that match all conditions, with their tasks if known."""
-    names = ("task", *_SOCKET)
-    order = (SocketRow.network, SocketRow.name)
-    rows = select(database, [*columns(SocketRow, names), IS_PAUSED], *where, order=order)
-    values = [dict(zip((*names, "paused"), row, strict=True)) for row in rows]
-    known = _tasks(database, {value["network"] for value in values})
-    return [_socket(value, known) for value in values]
+    if not where:
+        return read_sockets(database, "", ())
+    matching, values = cached_sql(
+        database, ("socket IDs",), where, lambda: SocketRow.select(SocketRow.id).where(*where)
+    )
+    return read_sockets(database, f"s.id IN ({matching})", values)
 
 
 def agents(database: Database, network: str) -> tuple[AgentSpec, ...]:
@@ -207,16 +203,3 @@ def _specs(
     for network, name, spec, is_paused in rows:
         by_processor[network, name].append((spec, is_paused))
     return by_processor
-
-
-def _tasks(database: Database, networks: set[str]) -> dict[_Key, Task]:
-    names = Task.__struct_fields__
-    fields = (TaskRow.network, *columns(TaskRow, names))
-    rows = select(database, fields, TaskRow.network.in_(list(networks)))
-    tasks = [(network, Task(**dict(zip(names, row, strict=True)))) for network, *row in rows]
-    return {(network, task.processor, task.name): task for network, task in tasks}
-
-
-def _socket(value: dict[str, Any], known: dict[_Key, Task]) -> Socket:
-    task = known.get((value["network"], value["processor"], value.pop("task")))
-    return Socket(**value, task=task)

@@ -13,9 +13,7 @@ from flowctl.state.db.bulk_sql import insert_new
 from flowctl.state.db.database import Database
 from flowctl.state.db.rows import delete, exactly, record, select
 from flowctl.state.db.tables import CounterRow, SocketRow
-
-_PREFIX = "paused/"
-"""The rules and triggers of accounts contain it, too."""
+from flowctl.state.networks.socket_reader import PAUSE_PREFIX
 
 
 class _PauseColumn(NodeList):
@@ -25,7 +23,7 @@ class _PauseColumn(NodeList):
     python_value = bool
 
     def __init__(self) -> None:
-        is_own = CounterRow.name == SQL(f"'{_PREFIX}'").concat(SocketRow.id)
+        is_own = CounterRow.name == SQL(f"'{PAUSE_PREFIX}'").concat(SocketRow.id)
         super().__init__([fn.EXISTS(CounterRow.select(SQL("1")).where(is_own))])
 
 
@@ -44,7 +42,7 @@ def write_pause(database: Database, network: str, socket: str, *, paused: bool) 
         database, [SocketRow.id], *exactly(SocketRow, network=network, name=socket)
     ):
         if paused:
-            insert_new(database, "counter", ("name", "value"), [(_PREFIX + id_, 1)])
+            insert_new(database, "counter", ("name", "value"), [(PAUSE_PREFIX + id_, 1)])
         else:
-            delete(database, CounterRow, CounterRow.name == _PREFIX + id_)
+            delete(database, CounterRow, CounterRow.name == PAUSE_PREFIX + id_)
         record(database, "socket", socket, "paused" if paused else "resumed", network=network)
