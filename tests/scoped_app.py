@@ -9,11 +9,13 @@ from typing import Any, NoReturn
 
 import pytest
 
+from agentd.local import local_control
 from flowctl import App, Composition, Failure, LocalFlow
 from flowctl.model.calls.calls import Call
 from flowctl.services.calls import replays
 from flowctl.services.local import run_recipe
 from flowctl.state.store import Store
+from tests.simulation.histories import AdministeredBroker
 
 app = App("scopes")
 review = app.approval("review", str)
@@ -141,6 +143,7 @@ def flow(store: Store, state_url: str, monkeypatch: pytest.MonkeyPatch) -> Itera
 
     monkeypatch.setattr(run_recipe, "private_home", home_with_store)
     monkeypatch.setattr(run_recipe, "create_state", lambda settings: settings.paths.make())
+    monkeypatch.setattr(local_control, "MemoryBroker", AdministeredBroker)
     for collection in (PLANS, BROKEN, RAN):
         collection.clear()
     with LocalFlow() as opened:

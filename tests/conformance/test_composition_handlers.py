@@ -9,6 +9,7 @@ import pytest
 from flowctl import CallFailed, Failure, LocalFlow, parallel
 from flowctl.model.calls.runs import RunStatus
 from flowctl.services.calls import cancellations, replays
+from flowctl.services.networks import undo as undoing
 from flowctl.services.queues import queues
 from flowctl.state.store import Store
 from tests.scoped_app import (
@@ -246,6 +247,47 @@ def test_a_cancellation_prevails_over_a_deadline_whose_handlers_still_run(
     waiting(flow)["may delete"].approve()
     assert (handle.status, status(store, handle)) == ("cancelled", RunStatus.CANCELLED)
     assert flow.results(on_error) == []
+
+
+def test_a_failed_handler_is_retried_after_the_cancellation_of_its_run(
+    flow: LocalFlow, store: Store
+) -> None:
+    BROKEN.add("files")
+    handle = (work.s("a").always(tidy, "files") | work).send()
+    cancel(flow, handle, "run")
+    BROKEN.clear()
+    retry(flow)
+    assert RAN == ["a", "tidy files: none", "tidy files: none"]
+    assert (handle.status, status(store, handle)) == ("cancelled", RunStatus.CANCELLED)
+
+
+@skips_time
+def test_the_undo_of_a_purge_does_not_reopen_a_closed_composition(flow: LocalFlow) -> None:
+    late = work.options(delay="2h").s("late")
+    PLANS["top"] = lambda: parallel(late, review.s("a")).options(deadline="1h")
+    handle = entry.send("top")
+    user = flow._control.for_user("cli", "flowctl")
+    queues.purge(user, "scopes.tasks.work")
+    flow.advance("1h")
+    undoing.undo(user)
+    flow.advance("3h")
+    assert ([report["type"] for report in flow.results(on_error)], RAN) == (["deadline"], [])
+    assert handle.status == "failed"
+
+
+@skips_time
+def test_the_undo_of_a_purge_runs_a_handler_that_an_outer_one_has_passed(
+    flow: LocalFlow, store: Store
+) -> None:
+    BROKEN.add("a")
+    handle = work.s("a").catch(undo.options(delay="1h"), "a").catch(recover, "spare").send()
+    user = flow._control.for_user("cli", "flowctl")
+    queues.purge(user, "scopes.tasks.undo")
+    flow.resume()
+    assert (RAN[1:], status(store, handle)) == (["recover spare: purged"], RunStatus.CANCELLED)
+    undoing.undo(user)
+    flow.advance("1h")
+    assert (RAN[2:], status(store, handle)) == (["undo a: ValueError"], RunStatus.DONE)
 
 
 def test_a_final_failure_reaches_the_error_plugs_once(flow: LocalFlow) -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import io
 from collections.abc import Callable
 from typing import Any
 
@@ -10,9 +11,10 @@ from msgspec import structs
 
 from flowctl import App, Composition, Failure, LocalFlow, parallel
 from flowctl.errors import Refused
+from flowctl.features.backup.services import backups
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.networks.limits import PartitionLimit
-from flowctl.services.networks import recipes
+from flowctl.services.networks import recipes, renaming
 from flowctl.services.runs import removed_failures
 from flowctl.services.waits import waits
 from flowctl.state.calls import previous_release
@@ -252,6 +254,49 @@ def test_a_removed_socket_keeps_the_place_and_a_purge_frees_it(shop: LocalFlow) 
     sockets = {SOCKET: store.flows.socket("tasks.order", "orders").spec}
     store.flows.delete_network("orders", purge=True)
     assert len(store.traffic.partitions.take(sockets, "worker", [([SOCKET], 1)]).calls) == 1
+
+
+def test_a_restored_backup_has_the_kept_and_the_inner_places(shop: LocalFlow) -> None:
+    PLANS["outer"] = lambda: parallel(order.s("bob", "b1"), order.s("bob", "b2"))
+    fail_first(shop)
+    order.send("bob", "outer")
+    order.send("bob", "last")
+    user = shop._control.for_user("cli", "flowctl")
+    file = io.BytesIO()
+    backups.write(user, file.write, print)
+    file.seek(0)
+    backups.restore(user, file, "backup", replace=True, report=print)
+    for name in ("b1", "b2"):
+        assert undecided(shop) == [name]
+        approval_of(shop, name).approve()
+    assert undecided(shop) == ["last"]
+    BROKEN.clear()
+    retry(shop)
+    assert undecided(shop) == ["last", "next"]
+
+
+@pytest.mark.parametrize("task", [order, pair], ids=["shared", "own"])
+@pytest.mark.parametrize("renamed", ["orders.jobs", "sales.tasks"])
+def test_a_place_is_kept_under_a_new_name(shop: LocalFlow, task: Any, renamed: str) -> None:
+    first, *_ = [task.send("ann", name) for name in ("a", "b", "c")]
+    user = shop._control.for_user("cli", "flowctl")
+    network, processor = renamed.split(".")
+    if network == "orders":
+        renaming.rename_processor(user, "orders/tasks", processor)
+    else:
+        renaming.rename_network(user, "orders", network)
+    store = user.store
+    socket = store.flows.socket(f"{processor}.{task.name}", network)
+
+    def taken() -> int:
+        wanted = [([socket.queue], 9)]
+        return len(store.traffic.partitions.take({socket.queue: socket.spec}, "w", wanted).calls)
+
+    store.traffic.partitions.apply_changes([socket.queue])
+    assert taken() == 0
+    store.traffic.cancels.cancel_canvas(first.id)
+    store.traffic.dropped_steps.end(first.id, [(0,)])
+    assert taken() == 1
 
 
 def test_the_key_is_refused_while_daemons_of_the_previous_release_run(

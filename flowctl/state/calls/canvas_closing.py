@@ -113,9 +113,9 @@ class Closing:
         """Close whole canvases, and all that are inside them."""
         closed = []
         for canvas in canvases:  # it grows during the iteration
-            cause = canvas.closing_cause(())
             # A cancellation prevails over a failure or deadline whose steps have yet to end.
-            if cause is None or (self._kind == CANCELLED and cause not in FROM_OUTSIDE):
+            prevails = self._kind == CANCELLED and has_final_failure(canvas)
+            if prevails or not canvas.is_closed_at(()):
                 self._mark(canvas, (), self._kind)
                 closed.append(canvas.tree)
             canvases += self._rows.lock(_inner_canvases(self._rows, canvas.tree.id, ())).values()
@@ -151,6 +151,11 @@ class Closing:
         keys += previous_release.former_keys(self._rows, self._parts)
         bump_revision(self._rows.database)
         drop(self._rows.database, [*dict.fromkeys(keys)])
+
+
+def has_final_failure(canvas: LockedCanvas) -> bool:
+    """Return whether a failure or a deadline inside a canvas has closed it as a whole."""
+    return canvas.closed.get("") not in (None, *FROM_OUTSIDE)
 
 
 def close_for_handlers(rows: CanvasRows, ids: Sequence[CallId]) -> set[CallId]:

@@ -19,7 +19,7 @@ from flowctl.model.calls.pointers import Path, Pointer, path_text, read_path, re
 from flowctl.model.ids import CallId
 from flowctl.model.states import CallStatus
 from flowctl.state.calls import previous_release
-from flowctl.state.calls.canvas_closing import Closing
+from flowctl.state.calls.canvas_closing import Closing, has_final_failure
 from flowctl.state.calls.canvas_deadlines import renew_deadlines
 from flowctl.state.calls.canvas_rows import CANCELLED, CanvasRows, LockedCanvas
 from flowctl.state.db.bulk_sql import chunks
@@ -115,7 +115,7 @@ class CanvasFailures:
             delete(self._database, CanvasFailureRow, *_at_position(tree, some))
             for some in chunks(paths)
         )
-        if not deleted or canvas.is_closed_at(()):  # its end is final, and is reported once
+        if not deleted or has_final_failure(canvas):  # its error plugs get that only once
             return []
         if not (canvas.closed or self._rows.has_failure(tree.id, ())):
             canvas.has_failures = False
