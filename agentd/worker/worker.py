@@ -25,7 +25,7 @@ from agentd.worker.call.joins import is_gathered
 from agentd.worker.call.streams import Stream
 from agentd.worker.commit.batches import CommitterCallbacks, commit_of, delay_commits, unrun_commits
 from agentd.worker.commit.committer import Committer
-from agentd.worker.commit.long_calls import CLAIMED_AFTER, LongCalls
+from agentd.worker.commit.long_calls import CLAIMED_AFTER, SHOWN_AFTER, LongCalls, unseen_calls
 from agentd.worker.commit.requests import CallRequest
 from agentd.worker.commit.work_queue import Lingering
 from agentd.worker.executors import executor_setup
@@ -552,6 +552,7 @@ class Worker:
             self._consume()
         self._set_prefetch()
         self._record_running(now)
+        self._lease_waiting(now)
         self._values.tick(now, self._in_flight.values())
         self._report()
         if not self.shutdown.has_begun:
@@ -566,6 +567,16 @@ class Worker:
         emitted = [event for call in shown for event in call.emitted.give()]
         if begun or claims or emitted:
             self._committer.begin(begun, claims, emitted)
+
+    def _lease_waiting(self, now: float) -> None:
+        """Show other workers the calls that have been here for long: they may receive copies."""
+        if self._assignment is None or self._assignment.workers == 1:
+            return
+        unseen = unseen_calls(self._in_flight.values())
+        due = [call for call in unseen if now - call.delivered > SHOWN_AFTER]
+        self._committer.lease_waiting(due)
+        if len(due) < len(unseen):
+            self._next_tick = min(self._next_tick, now + TICK)
 
     def _has_calls(self) -> bool:
         return bool(self._in_flight) or self._committer.has_held_calls

@@ -144,7 +144,7 @@ class Channel(channel.Channel):
             return
         first = vars(client).pop("flowctl_unconfirmed", None)
         if first and first.body == call_message.body:  # it may have arrived, and must count once
-            call_message = structs.replace(first, again=True)
+            call_message = structs.replace(first, again=True, resent=not first.keyed)
         elif not call_id:
             (call_message,) = with_claimed_ids(control, socket, [call_message], [task_id])
         try:

@@ -281,7 +281,9 @@ def _is_reported(destination: Destination, message: Message, failure: Failure) -
 
 def _dead_letter(destination: Destination, message: Message, failure: Failure) -> Outgoing:
     reason = f"{failure.type}: {failure.message}"
-    letter = structs.replace(message, reason=reason, origin=destination.queue, again=False)
+    letter = structs.replace(
+        message, reason=reason, origin=destination.queue, again=False, resent=False
+    )
     return Outgoing(queue=dead_queue(destination.queue), message=letter)
 
 

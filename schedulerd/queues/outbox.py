@@ -126,7 +126,7 @@ class _Sweeper:
         """Publish messages as repeats; return those that stay in the outbox."""
         if not messages:
             return []
-        refused = publish(self._control, [message.as_repeat() for message in messages])
+        refused = publish(self._control, [message.as_resent() for message in messages])
         left = [message for message in messages if message.message.id in refused]
         self.published += len(messages) - len(left)
         parked = _park(self._control, self._flow_cache, left, refused) if left else set()

@@ -98,6 +98,20 @@ def test_requeued_message_is_flagged_as_redelivered(broker: Broker, queue: str) 
     assert again.message == first.message
 
 
+@pytest.mark.quick("embedded")
+def test_a_returned_message_is_a_repeat_after_a_move(broker: Broker, queue: str) -> None:
+    """Its call may have run, and the new queue does not count it as redelivered."""
+    target = f"{queue}.target"
+    broker.declare([QueueSpec(name=target)])
+    publish(broker, queue, 1)
+    with consume_into_inbox(broker, queue) as inbox:
+        inbox.wait(1)
+    until_ready(broker, queue, 1)
+    assert broker.move(queue, target) == 1
+    assert [message.again for message in broker.peek(target)] == [True]
+    broker.delete(target, if_empty=False)
+
+
 @pytest.mark.quick
 def test_requeued_message_keeps_its_position(broker: Broker, queue: str) -> None:
     bodies = publish(broker, queue, 5)

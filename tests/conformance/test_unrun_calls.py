@@ -197,6 +197,18 @@ def test_a_removed_message_is_cancelled(control: Control, for_good: bool, delay:
     assert f"purged: a user removed it from {WORK}" in RunProgress(control, first).check().sentence
 
 
+def test_a_purged_message_does_not_return_from_the_outbox_of_a_dead_sender(
+    control: Control,
+) -> None:
+    set_up(control, network())
+    published = Outgoing(queue=WORK, message=stores.message("c1"))
+    unpublished = Outgoing(queue=WORK, message=stores.message("c2"))
+    control.store.traffic.recorder.commit([stores.finished_commit("s", published, unpublished)])
+    control.broker.publish([published])
+    queues.purge(control, WORK)
+    assert control.store.traffic.outbox.unsent_owners([WORK]) == {"c2": "s"}
+
+
 def test_undo_of_a_purge_reopens_the_call_and_its_canvas(control: Control) -> None:
     set_up(control, network())
     (canvas,) = canvases.send(control, Pipeline(steps=(Step(socket="b.work"),)), ONE)

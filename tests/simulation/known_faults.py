@@ -13,7 +13,6 @@ from dataclasses import dataclass
 from tests.simulation.course import Outcome
 from tests.simulation.graph import Flow
 from tests.simulation.laws import Violation
-from tests.simulation.workers import crashes
 
 
 @dataclass(frozen=True)
@@ -27,16 +26,7 @@ class KnownFault:
     seed: int
 
 
-FAULTS: tuple[KnownFault, ...] = (
-    KnownFault(
-        "two copies of a message run",
-        "After a crash between publishing and acknowledging, the outputs are published again as repeats. The original is "
-        "neither looked up nor leased, so two workers can each run one copy, although neither has crashed.",
-        lambda violation, _: violation.law == crashes.TWO_COPIES,
-        "workers",
-        488,
-    ),
-)
+FAULTS: tuple[KnownFault, ...] = ()
 
 
 def fault_of(violation: Violation, flow: Flow) -> KnownFault | None:

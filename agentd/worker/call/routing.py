@@ -439,7 +439,7 @@ def _route_retry(
     route: CallRoute, message: Message, outcome: CallEnd, received_at: datetime, delay: float
 ) -> Finished:
     call = _call(route, message, CallStatus.RETRYING, received_at, outcome)
-    again = msgspec.structs.replace(message, attempt=message.attempt + 1, again=False)
+    again = msgspec.structs.replace(message, attempt=message.attempt + 1, again=False, resent=False)
     if route.inbound and again.expires:  # the `ttl` of its plug, which begins again
         again = msgspec.structs.replace(again, expires=None)
     queue = route.queue
@@ -571,7 +571,13 @@ def _dead(queue: QueueName, origin: str, message: Message, failure: Failure) -> 
     return Outgoing(
         queue=queue,
         message=msgspec.structs.replace(
-            message, reason=reason, origin=origin, again=False, scheduled=False, expires=None
+            message,
+            reason=reason,
+            origin=origin,
+            again=False,
+            resent=False,
+            scheduled=False,
+            expires=None,
         ),
     )
 

@@ -163,6 +163,9 @@ def _refused_input(item: ActiveCall) -> Value | None:
 
 def _commit(item: ActiveCall, finished: Finished, launching: CallEnd | None = None) -> Commit:
     finished.is_scheduled = item.message.scheduled
+    if not finished.record and (item.redelivered or item.message.again):
+        # No record shows whether it has run before, and has sent the same messages.
+        finished.outgoing = tuple(sent.as_resent() for sent in finished.outgoing)
     return Commit(item, add_place(item, finished) if item.place else finished, None, launching)
 
 

@@ -91,7 +91,7 @@ class Committer:
         self._worker = worker
         self._consumer = consumer
         self._callbacks = callbacks
-        self._duplicates = Duplicates(control, worker)
+        self._duplicates = Duplicates(control, worker, lambda: callbacks.assignment().workers > 1)
         self._outputs = Outputs(
             control, self._acknowledge, callbacks.on_error, callbacks.full, self._on_diverted
         )
@@ -106,6 +106,7 @@ class Committer:
             self._commit_values,
             self._held.set_demand,
             self._held.give_back,
+            self._duplicates.lease_waiting,  # before the release of calls that were returned since
             self._duplicates.release,
             self._duplicates.lease,
             self._look_up,
@@ -208,6 +209,10 @@ class Committer:
     def lease(self, items: Iterable[ActiveCall]) -> None:
         """Keep other workers from running these calls if their messages are redelivered."""
         self._queue.add(self._duplicates.lease, [call.message.id for call in items])
+
+    def lease_waiting(self, items: Iterable[ActiveCall]) -> None:
+        """Keep other workers from running copies of these calls, which may yet be given up."""
+        self._queue.add(self._duplicates.lease_waiting, [call.message.id for call in items])
 
     def give_up(self, items: Sequence[ActiveCall]) -> None:
         """Let other workers run these calls, which were not started."""

@@ -3,13 +3,19 @@
 A sender repeats a message with a key, the scheduler one that may not have been sent, and the broker
 one whose consumer lost its connection. So a call whose message may have a duplicate is leased in
 the state database before it runs, and so is every long call. Used only in the committer's thread.
+
+The *original* of a repeat has no flag, and its worker starts it without a lease. So a `resent`
+message waits for `UNSEEN` seconds if its processor has several workers. The original was ahead of
+it in the queue, and has a record or a lease by then (`long_calls.py`).
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
+
+from msgspec import structs
 
 from agentd.worker.assignment_watcher import CLAIM_LEASE
 from agentd.worker.call.active_call import ActiveCall
@@ -25,6 +31,8 @@ SOON = 1.0
 """Delay of a message whose call is leased to another worker."""
 LATER = 15.0
 """The same once the message is a minute old."""
+UNSEEN = 3.0
+"""Seconds after its delivery within which a call has a record or a lease, with a reserve."""
 
 
 @dataclass(slots=True)
@@ -37,14 +45,18 @@ class Verdict:
     unsent: dict[CallId, list[Outgoing]] = field(default_factory=dict)
     """The committed outputs of each ended call that may not have been published."""
     elsewhere: list[ActiveCall] = field(default_factory=list)
-    """Their calls are leased to another worker."""
+    """Their calls are leased to another worker, or it may have their originals."""
 
 
 class Duplicates:
     """Decides about duplicate deliveries, and holds the leases of one worker."""
 
-    def __init__(self, control: Control, worker: str) -> None:
+    def __init__(
+        self, control: Control, worker: str, has_peers: Callable[[], bool] = lambda: False
+    ) -> None:
+        """`has_peers` returns whether the processor has further workers."""
         self._control = control
+        self._has_peers = has_peers
         self._worker = worker
         self._leased: set[CallId] = set()
 
@@ -57,13 +69,16 @@ class Duplicates:
         """Decide what to do with deliveries, and lease the calls that run here."""
         verdict = Verdict()
         left = self._filter_unfinished(items, verdict)
-        leased = self.lease(call.message.id for call in left if call.place is None)
+        leased = self.lease(call.message.id for call in left if self._may_lease(call))
         leased |= {call.message.id for call in left if call.place}
         verdict.elsewhere = [call for call in left if call.message.id not in leased]
         # Their outcome may have been committed just before the lease was acquired.
         verdict.run = self._filter_unfinished([i for i in left if i.message.id in leased], verdict)
         self.release(call.message.id for call in verdict.ended)
         return verdict
+
+    def _may_lease(self, call: ActiveCall) -> bool:
+        return call.place is None and not (call.message.resent and self._has_peers())
 
     def _filter_unfinished(self, calls: Sequence[ActiveCall], verdict: Verdict) -> list[ActiveCall]:
         if not calls:
@@ -81,7 +96,7 @@ class Duplicates:
             verdict.ended.append(call)
             if call.redelivered:  # else there is another delivery, whose worker sends them
                 # Earlier releases left retries in the outbox; the scheduler makes them timers.
-                unsent = [sent.as_repeat() for sent in known.outgoing if not sent.delay]
+                unsent = [sent.as_resent() for sent in known.outgoing if not sent.delay]
                 verdict.unsent[call.message.id] = unsent
         return left
 
@@ -93,6 +108,10 @@ class Duplicates:
         leased = self._control.store.traffic.owners.lease(self._worker, call_ids, LEASE)
         self._leased |= leased
         return leased
+
+    def lease_waiting(self, ids: Iterable[CallId]) -> None:
+        """Lease those of these calls that this worker has not leased yet."""
+        self.lease(call_id for call_id in ids if call_id not in self._leased)
 
     def release(self, ids: Iterable[CallId]) -> None:
         """End the leases of these calls."""
@@ -106,11 +125,13 @@ class Duplicates:
             self._control.store.traffic.owners.release_all(self._worker)
 
     def delayed_copies(self, items: Iterable[ActiveCall]) -> list[Outgoing]:
-        """Return delayed copies of deliveries whose calls run elsewhere."""
+        """Return delayed copies of deliveries whose calls may run elsewhere."""
         now = self._control.clock.now()
         return [
             Outgoing(
-                queue=call.route.queue, message=call.message, delay=_delay(now, call)
+                queue=call.route.queue,
+                message=structs.replace(call.message, resent=False),
+                delay=_delay(now, call),
             ).as_repeat()
             for call in items
         ]
@@ -124,5 +145,7 @@ def _apply_record(call: ActiveCall, known: Known | None) -> None:
 
 
 def _delay(now: datetime, call: ActiveCall) -> float:
+    if call.message.resent:
+        return UNSEEN
     sent_at = call.message.sent_at
     return LATER if sent_at and now - sent_at > timedelta(minutes=1) else SOON

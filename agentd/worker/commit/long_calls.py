@@ -3,11 +3,14 @@
 A call of milliseconds is recorded once, when it ends. After a second it is recorded as running.
 After five minutes its message is stored with its lease in the database and acknowledged,
 because the broker's acknowledgement timeout would redeliver it while it still runs.
+
+If its processor has several workers, a call is also leased a second after its delivery, whether it
+has started or not. The worker of a copy relies on that (`duplicates.py`).
 """
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 
 from agentd.execution.worker_timeouts import current
 from agentd.worker.assignment_watcher import CLAIM_LEASE
@@ -19,6 +22,16 @@ from flowctl.model.calls.commits import Claim
 CLAIMED_AFTER = current().claim_after
 """Seconds; well below the acknowledgement timeout of a broker (30 minutes by default)."""
 SHOWN_AFTER = min(1.0, CLAIMED_AFTER)
+_BEFORE_RECORD = (CallState.WAITING, CallState.READY, CallState.QUEUED, CallState.RUNNING)
+
+
+def unseen_calls(calls: Iterable[ActiveCall]) -> list[ActiveCall]:
+    """Return those that wait or run, and were admitted without a look at the database."""
+    return [
+        call
+        for call in calls
+        if call.state in _BEFORE_RECORD and not (call.place or call.may_be_duplicate)
+    ]
 
 
 class LongCalls:

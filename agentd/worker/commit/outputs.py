@@ -377,7 +377,7 @@ class _PublishResult:
         self.is_missing = "unroutable" in reasons.values()
         self.is_full = bool(reasons) and not self.is_missing
         if error is not None and not reasons:
-            self.back = [(batch, output.as_repeat()) for batch, output in some]
+            self.back = [(batch, output.as_resent()) for batch, output in some]
             return
         for waiting in some:
             reason = reasons.get(waiting[1].message.id)

@@ -142,7 +142,7 @@ def commit_values(
     for (call, stream, values, plugs), step in zip(taken, steps, strict=True):
         call.is_recorded = True
         stream.advance(values, step.progress, step.sent)
-        repeats = [message.as_repeat() for message in unsent.get(call.message.id, ())]
+        repeats = [message.as_resent() for message in unsent.get(call.message.id, ())]
         portions = sum(value.ends_portion for value in values)
         credit = None
         if portions or stream.has_diverged:

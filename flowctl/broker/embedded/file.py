@@ -276,10 +276,10 @@ def show(kept: bytes, body: bytes) -> Message:
         return replace(salvage({}, body), reason=error.message)
 
 
-def mark(kept: bytes, body: bytes, *, reason: str, origin: str) -> bytes:
-    """Add a reason and an origin to stored properties; unreadable ones are left unchanged."""
+def mark(kept: bytes, body: bytes, **fields: Any) -> bytes:
+    """Set fields of a message in its stored properties; unreadable ones are left unchanged."""
     try:
-        return pack(replace(unpack(kept, body), reason=reason, origin=origin))
+        return pack(replace(unpack(kept, body), **fields))
     except FlowError:
         return kept
 

@@ -328,6 +328,7 @@ def _expire(tx: Transaction, row: int, queue: int, properties: bytes, body: byte
 
 def transfer(tx: Transaction, rows: Sequence[int], source: int, goal: QueueRow) -> None:
     """Move these ready messages to the end of another queue."""
+    _flag_delivered(tx, rows)
     places = zip(tx.take_ids(len(rows)), rows, strict=True)
     expires_at = _expiry(tx, goal.spec)
     tx.executemany(
@@ -338,6 +339,17 @@ def transfer(tx: Transaction, rows: Sequence[int], source: int, goal: QueueRow) 
     tx.count("ready", goal.id, len(rows))
     goal.ready += len(rows)
     tx.touched.add(goal.id)
+
+
+def _flag_delivered(tx: Transaction, rows: Sequence[int]) -> None:
+    """Flag messages as repeats if a consumer has had them: their calls may have run."""
+    delivered = tx.execute(
+        "SELECT m.id, c.properties, c.body FROM message m JOIN content c ON c.id = m.id"
+        " WHERE m.id IN (SELECT value FROM json_each(?)) AND m.deliveries > 0",
+        (as_json(rows),),
+    )
+    flagged = [(mark(properties, body, again=True), row) for row, properties, body in delivered]
+    tx.executemany("UPDATE content SET properties = ? WHERE id = ?", flagged)
 
 
 def discard(tx: Transaction, rows: Sequence[int]) -> int:

@@ -177,11 +177,19 @@ class PendingMessage:
 
     def repeat(self) -> None:
         """Flag it as possibly published before."""
-        again = {PREFIX + "again": True}
+        self._add_flag("again")
+
+    def resend(self) -> None:
+        """Flag it as a repeat of what the broker may have queued; see `Message.resent`."""
+        self.repeat()
+        self._add_flag("resent")
+
+    def _add_flag(self, name: str) -> None:
+        flag = {PREFIX + name: True}
         if isinstance(self.properties, dict):
-            self.properties = {**self.properties, "headers": self.properties["headers"] | again}
+            self.properties = {**self.properties, "headers": self.properties["headers"] | flag}
         else:
-            self.properties.headers = (self.properties.headers or {}) | again
+            self.properties.headers = (self.properties.headers or {}) | flag
         self.header = header_of(self.properties)
         self.returned = False
 
@@ -417,7 +425,7 @@ class Publisher:
         unconfirmed = (*self._renewal.reset(), *self._window.pop_all())
         under_way = [message for message in unconfirmed if not message.dead]
         for message in under_way:
-            message.repeat()
+            message.resend()
             self._waiting_bytes += len(message.body)
         self._waiting.extendleft(reversed(under_way))
 

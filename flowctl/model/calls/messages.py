@@ -221,6 +221,8 @@ class Message(Value, frozen=True, kw_only=True):
     reply_to: str = ""
     again: bool = False
     """The message may have been published before: check the record before running."""
+    resent: bool = False
+    """An earlier copy may lack `again`, so that another worker runs it without any check."""
     keyed: bool = False
     """The sender gave an idempotency key: the function runs once for all messages with it."""
     traceparent: str = ""
@@ -362,6 +364,13 @@ class Outgoing(Struct, frozen=True, kw_only=True):
     def as_repeat(self) -> Outgoing:
         """Return it flagged as a repeat: its receiver first checks whether the call was done."""
         return structs.replace(self, message=structs.replace(self.message, again=True))
+
+    def as_resent(self) -> Outgoing:
+        """Return it as the repeat of a message that may have reached its queue as it is now."""
+        message = self.message
+        if message.again or message.keyed:  # the receivers of both copies check them
+            return self.as_repeat()
+        return structs.replace(self, message=structs.replace(message, again=True, resent=True))
 
 
 class Timer(Struct, frozen=True):

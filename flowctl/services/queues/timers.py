@@ -78,7 +78,7 @@ class Dispatcher:
         except BrokerUnavailable:
             # They may have arrived. As timers they stay visible, and need no scheduler.
             repeats = [
-                structs.replace(timer, message=timer.outgoing.as_repeat().message)
+                structs.replace(timer, message=timer.outgoing.as_resent().message)
                 for timer in fired
             ]
             control.store.timers.record_sent([], repeats)

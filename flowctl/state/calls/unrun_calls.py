@@ -15,7 +15,7 @@ from flowctl.model.calls.calls import Answer, Call
 from flowctl.model.calls.commits import Committed, Finished
 from flowctl.model.calls.failed_tickets import Aftermath
 from flowctl.model.calls.joining import ExpiredValue
-from flowctl.model.calls.messages import Message, Outgoing
+from flowctl.model.calls.messages import PURGED, Message, Outgoing
 from flowctl.model.ids import CallId
 from flowctl.model.networks.collectors import Collectors
 from flowctl.model.networks.flow import Plug
@@ -27,7 +27,7 @@ from flowctl.state.calls.canvas import Canvases
 from flowctl.state.calls.commit import write_commit
 from flowctl.state.calls.join_values import find_answered
 from flowctl.state.calls.joins import Joins, take_expired
-from flowctl.state.calls.outbox import put
+from flowctl.state.calls.outbox import forget, put
 from flowctl.state.calls.run_rows import close_calls, count_finished, may_have_row
 from flowctl.state.db.bulk_sql import look_up
 from flowctl.state.db.database import Repository, reading, writing
@@ -69,6 +69,7 @@ class UnrunCalls(Repository):
         queued = [unrun.message for unrun in by_id.values() if may_have_row(unrun.message)]
         close_calls(self.database, [(message.run_id, message.id) for message in queued])
         ended, earlier = self._sort(by_id)
+        self._forget_purged([by_id[id_] for id_ in ended])
         joined = find_answered(self.database, sorted(Joins(self.database).find_fired(ended)))
         now = self.database.clock.now()
         outcomes = [outcome(by_id[id_], now, joined.get(id_) or ()) for id_ in ended]
@@ -128,6 +129,16 @@ class UnrunCalls(Repository):
         canvases = Canvases(self.database)
         canvases.end_stalled(canvas)
         count_finished(self.database, (), canvases.finished.elements())
+
+    def _forget_purged(self, calls: Sequence[UnrunCall]) -> None:
+        """Delete purged messages from the outbox: if their sender has died, they would return."""
+        purged = [
+            Outgoing(queue=unrun.destination.queue, message=unrun.message)
+            for unrun in calls
+            if unrun.failure.type == PURGED
+        ]
+        if purged:
+            forget(self.database, purged)
 
     def _sort(self, calls: dict[CallId, UnrunCall]) -> tuple[list[CallId], list[CallId]]:
         """Return the calls that end now, and those cancelled unrun for another reason."""

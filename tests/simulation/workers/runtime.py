@@ -42,6 +42,7 @@ _WITH_FAILPOINTS = (
     "schedulerd.queues.approvals",
 )
 _WITH_RANDOM_IDS = ("flowctl.portable.tasks.derived_ids", "flowctl.portable.formats.references")
+_WITH_JITTER = ("agentd.worker.assignment_watcher", "agentd.worker.commit.batches")
 _FLEET = {"agent", "node", "deployment", "worker", "worker_report", "call_owner"}
 """The tables in which living workers have rows."""
 _SEND_AGAIN = 0.02
@@ -54,7 +55,7 @@ def simulate(flow: Flow) -> Outcome:
     with _stepped_runtime(flow) as runtime:
         outcome = local.run_on(runtime, flow)
     # The other laws describe a flow at rest.
-    others = () if runtime.has_stopped else runtime.crashes.with_causes(outcome.violations)
+    others = () if runtime.has_stopped else outcome.violations
     outcome.violations = [*runtime.violations, *others]
     outcome.crashes = runtime.crashes.count
     return outcome
@@ -81,6 +82,8 @@ def _stepped_runtime(flow: Flow) -> Iterator[SteppedRuntime]:
         digits = SimpleNamespace(urandom=Random(f"ids/{flow.seed}").randbytes)
         for name in _WITH_RANDOM_IDS:
             stack.enter_context(patch(f"{name}.os", digits))
+        for name in _WITH_JITTER:
+            stack.enter_context(patch(f"{name}.random", Random(f"jitter/{flow.seed}")))
         stack.enter_context(patch("flowctl.clock.era", threads.clock.era))
         stack.callback(logging.disable, logging.root.manager.disable)
         logging.disable(logging.ERROR)

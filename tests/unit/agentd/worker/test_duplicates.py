@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from agentd.worker.call.active_call import ActiveCall
-from agentd.worker.commit.duplicates import Duplicates
+from agentd.worker.commit.duplicates import UNSEEN, Duplicates
 from flowctl.clock import SystemClock
 from flowctl.model.states import CallStatus
 from flowctl.state.store import Store, open_store
@@ -26,9 +26,9 @@ def store(tmp_path: Path) -> Iterator[Store]:
     made.close()
 
 
-def worker(store: Store, name: str) -> Duplicates:
+def worker(store: Store, name: str, *, has_peers: bool = False) -> Duplicates:
     control: Any = SimpleNamespace(clock=SystemClock(), store=store)
-    return Duplicates(control, name)
+    return Duplicates(control, name, lambda: has_peers)
 
 
 def keyed_call(call_id: str = "c1", **fields: Any) -> ActiveCall:
@@ -68,7 +68,21 @@ def test_outputs_are_resent_only_for_redelivered_messages(store: Store) -> None:
     judge = worker(store, "w1").judge
     assert judge([keyed_call()]).unsent == {}
     ((output,),) = judge([keyed_call(redelivered=True)]).unsent.values()
-    assert (output.message.id, output.message.again) == ("d1", True)
+    assert (output.message.id, output.message.again, output.message.resent) == ("d1", True, True)
+
+
+def test_a_resent_message_waits_once_for_the_worker_of_its_original(store: Store) -> None:
+    duplicates = worker(store, "w1", has_peers=True)
+    resent = item(route(), call_id="c1", again=True, resent=True)
+    assert duplicates.judge([resent]).elsewhere == [resent]
+    assert not duplicates.has_leases
+    (later,) = duplicates.delayed_copies([resent])
+    assert (later.delay, later.message.again, later.message.resent) == (UNSEEN, True, False)
+
+
+def test_a_resent_message_does_not_wait_in_the_only_worker(store: Store) -> None:
+    resent = item(route(), call_id="c1", again=True, resent=True)
+    assert worker(store, "w1").judge([resent]).run == [resent]
 
 
 def test_a_postponed_message_comes_back_as_a_repeat(store: Store) -> None:
