@@ -37,6 +37,13 @@ def work(name: str) -> str:
 
 
 @app.task
+def refuse(kind: str) -> str:
+    if kind in BROKEN:
+        raise Failure(kind, "not today")
+    return kind
+
+
+@app.task
 def recover(failure: Failure, name: str) -> str:
     RAN.append(f"recover {name}: {failure.type}")
     return name

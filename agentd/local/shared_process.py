@@ -26,7 +26,7 @@ from agentd.runtime.event_loop import EventLoop
 from agentd.runtime.functions import Python
 from agentd.runtime.values import Outcome
 from agentd.runtime.wire import Wire
-from flowctl.portable.formats.failure_values import Failure
+from flowctl.portable.formats.failure_values import is_input
 from flowctl.portable.tasks import sending
 
 log = logging.getLogger("flowctl")
@@ -88,7 +88,7 @@ class SharedPython(Python):
                 error, getattr(sys.modules.get("_pytest.outcomes"), "OutcomeException", ())
             ):
                 self.test_outcome = error
-            if not (isinstance(error, Failure) and error.is_input):  # a handler passes it on
+            if not is_input(error):  # a handler passes it on
                 log.warning("%s raised an exception", name, exc_info=error)
             raise
         finally:

@@ -11,7 +11,7 @@ from collections.abc import Awaitable, Callable, Mapping, Sized
 from typing import Any
 
 from flowctl.portable.converters.scalar_types import Mismatch
-from flowctl.portable.formats.failure_values import Failure
+from flowctl.portable.formats.failure_values import Failure, set_input
 from flowctl.portable.tasks.hooks import run_task
 from flowctl.portable.tasks.signatures import Signature
 
@@ -169,7 +169,7 @@ async def _finish_later(
 def _fail_alone(members: list[_Member], failure: Failure) -> Outcome:
     """End the only call of a batch with a raised failure; a larger batch runs again in halves."""
     if len(members) > 1:
-        failure.is_input = False
+        set_input(failure, False)
         raise failure
     members[0].fail(failure)
     return Outcome(BYTES, bytes(members[0].frames))

@@ -131,7 +131,7 @@ def failure_of(error: BaseException) -> dict[str, Any]:
         return {"type": error.kind, "message": explain(error), "traceback": shown}
     module = sys.modules.get(_FAILURE_VALUES)
     if module and isinstance(error, module.Failure):
-        return _raised_failure(error)
+        return {**_raised_failure(error), "is_input": module.is_input(error)}
     kind = type(error)
     return {
         "type": kind.__name__,
@@ -151,7 +151,6 @@ def _raised_failure(failure: Any) -> dict[str, Any]:
         "traceback": excerpt(shown + trace(failure), TRACEBACK),
         "is_final": True,
         "details": json.dumps(failure.details, ensure_ascii=False, default=repr),
-        "is_input": failure.is_input,
     }
 
 

@@ -13,7 +13,7 @@ from typing import Any
 
 from flowctl.portable.converters import unknown_fields
 from flowctl.portable.converters.scalar_types import Converter, Mismatch
-from flowctl.portable.formats.failure_values import Failure
+from flowctl.portable.formats.failure_values import Failure, set_input
 from flowctl.portable.tasks import app
 from flowctl.portable.tasks.compositions import Composition
 from flowctl.portable.tasks.hooks import run_task
@@ -103,7 +103,7 @@ class TypedTask(Task):
         args, kwargs = self._signature.load(values, **offered)
         first = args[0] if args else kwargs.get(self._first_name)
         if isinstance(first, Failure):
-            first.is_input = True
+            set_input(first, True)
         return args, kwargs
 
     def _by_name(self, value: Any, form: dict[str, Any]) -> dict[str, Any]:

@@ -141,7 +141,7 @@ def fail_child(program: Node, path: Path, failure: Failure) -> Iterator[Move]:
         yield Arrive(tolerant, index, _typed(failure), is_failure=True)
     elif not (isinstance(node, Parallel) and node.omit):
         yield Arrive(tolerant, index, Value(msgspec.json.encode(failure)), is_failure=True)
-    elif failure.type == REMOVED:  # its message stays, and may be given to another task
+    elif failure.reason == REMOVED:  # its message stays, and may be given to another task
         yield Break(path, failure)
     else:
         yield Arrive(tolerant, index, Value(b""), is_failure=True)

@@ -8,7 +8,7 @@ import pytest
 
 from flowctl import CallFailed, Failure, LocalFlow, parallel
 from flowctl.model.calls.runs import RunStatus
-from flowctl.services.calls import cancellations, replays
+from flowctl.services.calls import cancellations, replays, unhandled_failures
 from flowctl.services.networks import undo as undoing
 from flowctl.services.queues import queues
 from flowctl.state.store import Store
@@ -24,6 +24,7 @@ from tests.scoped_app import (
     inner,
     on_error,
     recover,
+    refuse,
     retry,
     review,
     scatter,
@@ -125,6 +126,24 @@ def test_a_failure_that_is_passed_on_ends_the_other_branches(flow: LocalFlow) ->
     handle = parallel(work.s("a").always(tidy, "own"), beside).send()
     assert RAN == ["a", "tidy own: ValueError", "tidy beside: cancelled"]
     assert (failure_of(handle), waiting(flow)) == ("ValueError", {})
+
+
+def test_a_task_that_raises_a_type_of_flowctl_fails_as_any_other(
+    flow: LocalFlow, store: Store
+) -> None:
+    for kind in ("cancelled", "rejected", "removed", "expired", "skipped", "incomplete"):
+        BROKEN.add(kind)
+        body = parallel(refuse.s(kind), review.s(kind))
+        caught = body.catch(recover, "spare").send()
+        assert (RAN[-1], status(store, caught)) == (f"recover spare: {kind}", RunStatus.DONE)
+        assert refuse.map([kind], on_failure="omit").call() == []
+        handle = body.send()
+        waiting(flow)[kind].approve()
+        assert (failure_of(handle), store.traffic.runs.state(handle.id).failed) == (kind, 1)
+        assert unhandled_failures.find(flow._control) == []
+        BROKEN.clear()
+        retry(flow)
+        assert (handle.result(), status(store, handle)) == ((kind, kind), RunStatus.DONE)
 
 
 def test_a_rejection_is_caught(flow: LocalFlow, store: Store) -> None:

@@ -477,7 +477,7 @@ def _route_failure(
     plugs = [plug for plug in route.outbound if plug.spec.kind is PlugKind.ERROR]
     # Plugs of other networks report failures, but do not take the messages from the dead letters.
     is_dead = all(plug.network != route.network for plug in plugs)
-    is_dead |= failure.type == EXPIRED.type  # as after a `ttl`
+    is_dead |= failure.reason == EXPIRED.type  # as after a `ttl`
     report = with_whole_input(failure, outcome.input or message) if plugs else None
     # Without a record of its whole input, only its message can repeat the call.
     is_dead |= report is None or (outcome.input is None and is_part(route, message))

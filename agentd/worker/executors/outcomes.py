@@ -20,7 +20,7 @@ from agentd.worker.intake.cancellations import CANCELLED
 from flowctl import decoding
 from flowctl.clock import Clock
 from flowctl.model.calls.calls import Event
-from flowctl.model.calls.messages import Failure
+from flowctl.model.calls.messages import RESERVED_TYPES, Failure
 from flowctl.model.calls.pointers import read_pointer
 from flowctl.model.calls.values import JSON, MAX_YIELDED, Value
 from flowctl.model.networks.flow import SourceKind
@@ -190,6 +190,8 @@ def _from_failure_frame(item: ActiveCall, head: dict[str, Any], clock: Clock) ->
         traceback=item.mask.hide(_clean(head.get("traceback"))),
         details=_details(item, head["details"]) if "details" in head else None,
     )
+    if "details" in head and failure.type in RESERVED_TYPES:
+        failure = msgspec.structs.replace(failure, is_raised=True)
     outcome = _failure_outcome(item, failure, clock, duration=float(head.get("duration") or 0.0))
     outcome.classes = tuple(map(str, head.get("classes") or ()))
     outcome.retry_after = float(head.get("retry_after") or 0.0)

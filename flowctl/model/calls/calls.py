@@ -88,7 +88,7 @@ class Call(Struct, frozen=True):
     def is_rejected(self) -> bool:
         """Whether a person or a gate has rejected this very call."""
         is_own = self.started_at is not None and not self.fails_with_step
-        return is_own and self.failure is not None and self.failure.type == REJECTED
+        return is_own and self.failure is not None and self.failure.reason == REJECTED
 
     @property
     def is_caught(self) -> bool:
@@ -96,7 +96,7 @@ class Call(Struct, frozen=True):
 
         A step whose task was removed is not caught: its composition waits for it.
         """
-        is_removed = self.failure is not None and self.failure.type == REMOVED
+        is_removed = self.failure is not None and self.failure.reason == REMOVED
         has_no_result = self.status in (CallStatus.FAILED, CallStatus.CANCELLED)
         return has_no_result and not is_removed and is_in_caught_part(self.canvas)
 

@@ -85,6 +85,13 @@ class Failure(Struct, frozen=True, kw_only=True):
     """Only for the error plugs of a task whose composition has failed: the input of that task."""
     details: object = None
     """Details as JSON; for `schema`, the violations with their paths."""
+    is_raised: bool | UnsetType = UNSET
+    """Only if a task has raised a `flowctl.Failure` with one of `RESERVED_TYPES`."""
+
+    @property
+    def reason(self) -> str:
+        """The type on which flowctl acts; empty if a task has only chosen the same word."""
+        return "" if self.is_raised else self.type
 
     @property
     def is_of_step(self) -> bool:
@@ -94,6 +101,11 @@ class Failure(Struct, frozen=True, kw_only=True):
 
 REJECTED = "rejected"
 """The type of the failure of a call that a person or a gate has rejected."""
+RESERVED_TYPES = frozenset(
+    {*BROKER_REASONS, PURGED, REMOVED, OMITTED, INCOMPLETE, DEADLINE, REJECTED}
+    | {"cancelled", "skipped", "join_timeout", "interrupted", "record", "segment", "TooLarge"}
+)
+"""The types that change what follows from a failure, or how it is counted."""
 RESULT_PLUG = "(result)"
 """The `plug` of a message that brings the outcome of a composition to the task that returned it,
 for its plugs. Only workers of 0.6.0 send one, and a composition whose task was removed.

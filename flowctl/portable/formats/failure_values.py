@@ -7,6 +7,7 @@ from typing import Any
 
 FAILURE_MARK = "$failure"
 """The key that distinguishes it from a result."""
+_IS_INPUT = "_flowctl_is_input"
 _LONGEST_DETAILS = 64 << 10
 """Characters of their JSON."""
 
@@ -21,9 +22,6 @@ class Failure(Exception):
     >>> failure.type, str(failure)
     ('ValueError', 'ValueError: no such page')
     """
-
-    is_input = False
-    """Whether the running call has received it as its first argument."""
 
     def __init__(
         self,
@@ -107,6 +105,16 @@ def _check_details(details: Any) -> None:
         raise TypeError(f"the details of a Failure must be JSON values: {error}") from None
     if size > _LONGEST_DETAILS:
         raise ValueError(f"the details of a Failure have {size:,} bytes, the limit is 64 KiB")
+
+
+def set_input(failure: Failure, value: bool) -> None:
+    """Note whether the running call has received a failure as its first argument."""
+    setattr(failure, _IS_INPUT, value)
+
+
+def is_input(error: BaseException) -> bool:
+    """Return what `set_input` has noted."""
+    return getattr(error, _IS_INPUT, False)
 
 
 def is_marked(value: Any) -> bool:

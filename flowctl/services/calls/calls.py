@@ -224,7 +224,7 @@ def reuse_key(
 
 def _has_waited(call: Call) -> bool:
     """Return whether a value timed out in a join; a repeat of its key does not reopen it."""
-    return call.failure is not None and call.failure.type == JOIN_TIMEOUT
+    return call.failure is not None and call.failure.reason == JOIN_TIMEOUT
 
 
 def messages(

@@ -408,7 +408,7 @@ def _send_from_records(
         due = schedules.due_of(control, call)
         message = new_message(control, call, value, due, run_id=call.run_id, once=once)
         # A value that timed out returns to its join; other records have the whole input.
-        argument = call.argument if _type(call) == JOIN_TIMEOUT else ""
+        argument = call.argument if call.failure and call.failure.reason == JOIN_TIMEOUT else ""
         message = structs.replace(message, parent=call.parent, plug=call.plug, argument=argument)
         if pointer := pointers.get(call.id):
             message = _in_canvas(control, call, message, pointer)

@@ -192,7 +192,7 @@ def left_steps(control: Control, calls: Sequence[Call]) -> list[Call]:
 
 
 def _has_type(call: Call, *types: str) -> bool:
-    return call.failure is not None and call.failure.type in types
+    return call.failure is not None and call.failure.reason in types
 
 
 def at_steps(control: Control, calls: Sequence[Call]) -> list[Call]:

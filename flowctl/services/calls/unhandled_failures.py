@@ -50,7 +50,7 @@ def _without_replayed(control: Control, calls: Sequence[Call]) -> list[Call]:
 def _is_tolerated(call: Call) -> bool:
     """Return whether an outer composition omits or keeps the failure of a call."""
     pointer = read_pointer(call.canvas)
-    is_removed = call.failure is not None and call.failure.type == REMOVED
+    is_removed = call.failure is not None and call.failure.reason == REMOVED
     return pointer is not None and pointer.keep and not is_removed
 
 

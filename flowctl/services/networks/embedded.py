@@ -138,7 +138,7 @@ def _outcome_of_others(control: Control, socket: EntrySocket, first: CallId) -> 
 
 
 def _failure(call: Call) -> Answer | None:
-    is_skipped = call.failure is not None and call.failure.type == SKIPPED.type
+    is_skipped = call.failure is not None and call.failure.reason == SKIPPED.type
     if call.status not in _FAILED or is_skipped or call.is_caught:
         return None
     return Answer(id=call.id, socket=call.socket, status=call.status, failure=call.failure)

@@ -99,5 +99,5 @@ def queues_of(canvas: Canvas) -> set[QueueName]:
 def _may_continue(root: Call) -> bool:
     """Return whether a canvas waits, or has a failure that a retry can repair."""
     if root.status is CallStatus.FAILED and root.failure:
-        return root.failure.type not in (REJECTED, BY_USER.type)
+        return root.failure.reason not in (REJECTED, BY_USER.type)
     return root.status is CallStatus.WAITING

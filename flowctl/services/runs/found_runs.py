@@ -222,7 +222,7 @@ def _lost_places(control: Control, unfinished: Sequence[Call]) -> Iterator[RunPl
 
 
 def _is_skipped(call: Call) -> bool:
-    return call.failure is not None and call.failure.type == SKIPPED.type
+    return call.failure is not None and call.failure.reason == SKIPPED.type
 
 
 def _is_canvas(call: Call) -> bool:

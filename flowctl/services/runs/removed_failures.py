@@ -220,7 +220,7 @@ def _cancel_connected(control: Control, calls: Sequence[Call]) -> set[CallId]:
     """
     retries = control.store.traffic.retries
     ids = {call.id for call in calls if call.parent or call.outputs or str(call.id) != call.run_id}
-    ids |= {call.id for call in calls if call.failure and call.failure.type == INCOMPLETE}
+    ids |= {call.id for call in calls if call.failure and call.failure.reason == INCOMPLETE}
     ids |= {call.id for call in retries.find_awaited(calls)}
     ids |= retries.find_retries(calls).keys()
     retries.give_up(sorted(ids))

@@ -116,5 +116,6 @@ def write_calls(database: Database, calls: Iterable[Call], rule: str = PROGRESS)
 
 def error_of(failure: Failure) -> str:
     """Return a failure as the column `error` has it, before it is shortened."""
-    text = f"{failure.type}: {failure.message}"
+    kind = failure.reason or f"{failure.type} (raised)"  # queries know a reason by its prefix
+    text = f"{kind}: {failure.message}"
     return f"{STEP_MARK} {text}" if failure.is_of_step else text

@@ -445,7 +445,7 @@ def _step_end(outcome: Finished) -> StepEnd | None:
 
 
 def _has_type(step: StepEnd, *types: str) -> bool:
-    return isinstance(step.outcome, Failure) and step.outcome.type in types
+    return isinstance(step.outcome, Failure) and step.outcome.reason in types
 
 
 def _is_final(canvas: LockedCanvas, step: StepEnd) -> bool:

@@ -199,7 +199,7 @@ class CanvasEnds:
 
 def _needs_alert(canvas: Canvas, failure: Failure) -> bool:
     """Return whether a composition has failed itself, and not by the decision of a person."""
-    is_decided = failure.type in (BY_USER.type, REJECTED)
+    is_decided = failure.reason in (BY_USER.type, REJECTED)
     return canvas.is_composition and not (failure.is_of_step or is_decided or canvas.is_tolerated)
 
 
