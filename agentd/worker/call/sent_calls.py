@@ -100,17 +100,7 @@ def sent_calls(
         )
         if send.task_id and (send.is_repeat or call_id == parent_id or call_id in calls):
             call_id = CallId(new_id())  # Celery runs a task as often as it is sent
-        make = parent.child if parent and not send.is_separate else Message.first
-        message = make(call_id, Value(send.arguments.encode(), ARGUMENTS), sent_at=at)
-        if send.key or send.tags:
-            message = structs.replace(message, keyed=bool(send.key), tags=send.tags)
-        if send.task_id and parent:  # no priority is inherited, and a task may send itself forever
-            message = structs.replace(message, priority=send.priority, hops=parent.hops)
-        elif send.priority or send.lifetime:
-            expires = at + timedelta(seconds=send.lifetime) if send.lifetime else None
-            message = structs.replace(
-                message, priority=send.priority or message.priority, expires=expires
-            )
+        message = _message_of(send, call_id, parent, at)
         record = call_of(
             message,
             network=network,
@@ -124,6 +114,21 @@ def sent_calls(
             call_id, (record, Outgoing(queue=queue, message=message, delay=send.delay))
         )
     return list(calls.values())
+
+
+def _message_of(send: Send, call_id: CallId, parent: Message | None, at: datetime) -> Message:
+    make = parent.child if parent and not send.is_separate else Message.first
+    message = make(call_id, Value(send.arguments.encode(), ARGUMENTS), sent_at=at)
+    if send.key or send.tags:
+        message = structs.replace(message, keyed=bool(send.key), tags=send.tags)
+    if send.task_id and parent:  # no priority is inherited, and a task may send itself forever
+        message = structs.replace(message, priority=send.priority, hops=parent.hops)
+    elif send.priority or send.lifetime:
+        expires = at + timedelta(seconds=send.lifetime) if send.lifetime else None
+        message = structs.replace(
+            message, priority=send.priority or message.priority, expires=expires
+        )
+    return message
 
 
 def further_calls(
