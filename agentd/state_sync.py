@@ -1,8 +1,8 @@
 """Synchronises the agent with the state database, in one thread so that no other waits for it.
 
 Updates are queued by kind and object, the newest replaces older ones; a failed write is repeated
-until it succeeds. Assignments are read when the revision changes, which the database announces, and
-periodically.
+until it succeeds. Consecutive heartbeats of workers are written together. Assignments are read when
+the revision changes, which the database announces, and periodically.
 
 An *assignment* is a deployment of this agent with all that its worker needs. The *revision* is the
 database's count of changes.
@@ -16,6 +16,7 @@ import socket
 import threading
 from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager, closing
+from itertools import islice, takewhile
 from pathlib import Path
 from queue import SimpleQueue
 from typing import TYPE_CHECKING
@@ -68,6 +69,8 @@ LOOKOUT_INTERVAL = 1.5
 """Least seconds between two checks of the `Lookout`; each follows a read of the revision."""
 RETRY_INTERVAL = 1.0
 """Seconds between attempts while the database is unavailable."""
+MAX_BEATS = 200
+"""Most heartbeats of workers in one transaction, which blocks other writers of SQLite."""
 
 Update = ReportAgent | ReportWorker | ReportDeployment | FinishDeployment | DeleteWorker
 
@@ -170,32 +173,48 @@ class StateSync(threading.Thread):
         self._assignments_read_at = 0.0
 
     def _write_updates(self, control: Control) -> None:
-        while update := self._take_update():
+        while updates := self._take_updates():
             try:
-                self._write(control, update)
+                self._write_unless_refused(control, updates)
             except (StateUnavailable, SchemaMismatch):
-                self._requeue(update)
+                self._requeue(updates)
                 raise
-            except FlowError as error:
+
+    def _write_unless_refused(self, control: Control, updates: Sequence[Update]) -> None:
+        try:
+            self._write(control, updates)
+        except (StateUnavailable, SchemaMismatch):
+            raise
+        except FlowError as error:
+            if len(updates) == 1:
                 # The object was deleted or belongs to another agent: the next read shows it.
-                _log.info("%s was refused: %s", type(update).__name__, error)
+                _log.info("%s was refused: %s", type(updates[0]).__name__, error)
+                return
+            for update in updates:  # one of them must not keep the others from being written
+                self._write_unless_refused(control, [update])
 
-    def _take_update(self) -> Update | None:
+    def _take_updates(self) -> list[Update]:
+        """Remove and return the oldest update, or the oldest heartbeats of workers."""
         with self._lock:
-            subject = next(iter(self._updates), None)
-            return self._updates.pop(subject) if subject else None
+            queued = self._updates.values()
+            beats = takewhile(lambda update: isinstance(update, ReportWorker), queued)
+            updates = list(islice(beats, MAX_BEATS)) or list(islice(queued, 1))
+            for update in updates:
+                del self._updates[_update_key(update)]
+            return updates
 
-    def _requeue(self, update: Update) -> None:
+    def _requeue(self, updates: Sequence[Update]) -> None:
         with self._lock:
-            self._updates = {_update_key(update): update} | self._updates
+            self._updates = {_update_key(update): update for update in updates} | self._updates
 
-    def _write(self, control: Control, update: Update) -> None:
+    def _write(self, control: Control, updates: Sequence[Update]) -> None:
         fleet = control.store.fleet
-        match update:
-            case ReportAgent():
+        match updates[0]:
+            case ReportAgent() as update:
                 self._write_heartbeat(control, update)
             case ReportWorker():
-                fleet.beat_worker(self._with_usage(update))
+                reports = (report for report in updates if isinstance(report, ReportWorker))
+                fleet.beat_workers([self._with_usage(report) for report in reports])
             case ReportDeployment(key, status, reason, failed_version):
                 fleet.report(key.deployment, key.network, status, reason, failed_version)
             case FinishDeployment(key):

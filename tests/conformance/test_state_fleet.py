@@ -310,6 +310,29 @@ def test_each_deployment_has_one_worker(store: Store) -> None:
     assert store.fleet.workers() == []
 
 
+def test_many_heartbeats_take_as_many_statements_as_one(
+    store: Store, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    apply(store, shop())
+    beat(store, "host", slots=80)
+    names = [f"d{number:02}" for number in range(70)]
+    assert store.fleet.place([create(name) for name in names], term=None) == []
+    beats = [worker(name, name=name, pid=number) for number, name in enumerate(names)]
+    store.fleet.beat_workers([*beats, worker("none", name="stray")])
+    ids = [found.id for found in store.fleet.workers()]
+    database = store.fleet.database
+    cursor = database.cursor
+    statements = []
+    monkeypatch.setattr(database, "cursor", lambda: statements.append(1) or cursor())
+    store.fleet.beat_workers(beats[:1])
+    for_one = len(statements)
+    store.fleet.beat_workers([structs.replace(one, busy=one.pid) for one in beats])
+    assert len(statements) == 2 * for_one > 0
+    found = store.fleet.workers()
+    assert [(one.name, one.busy) for one in found] == [(one.name, one.pid) for one in beats]
+    assert [one.id for one in found] == ids
+
+
 def test_kill_request_applies_to_one_process_only(store: Store) -> None:
     apply(store, shop())
     beat(store, "host")

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from datetime import timedelta
 from typing import Any, Generic, TypeVar
 
-from msgspec import Struct, structs
+from msgspec import Struct
 from peewee import SQL
 
 from flowctl.errors import Refused
@@ -67,6 +67,7 @@ from flowctl.state.db.tables import (
 from flowctl.state.db.traffic_tables import LeaseRow
 from flowctl.state.fleet.assignments import assignments
 from flowctl.state.fleet.placement import calls_per_executor, place, reservations
+from flowctl.state.fleet.worker_beats import write_beats
 from flowctl.state.fleet.worker_reports import forget_reports
 from flowctl.state.networks import agent_requests
 from flowctl.state.networks.flow_queries import OwnSocket, with_sockets
@@ -357,26 +358,15 @@ class Fleets(Repository):
             bump_revision(self.database)
         return bool(deployments)
 
-    @telemetry_writing
     def beat_worker(self, beat: WorkerBeat) -> None:
         """Record the heartbeat of a worker; one without a deployment is ignored."""
-        deployment = exactly(WorkerRow, network=beat.network, deployment=beat.deployment)
-        exists = exactly(DeploymentRow, network=beat.network, name=beat.deployment)
-        if not select(self.database, [DeploymentRow.name], *exists):
-            return
-        delete(self.database, WorkerRow, *deployment, WorkerRow.name != beat.name)
-        values = structs.asdict(beat) | {"heartbeat_at": self.database.moment()}
-        old = load(self.database, Worker, WorkerRow, WorkerRow.name == beat.name)
-        if old and old[0].pid != beat.pid:
-            values["doomed"] = 0  # that process has ended
-            values["superseded"] = 0
-            forget_reports(self.database, beat.name, old[0].pid)
-        if old:
-            update(self.database, WorkerRow, [WorkerRow.name == beat.name], **values)
-        else:
-            insert(self.database, WorkerRow, [identity(self.database) | values])
-        before: Sequence[Worker | WorkerBeat] = old or [structs.replace(beat, status="new")]
-        record_status(self.database, "worker", before, beat.status, beat.reason)
+        self.beat_workers([beat])
+
+    @telemetry_writing
+    def beat_workers(self, beats: Sequence[WorkerBeat]) -> None:
+        """Record the heartbeats of different workers together."""
+        for chunk in chunks(beats):
+            write_beats(self.database, chunk)
 
     @writing
     def kill_worker(self, name: str) -> Worker:

@@ -11,6 +11,7 @@ from types import SimpleNamespace
 from typing import Any
 
 import pytest
+from msgspec.structs import replace
 
 from agentd.machine.daemon_actions import (
     DeleteWorker,
@@ -115,8 +116,10 @@ class Store:
         self._answer("beat", beat)
         return agent(beat.name, requested_status=self.requested)
 
-    def beat_worker(self, beat: Any) -> None:
-        self._answer("beat_worker", beat)
+    def beat_workers(self, beats: Any) -> None:
+        if any(beat.name == "refused" for beat in beats):
+            raise NotFound("deployment", "parse.deploy1")
+        self._answer("beat_workers", *beats)
 
     def report(self, *words: Any) -> None:
         self._answer("report", *words)
@@ -256,7 +259,7 @@ def test_each_report_type_is_stored_correctly(bench: Bench) -> None:
     assert bench.store.calls_to("report") == [
         ("parse.deploy1", "shop", DeploymentStatus.ERROR, "why", 3)
     ]
-    assert bench.store.calls_to("beat_worker")[0][0].memory > 0
+    assert bench.store.calls_to("beat_workers")[0][0].memory > 0
     assert bench.store.calls_to("finish") == [("parse.deploy1", "shop")]
     assert bench.store.calls_to("forget_worker") == [(BEAT.name,)]
 
@@ -266,8 +269,35 @@ def test_worker_update_repeats_the_last_measurements(bench: Bench) -> None:
     bench.turn()
     bench.state_sync.send(ReportWorker(BEAT, (1,), measure=False))
     bench.turn()
-    (first,), (second,) = bench.store.calls_to("beat_worker")
+    (first,), (second,) = bench.store.calls_to("beat_workers")
     assert first.memory == second.memory > 0
+
+
+def report_workers(bench: Bench, *names: str) -> None:
+    for name in names:
+        bench.state_sync.send(ReportWorker(replace(BEAT, name=name), (), measure=False))
+
+
+def written_workers(bench: Bench) -> list[list[str]]:
+    return [[beat.name for beat in beats] for beats in bench.store.calls_to("beat_workers")]
+
+
+def test_heartbeats_are_written_together_without_passing_other_updates(bench: Bench) -> None:
+    report_workers(bench, "a", "b", "c")
+    bench.state_sync.send(DeleteWorker("d"))
+    report_workers(bench, "d", "e")
+    bench.store.broken = StateUnavailable("it does not answer")
+    bench.state_sync._outage = ""  # so the write fails, and not the check before it
+    bench.turn()
+    bench.store.broken = None
+    bench.turn()
+    assert written_workers(bench) == [["a", "b", "c"], ["d", "e"]]
+
+
+def test_a_refused_heartbeat_costs_no_other(bench: Bench) -> None:
+    report_workers(bench, "a", "refused", "b")
+    bench.turn()
+    assert written_workers(bench) == [["a"], ["b"]]
 
 
 def test_newest_report_is_kept_while_the_database_is_down(bench: Bench) -> None:
