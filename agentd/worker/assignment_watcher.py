@@ -25,11 +25,12 @@ from agentd.host.hidden_gpus import hide_gpus
 from agentd.worker.agent_signs import AgentSigns
 from agentd.worker.backup_reports import BackupReporter
 from flowctl.broker.base import QueueSpec
-from flowctl.errors import BrokerUnavailable, FlowError, Unavailable
+from flowctl.errors import BrokerUnavailable, FlowError, QueueMismatch, Unavailable
 from flowctl.model.cluster.access import Role
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.cluster.reports import Confirmation
 from flowctl.model.networks.flow import Plug, Task
+from flowctl.services.cluster import fleet
 from flowctl.services.control import Control
 from flowctl.services.queues import queues
 
@@ -43,7 +44,7 @@ _REREAD_INTERVAL = 15.0
 _RESTING_INTERVAL = 300.0
 """The same while it rests."""
 DECLARE_AFTER = 5.0
-"""Seconds after which a worker that may have started for a message declares its existing queues."""
+"""Seconds after which a worker that may have started for a message checks its existing queues."""
 RECALL_INTERVAL = 6 * 3600.0
 """Seconds after which a worker forgets deleted cancellations, by reading all others again."""
 TICK = 0.25
@@ -55,7 +56,7 @@ ORPHAN_AFTER = _TIMEOUTS.orphan_after
 
 
 class AssignmentWatcher:
-    """Reports changes of the assignment to the worker, after its queues were declared.
+    """Reports changes of the assignment to the worker, once its queues exist.
 
     `prepare` gets the first assignment before that, so that the code is loaded meanwhile.
     """
@@ -110,7 +111,7 @@ class AssignmentWatcher:
         """The assignment that `prepare` got, and the revision before it was read."""
         self._declared: list[QueueSpec] = []
         self._is_declaring = False
-        """Whether the queues were only found to exist, and are still to be declared."""
+        """Whether the queues were only found to exist, and are still to be checked."""
         self._tasks: tuple[Task, ...] | None = None
         self._is_abandoned = False
 
@@ -227,7 +228,7 @@ class AssignmentWatcher:
         self._wakeups = wakeups
 
     def _provide_queues(self, assignment: Assignment) -> bool:
-        """Make sure that the queues exist; return False if they still have to be declared."""
+        """Make sure that the queues exist; return False if they still have to be checked."""
         needed = needed_queues(assignment)
         if (
             needed == self._declared
@@ -236,7 +237,7 @@ class AssignmentWatcher:
         ):
             return True
         if self._revision < 0 and assignment.processor.spec.idle_after:
-            # A sender may be waiting, and declaring takes many more requests.
+            # A sender may be waiting, and checking takes more requests.
             names = {spec.name for spec in needed}
             if names == self._control.broker.depth(names).keys():
                 return False
@@ -304,16 +305,21 @@ def needed_queues(assignment: Assignment) -> list[QueueSpec]:
 
 
 def provide_queues(control: Control, specs: Sequence[QueueSpec]) -> str:
-    """Declare queues; return a message if one exists with other limits.
+    """Make sure that queues exist; return a message if one has other limits.
 
-    Accounts of agents may not declare queues: the scheduler does it.
+    The scheduler declares them. The worker does so where the scheduler has not, unless it has the
+    account of an agent, which may not.
 
     Raises:
         BrokerUnavailable: the scheduler has not declared one of them yet.
     """
     account = control.store.accounts.current()
     if account is None or account.role is not Role.AGENT:
-        return queues.declare(control, specs)
+        try:
+            control.broker.adopt(specs, waits=fleet.leader(control) is not None)
+        except QueueMismatch as error:
+            return error.message
+        return ""
     names = {spec.name for spec in specs}
     if missing := names - control.broker.depth(names).keys():
         raise BrokerUnavailable(f"waiting until a scheduler declares queue {min(missing)}")

@@ -628,7 +628,8 @@ class Worker:
     def _set_windows(self, windows: dict[str, int], *, accepts: bool) -> None:
         """Set how many deliveries each lane holds, and how many held calls are taken."""
         windows_of_intake = self._partitions.windows(accepts=accepts)
-        self._consumer.window(windows | windows_of_intake, self._deliveries_of_blocked())
+        blocked = self._deliveries_of_blocked()
+        self._consumer.window(windows | windows_of_intake, blocked, accepts=accepts)
         capacity = sum(executor.capacity for executor in self._stable.pool.within_size())
         window = min(self._prefetch, taken_window(self._stable.pace, capacity) + self._sides.extra)
         if demand := self._partitions.change(Demand(self._assignment, accepts, window, windows)):

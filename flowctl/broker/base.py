@@ -129,8 +129,12 @@ class Subscription(Protocol):
         """Stop consuming from these queues; deliveries already made stay valid."""
         ...
 
-    def window(self, prefetch: int) -> None:
-        """Set the prefetch: at most `prefetch` unacknowledged deliveries; 0 pauses deliveries."""
+    def window(self, prefetch: int, *, is_busy: bool = False) -> None:
+        """Set the prefetch: at most `prefetch` unacknowledged deliveries; 0 pauses deliveries.
+
+        With `is_busy`, such a pause lasts only until the receiver has room again. Empty queues may
+        then keep their consumers; messages that arrive meanwhile still go to other receivers.
+        """
         ...
 
     def ack(self, tags: Sequence[tuple[int, int]]) -> None:
@@ -165,6 +169,13 @@ class Broker(Protocol):
 
         Raises:
             QueueMismatch: a queue exists with other arguments; all others were declared.
+        """
+        ...
+
+    def adopt(self, queues: Iterable[QueueSpec], *, waits: bool) -> None:
+        """Like `declare`, but only check the queues that another process has declared.
+
+        With `waits`, that process gets some seconds to create a missing queue.
         """
         ...
 

@@ -163,15 +163,18 @@ class PriorityBroker:
 
     def declare(self, queues: Iterable[QueueSpec]) -> None:
         """Declare these queues with their parts, which have the same limits."""
+        self.physical.declare(self._specs_of_parts(queues))
+
+    def adopt(self, queues: Iterable[QueueSpec], *, waits: bool) -> None:
+        """Adopt these queues with their parts."""
+        self.physical.adopt(self._specs_of_parts(queues), waits=waits)
+
+    def _specs_of_parts(self, queues: Iterable[QueueSpec]) -> list[QueueSpec]:
         specs = list(queues)
         parts = self._read(spec.name for spec in specs)
-        self.physical.declare(
-            [
-                structs.replace(spec, name=part)
-                for spec in specs
-                for part in parts.get(spec.name, ())
-            ]
-        )
+        return [
+            structs.replace(spec, name=part) for spec in specs for part in parts.get(spec.name, ())
+        ]
 
     def set_max_length(self, queue: QueueName, max_length: int) -> None:
         """Change the limit of each part."""

@@ -52,6 +52,10 @@ class RequestedQueues:
         if names := [spec.name for spec in queues]:
             self._request(QueueAction.DECLARE, *names)
 
+    def adopt(self, queues: Iterable[QueueSpec], *, waits: bool) -> None:
+        """Let the scheduler declare these queues: this account cannot check their arguments."""
+        self.declare(queues)
+
     def delete(self, queue: QueueName, *, if_empty: bool = True) -> bool:
         """Delete a queue; return False if it is missing or, with `if_empty`, holds messages."""
         if not if_empty:

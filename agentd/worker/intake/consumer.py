@@ -75,6 +75,7 @@ class Consumer:
         """By lane; a lane keeps its position, which is its number."""
         self._subscriptions: dict[int, Subscription] = {}
         self._windows: Mapping[str, int] = {}
+        self._accepts = False
         self._left_behind = Counter[str]()
         """By lane, the deliveries that do not count for its prefetch."""
         self._clock = clock
@@ -119,24 +120,30 @@ class Consumer:
         )
 
     def window(
-        self, windows: Mapping[str, int], moved: Iterable[tuple[QueueName, Tag]] = ()
+        self,
+        windows: Mapping[str, int],
+        moved: Iterable[tuple[QueueName, Tag]] = (),
+        *,
+        accepts: bool = False,
     ) -> None:
         """Set the prefetch of lanes.
 
         `moved` are deliveries with their queues. They do not count for a lane that their queue has
-        left.
+        left. While the worker `accepts` calls, a prefetch of 0 means that it is only busy.
         """
         lanes = list(self._queues)
         before = [self._prefetch_of(lane) for lane in lanes]
         self._windows = windows
+        has_stopped = self._accepts and not accepts
+        self._accepts = accepts
         self._left_behind.clear()
         deliveries = Counter((queue, _lane_number(tag)) for queue, tag in moved)
         for (queue, number), count in deliveries.items():
             if queue not in map(whole_queue, self._queues[lanes[number]]):
                 self._left_behind[lanes[number]] += count
         for number, subscription in self._subscriptions.items():
-            if (size := self._prefetch_of(lanes[number])) != before[number]:
-                subscription.window(size)
+            if (size := self._prefetch_of(lanes[number])) != before[number] or has_stopped:
+                subscription.window(size, is_busy=accepts)
 
     def _prefetch_of(self, lane: str) -> int:
         size = self._windows.get(lane, self._windows.get(lane.partition(":")[0], 0))

@@ -95,6 +95,10 @@ class EmbeddedBroker:
         self._writer.call(lambda tx: acts.declare(tx, specs))
         self._delivery.consumers.specs |= {spec.name: spec for spec in specs}
 
+    def adopt(self, queues: Iterable[QueueSpec], *, waits: bool) -> None:
+        """Declare these queues: that takes one transaction, as a check would."""
+        self.declare(queues)
+
     def set_max_length(self, queue: QueueName, max_length: int) -> None:
         """Change the limit of a queue, which keeps all its messages."""
         self._writer.call(lambda tx: acts.set_max_length(tx, queue, max_length))

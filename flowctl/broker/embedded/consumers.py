@@ -69,8 +69,8 @@ class EmbeddedSubscription:
         """Stop consuming from these queues."""
         self._home.writer.submit(partial(self._home.drop, self, set(queues)))
 
-    def window(self, prefetch: int) -> None:
-        """Set the prefetch."""
+    def window(self, prefetch: int, *, is_busy: bool = False) -> None:
+        """Set the prefetch; a pause costs nothing here, whatever its reason."""
         self._home.resize(self, prefetch)
 
     def ack(self, tags: Sequence[Tag]) -> None:

@@ -32,7 +32,7 @@ from flowctl.broker.rabbit.publish import PendingMessage, Publisher, encode_mess
 from flowctl.broker.rabbit.read import forward_properties
 from flowctl.broker.rabbit.received import take_received
 from flowctl.broker.rabbit.replies import ADDRESS, NOWHERE, ReplySender
-from flowctl.broker.rabbit.topology import Topology, declare
+from flowctl.broker.rabbit.topology import Topology, adopt, declare
 from flowctl.clock import is_patient, time_left
 from flowctl.config.addresses import nodes_of
 from flowctl.config.passwords import Candidates
@@ -108,9 +108,17 @@ class RabbitBroker:
         takes 1.5 s (see `topology.REGISTERED_AFTER`).
         """
         specs = list(queues)
+        self._provide(specs, declare(specs, by_network=self._topology.by_network))
+
+    def adopt(self, queues: Iterable[QueueSpec], *, waits: bool) -> None:
+        """Check these queues, and declare only those that are missing or differ."""
+        specs = list(queues)
+        self._provide(specs, adopt(specs, waits=waits, by_network=self._topology.by_network))
+
+    def _provide(self, specs: Sequence[QueueSpec], script: Script[None]) -> None:
+        """Run a script that provides queues, and remember them in case they disappear."""
         known = {spec.name: spec for spec in specs}
         try:
-            script = declare(specs, by_network=self._topology.by_network)
             self._run(script, ANSWER + len(specs) * EACH)
         except QueueMismatch:
             self._topology.specs |= known

@@ -7,7 +7,7 @@ a failed request never affects other channels.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Generator
+from collections.abc import Callable, Generator, Sequence
 from concurrent.futures import Future
 from typing import Any, TypeVar
 
@@ -115,6 +115,29 @@ def run(loop: Loop, link: RabbitConnection, script: Script[T], timeout: float) -
 
     loop.call(begin)
     return wait_for(answer, timeout)
+
+
+def together(scripts: Sequence[Script[T]]) -> Script[list[T]]:
+    """Run one or more scripts at once, on separate channels; return the results in any order.
+
+    When all have ended, the first error is raised.
+    """
+    ends: list[tuple[T, Exception | None]] = []
+
+    def start(channel: Any, callback: Callable[..., None]) -> None:
+        def on_done(value: T, error: Exception | None) -> None:
+            ends.append((value, error))
+            if len(ends) == len(scripts):
+                callback()
+
+        for script in scripts:
+            ScriptRunner(channel.connection, script, on_done)
+
+    yield start
+    for _, error in ends:
+        if error is not None:
+            raise error
+    return [value for value, _ in ends]
 
 
 def translate_error(error: Exception) -> Exception:

@@ -2,7 +2,8 @@
 
 The prefetch is shared among the queues (see `prefetch`). Deliveries beyond it are held here until
 there is room: at most one per idle queue, and those in transit when the prefetch was reduced. They
-count as unacknowledged, and are returned as soon as deliveries are paused.
+count as unacknowledged, and are returned as soon as deliveries are paused. A pause cancels all
+consumers, unless the receiver is only *busy*.
 
 A quorum queue delivers returned messages in the order of their return, so they are returned oldest
 first. It still shuffles them if there are more than about 32 at once.
@@ -83,6 +84,8 @@ class RabbitSubscription:
         self._lost = False
         self._short = False
         """Whether a queue has less than its share, as while ended consumers still use some."""
+        self._is_busy = False
+        """Whether a closed window opens again when the receiver has room."""
         self._awaiting = 0
         """The number of drops and pauses that still wait in `_await_returns`."""
         self._todo: list[tuple[bool, _Tags]] = []
@@ -113,9 +116,9 @@ class RabbitSubscription:
         names = set(queues)
         self._loop.call(lambda: self._drop(names))
 
-    def window(self, prefetch: int) -> None:
+    def window(self, prefetch: int, *, is_busy: bool = False) -> None:
         """Set the prefetch: at most `prefetch` unacknowledged deliveries; 0 pauses deliveries."""
-        self._loop.call(lambda: self._resize(prefetch))
+        self._loop.call(lambda: self._resize(prefetch, is_busy=is_busy))
 
     def ack(self, tags: _Tags) -> None:
         """Acknowledge deliveries; tags of a lost connection are ignored."""
@@ -268,10 +271,13 @@ class RabbitSubscription:
         """Assign each queue its share of the prefetch; unless `eager`, only on large changes."""
         if self._channel is None or not self._channel.is_open:
             return
+        self._short = False
+        if self._is_busy and not self._intake.window:
+            self._flows.while_busy(self._channel, self._intake, self._intake.held_queues())
+            return
         ready = [flow for flow in self._flows.by_queue.values() if not flow.is_looked_up]
         active = [flow.queue for flow in ready if flow.active]
         allotted = shares(self._intake.window, [flow.queue for flow in ready], active)
-        self._short = False
         for flow in ready:
             share = allotted[flow.queue]
             least = 1 if eager else max(1, share // 4)
@@ -306,7 +312,8 @@ class RabbitSubscription:
         self._give_back()
         self._share_out()
 
-    def _resize(self, prefetch: int) -> None:
+    def _resize(self, prefetch: int, *, is_busy: bool) -> None:
+        self._is_busy = is_busy
         self._intake.window = prefetch
         if not prefetch:
             self._await_returns()
@@ -325,7 +332,11 @@ class RabbitSubscription:
             self._intake.park({queue})
             self._give_back()
             return
-        if self.closed or self._intake.window == 0:
+        if self.closed:
+            return
+        if self._intake.window == 0:
+            if flow.parts:
+                self._share_out()
             return
         if not flow.active:
             flow.active = True
@@ -363,12 +374,22 @@ class RabbitSubscription:
         acknowledged = [tag for is_acknowledged, tags in todo if is_acknowledged for tag in tags]
         returned = [tag for is_acknowledged, tags in todo if not is_acknowledged for tag in tags]
         self._acknowledge(acknowledged, requeue=False)
+        if returned and not self._intake.window:
+            self._stop_queues_of(returned)
         self._acknowledge(returned, requeue=True)
         if self._awaiting:
             self._give_back()
         if self._short:
             self._share_out(eager=False)
         self._schedule_delivery()
+
+    def _stop_queues_of(self, tags: _Tags) -> None:
+        """Cancel the consumers that would receive these deliveries again after their return."""
+        if self._channel is not None and self._channel.is_open:
+            unacked = self._intake.unacked
+            numbers = {number for generation, number in tags if generation == self._generation}
+            queues = {unacked[number][0] for number in numbers & unacked.keys()}
+            self._flows.while_busy(self._channel, self._intake, queues)
 
     def _acknowledge(self, tags: _Tags, *, requeue: bool) -> None:
         numbers = [number for generation, number in tags if generation == self._generation]

@@ -4,12 +4,15 @@ RabbitMQ reads the prefetch when a consumer starts and applies it per consumer. 
 queue is the sum over several consumers: to increase it, another one is started; to reduce it, some
 are cancelled, and their deliveries stay valid and count. So a worker with long calls never holds
 messages that others could process, however its prefetch changes.
+
+A worker whose executors are all busy wants no message, but would pay two replicated writes for each
+of its queues if it cancelled all consumers. So it cancels one when it delivers (`while_busy`).
 """
 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from typing import Any, Protocol
 
 from flowctl.broker.rabbit.channel_script import ignore_delivery
@@ -21,6 +24,8 @@ MAX_CONSUMERS = 8
 """Maximum consumers of one queue; if more are needed, small ones are cancelled first."""
 MAX_PREFETCH = 2000
 """Maximum prefetch of one consumer: quorum queues may not grant more."""
+MAX_UNWANTED = 16
+"""Most messages that a queue may deliver to a busy worker, which returns them."""
 
 
 class UnackedCounts(Protocol):
@@ -100,6 +105,22 @@ class SubscriptionConsumers:
         """Cancel all consumers of a queue."""
         for tag in list(flow.parts):
             self._end(channel, flow, tag)
+
+    def while_busy(
+        self, channel: Any, unacked: UnackedCounts, unwanted: Collection[QueueName]
+    ) -> None:
+        """Cancel the consumers of the queues with `unwanted` deliveries, or with room for many.
+
+        Once messages wait in other queues, those of the running calls are cancelled too, and will
+        be consumed last: each queue gets its turn.
+        """
+        for flow in list(self.by_queue.values()):
+            held = unacked.per_queue[flow.queue]
+            is_running = held > 0 and flow.queue not in unwanted
+            if (held and unwanted) or flow.granted - held > MAX_UNWANTED:
+                self.stop(channel, flow)
+            if is_running:
+                self.by_queue[flow.queue] = self.by_queue.pop(flow.queue)
 
     def end_consumer(self, tag: str) -> QueueConsumers | None:
         """Record that the broker cancelled a consumer; return its queue."""

@@ -33,6 +33,7 @@ from flowctl.broker.rabbit.channel_script import (
     declare_queue,
     passive,
     pause,
+    together,
 )
 from flowctl.broker.rabbit.connection import is_missing, is_other
 from flowctl.broker.rabbit.ownership import foreign_queue, is_foreign
@@ -50,6 +51,9 @@ APPEARANCE_CHECKS = 50
 """Number of checks for an object that the scheduler declares."""
 APPEARANCE_PAUSE = 0.1
 """Seconds between those checks."""
+MANY_QUEUES = 16
+CHANNELS = 4
+"""Channels that declare many queues: a new queue waits for the server's disk several times."""
 _DOTS_OF_SOCKETS = 2
 DELETION_CHECKS = 10
 """Number of checks whether a queue was deleted, after its consumers were cancelled."""
@@ -85,9 +89,26 @@ def declare(specs: Sequence[QueueSpec], *, by_network: bool = False) -> Script[N
         yield from _network_exchange(exchange, by_network=by_network)
     fresh = False if by_network else (yield from _declare_due_route())
     errors: list[FlowError] = []
+    if len(specs) < MANY_QUEUES:
+        fresh |= yield from _declare_queues(specs, errors, by_network=by_network)
+    else:
+        shares = [specs[first::CHANNELS] for first in range(CHANNELS)]
+        scripts = [_declare_queues(share, errors, by_network=by_network) for share in shares]
+        fresh |= any((yield from together(scripts)))
+    if fresh:
+        yield pause(REGISTERED_AFTER)
+    if errors:
+        raise errors[0]
+
+
+def _declare_queues(
+    specs: Sequence[QueueSpec], errors: list[FlowError], *, by_network: bool
+) -> Script[bool]:
+    """Declare and bind queues; return whether one is new, and add to `errors`, the worst first."""
+    fresh = False
     for spec in specs:
         try:
-            fresh |= yield from _create_or_keep(spec)
+            fresh |= yield from _create_or_keep(spec, seems_new=fresh)
         except ChannelClosedByBroker as error:
             if by_network and error.reply_code == REFUSED and (yield from _appears(spec.name)):
                 continue
@@ -96,10 +117,41 @@ def declare(specs: Sequence[QueueSpec], *, by_network: bool = False) -> Script[N
                 continue
             errors.append(mismatch(spec.name, error.reply_text))
         yield from _bind(spec.name, by_network=by_network)
-    if fresh:
+    return fresh
+
+
+def adopt(specs: Sequence[QueueSpec], *, waits: bool, by_network: bool = False) -> Script[None]:
+    """Check queues that the scheduler declares, and `declare` those that are missing or differ.
+
+    With `waits`, missing queues are left to the scheduler until one fails to appear: two processes
+    that create the same queues take longer than one.
+    """
+    others = []
+    has_waited = False
+    for spec in specs:
+        exists = yield from _exists(spec.name)
+        if waits and not exists:
+            exists = yield from _appears(spec.name)
+            has_waited |= exists
+            waits = exists
+        if not (exists and (yield from _has_arguments(spec))):
+            others.append(spec)
+    if has_waited:
         yield pause(REGISTERED_AFTER)
-    if errors:
-        raise errors[0]
+    if others:
+        yield from declare(others, by_network=by_network)
+
+
+def _has_arguments(spec: QueueSpec) -> Script[bool]:
+    """Return whether an existing queue is as desired, and so not another application's.
+
+    AMQP can compare arguments only by a declaration, which then changes nothing.
+    """
+    try:
+        yield declare_queue(spec.name, queue_arguments(spec))
+    except ChannelClosedByBroker:
+        return False
+    return True
 
 
 def _is_foreign(queue: QueueName, error: ChannelClosedByBroker) -> Script[bool]:
@@ -159,7 +211,7 @@ def _bind_for_callers(queue: QueueName) -> Script[None]:
 
 
 def _appears(queue: QueueName) -> Script[bool]:
-    """Return whether a queue exists that this user may not declare: the scheduler does it."""
+    """Return whether a queue exists, after giving the scheduler time to declare it."""
     for _ in range(APPEARANCE_CHECKS):
         try:
             yield passive(queue)
@@ -172,11 +224,15 @@ def _appears(queue: QueueName) -> Script[bool]:
     return False
 
 
-def _create(name: QueueName, arguments: dict[str, Any]) -> Script[bool]:
-    """Declare a queue; True if it is new, so that a crash of the broker may still empty it."""
-    fresh = False
+def _create(name: QueueName, arguments: dict[str, Any], *, seems_new: bool = False) -> Script[bool]:
+    """Declare a queue; True if it is new, so that a crash of the broker may still empty it.
+
+    One that `seems_new` is treated as new: the question for a missing queue costs a channel.
+    """
+    fresh = seems_new
     try:
-        yield passive(name)
+        if not seems_new:
+            yield passive(name)
     except ChannelClosedByBroker as error:
         if not is_missing(error):
             raise
@@ -187,12 +243,12 @@ def _create(name: QueueName, arguments: dict[str, Any]) -> Script[bool]:
     return fresh
 
 
-def _create_or_keep(spec: QueueSpec) -> Script[bool]:
+def _create_or_keep(spec: QueueSpec, *, seems_new: bool) -> Script[bool]:
     """Declare a queue as `_create` does; one that an earlier release declared is kept."""
     arguments = queue_arguments(spec)
     earlier = earlier_arguments(spec)
     try:
-        return (yield from _create(spec.name, arguments))
+        return (yield from _create(spec.name, arguments, seems_new=seems_new))
     except ChannelClosedByBroker as error:
         if earlier == arguments or not is_other(error) or OVERFLOW not in error.reply_text:
             raise

@@ -111,6 +111,10 @@ class UnackedDeliveries(Generic[T]):
         """Whether deliveries wait for `take_back`."""
         return bool(self._parked or (self._held and not self.window))
 
+    def held_queues(self) -> set[QueueName]:
+        """Return the queues of the deliveries that wait to be passed on."""
+        return {self.unacked[number][0] for number, _ in self._held}
+
     def passed_queues(self) -> set[QueueName]:
         """Return the queues of the unsettled deliveries that were passed on."""
         kept = {*self._parked, *(number for number, _ in self._held)}

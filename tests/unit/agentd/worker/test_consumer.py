@@ -24,8 +24,9 @@ class Subscription(SimpleNamespace):
     def drop(self, queues: set[str]) -> None:
         self.queues -= queues
 
-    def window(self, prefetch: int) -> None:
+    def window(self, prefetch: int, *, is_busy: bool) -> None:
         self.prefetch = prefetch
+        self.is_busy = is_busy
 
     def ack(self, tags: Sequence[tuple[int, int]]) -> None:
         self.acked += tags
@@ -81,6 +82,14 @@ def start_consumer(prefetch: int, *queues: str) -> tuple[Consumer, Subscription,
     consumer.consume(dict.fromkeys(queues, CALLS))
     consumer.window({CALLS: prefetch})
     return consumer, broker.made[0], clock
+
+
+def test_a_busy_worker_that_stops_accepting_calls_pauses_its_subscription() -> None:
+    consumer, subscription, _ = start_consumer(1, "calls")
+    consumer.window({CALLS: 0}, accepts=True)
+    assert (subscription.prefetch, subscription.is_busy) == (0, True)
+    consumer.window({CALLS: 0}, accepts=False)
+    assert (subscription.prefetch, subscription.is_busy) == (0, False)
 
 
 def test_delayed_acknowledgements_leave_together_after_a_pause() -> None:

@@ -103,8 +103,10 @@ def test_existing_queues_are_declared_later_and_missing_ones_at_once(
     )
     assert control.store.fleet.place([step], term=None) == []
     clock, did = HandClock(), list[str]()
-    declare, read = control.broker.declare, control.store.fleet.assignment
-    monkeypatch.setattr(control.broker, "declare", lambda q: did.append("declare") or declare(q))
+    adopt, read = control.broker.adopt, control.store.fleet.assignment
+    monkeypatch.setattr(
+        control.broker, "adopt", lambda q, waits: did.append("declare") or adopt(q, waits=waits)
+    )
     monkeypatch.setattr(
         control.store.fleet, "assignment", lambda *a: did.append("read") or read(*a)
     )

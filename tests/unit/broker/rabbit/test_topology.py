@@ -72,3 +72,12 @@ def test_undeclared_queue_is_rejected() -> None:
     answers = iter([MISSING, REFUSED, *[MISSING] * topology.APPEARANCE_CHECKS])
     with pytest.raises(BrokerDenied):
         run_script(declare([QueueSpec(name="q")], by_network=True), answers)
+
+
+def test_a_queue_that_the_scheduler_is_creating_is_awaited_until_it_is_saved() -> None:
+    script = topology.adopt([QueueSpec(name="q")], waits=True)
+    steps, _ = run_script(script, iter([MISSING, MISSING, PRESENT, PRESENT]))
+    assert steps == [
+        *("exists q?", "exists q?", "pause 0.1", "exists q?"),
+        *("declare q", f"pause {topology.REGISTERED_AFTER}"),
+    ]
