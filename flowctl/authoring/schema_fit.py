@@ -5,12 +5,17 @@ In doubt a value fits, so that every finding is a mistake.
 
 from __future__ import annotations
 
+import json
 from collections.abc import Iterator, Mapping, Sequence
+from math import inf
 from typing import Any
 
 from flowctl.model.networks.naming import nearest
+from flowctl.text.formatting import plural
 
 _JSON_TYPES = {str: "string", bool: "boolean", int: "integer", float: "number", type(None): "null"}
+_FORMATS = {"date", "date-time", "time", "duration", "decimal", "uuid"}
+"""Of types that travel as text, and cannot read each other."""
 _Reasons = dict[tuple[int, int], str]
 """Why each compared pair of schemas does not fit, by their identities; empty if it fits.
 
@@ -32,6 +37,11 @@ class Schema:
         """Return a schema within this one."""
         return Schema(keys, self._definitions)
 
+    def item(self, index: int) -> Schema:
+        """Return the schema of an item of a tuple or list."""
+        fixed = self.keys.get("prefixItems", ())
+        return self.inner(fixed[index] if index < len(fixed) else self.keys.get("items"))
+
     def members(self) -> list[Schema]:
         """Return the alternatives of a union, or else the schema itself."""
         alternatives = self.keys.get("anyOf") or self.keys.get("oneOf")
@@ -46,6 +56,11 @@ class Schema:
             return {_JSON_TYPES.get(type(value), "object") for value in self.keys["enum"]}
         named = self.keys.get("type", ())
         return {named} if isinstance(named, str) else set(named)
+
+    @property
+    def choices(self) -> list[Any]:
+        """The values of a `Literal` or an enum; empty for other types."""
+        return [self.keys["const"]] if "const" in self.keys else list(self.keys.get("enum", ()))
 
     @property
     def fields(self) -> dict[str, Any]:
@@ -67,6 +82,8 @@ def misfit(given: Schema, expected: Schema, known: _Reasons | None = None) -> st
         candidates = [other for other in expected.members() if _may_share_type(member, other)]
         if not candidates:
             return f"expected {expected}, got {member}"
+        if reason := _missing_choice(member, expected):
+            return reason
         reasons = [_inner_misfit(member, other, known) for other in candidates]
         if all(reasons):
             return reasons[0]
@@ -76,6 +93,16 @@ def misfit(given: Schema, expected: Schema, known: _Reasons | None = None) -> st
 def _may_share_type(given: Schema, expected: Schema) -> bool:
     accepted = expected.types | ({"integer"} if "number" in expected.types else set())
     return not (given.types and expected.types) or not given.types.isdisjoint(accepted)
+
+
+def _missing_choice(given: Schema, expected: Schema) -> str:
+    """Return why one of the fixed values of a schema is in no alternative of another one."""
+    for value in given.choices:
+        alone = Schema({"enum": [value]})
+        candidates = [other for other in expected.members() if _may_share_type(alone, other)]
+        if all(other.choices and value not in other.choices for other in candidates):
+            return f"{json.dumps(value)} is not accepted"
+    return ""
 
 
 def _inner_misfit(given: Schema, expected: Schema, known: _Reasons) -> str:
@@ -89,12 +116,29 @@ def _inner_misfit(given: Schema, expected: Schema, known: _Reasons) -> str:
 
 
 def _inner_misfits(given: Schema, expected: Schema, known: _Reasons) -> Iterator[str]:
-    if "items" in given.keys and "items" in expected.keys:
-        items = given.inner(given.keys["items"]), expected.inner(expected.keys["items"])
-        if reason := misfit(*items, known):
-            yield f"in its items: {reason}"
+    given_format = given.keys.get("format")
+    expected_format = expected.keys.get("format")
+    if given_format != expected_format and {given_format, expected_format} <= _FORMATS:
+        yield f"expected {expected_format}, got {given_format}"
+    for key, place in (("items", "items"), ("additionalProperties", "values")):
+        parts = given.inner(given.keys.get(key)), expected.inner(expected.keys.get(key))
+        if reason := misfit(*parts, known):
+            yield f"in its {place}: {reason}"
+    yield from _tuple_misfits(given, expected, known)
     if given.fields and expected.fields:
         yield from _field_misfits(given, expected, known)
+
+
+def _tuple_misfits(given: Schema, expected: Schema, known: _Reasons) -> Iterator[str]:
+    """Compare a tuple with another one or with a list, in either direction."""
+    if given.keys.get("minItems", 0) > expected.keys.get("maxItems", inf):
+        yield f"expected {plural(expected.keys['maxItems'], 'item')}, got more"
+    if given.keys.get("maxItems", inf) < expected.keys.get("minItems", 0):
+        yield f"expected {plural(expected.keys['minItems'], 'item')}, got fewer"
+    size = max(len(schema.keys.get("prefixItems", ())) for schema in (given, expected))
+    for index in range(size):
+        if reason := misfit(given.item(index), expected.item(index), known):
+            yield f"in item {index}: {reason}"
 
 
 def _field_misfits(given: Schema, expected: Schema, known: _Reasons) -> Iterator[str]:

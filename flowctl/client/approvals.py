@@ -35,12 +35,12 @@ class ApprovalClient:
     def pending(self, tags: Tags, run_id: str, limit: int) -> list[PendingApproval[Any]]:
         """Return the oldest calls that wait."""
         with self._opening() as (control, socket):
-            found = approvals.pending_at(
+            waiting = approvals.pending_at(
                 control, socket, tags=selector(tags), run_id=run_id, limit=limit
             )
-            runs = {call.run_id for call in found}
+            runs = {call.run_id for call in waiting}
             by_run = {run: _tags_of(control, run) for run in runs}
-            typed = (self._typed(control, call, by_run[call.run_id]) for call in found)
+            typed = (self._typed(control, call, by_run[call.run_id]) for call in waiting)
             return [call for call in typed if call]
 
     def _typed(

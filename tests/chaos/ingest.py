@@ -17,11 +17,13 @@ from dataclasses import dataclass
 from pathlib import Path
 from unittest import mock
 
+import psutil
+
 from flowctl.errors import NotFound, Refused, Unavailable
 from flowctl.services.control import Control
 from tests.chaos.checker import Verdict
 from tests.chaos.runner import Producer, Trial
-from tests.cluster import Cluster
+from tests.cluster import Cluster, until
 from tests.pages import ROOT
 
 EXAMPLE = ROOT / "recipes" / "ingest"
@@ -140,8 +142,14 @@ def has_ended(_control: Control, producer: Batches) -> bool:
 
 
 def drain(_control: Control) -> None:
-    """Wait for as long as the thread of a large document could still write."""
-    time.sleep(3.5)
+    """Wait until each upload that has begun has written its document, or has lost its process."""
+
+    def is_quiet() -> bool:
+        with outside.transaction() as database:
+            uploads = database.execute("SELECT process FROM uploads").fetchall()
+        return not any(psutil.pid_exists(process) for (process,) in uploads)
+
+    until(is_quiet, "no upload is under way")
 
 
 def judge(_control: Control, producer: Batches, _journal: Path) -> Verdict:

@@ -452,3 +452,25 @@ def test_a_retry_beside_an_open_step_leaves_the_deadline(flow: LocalFlow) -> Non
     retry(flow)
     flow.advance("1m")
     assert (waiting(flow), handle.call.failure.type) == ({}, "deadline")
+
+
+@pytest.mark.quick("sqlite")
+def test_an_approval_expires_with_the_deadline_around_it(flow: LocalFlow) -> None:
+    PLANS["ask"] = lambda: review.s("nested")
+    PLANS["timed"] = lambda: parallel(
+        inner.s("ask").options(deadline="1h"), review.s("untimed")
+    ).always(tidy, "none")
+    handle = entry.send("timed")
+    expiries = {waits.value: waits.expires_at for waits in review.pending()}
+    left = expiries["nested"] - flow._control.clock.now()
+    assert (round(left.total_seconds() / 60), expiries["untimed"]) == (60, None)
+    assert str(handle.trace()).count("must end by") == 1
+
+
+@pytest.mark.quick("sqlite")
+def test_the_patterns_of_a_cancelled_body_are_cancelled(flow: LocalFlow) -> None:
+    PLANS["guarded"] = lambda: (work.s("a") | review).catch(undo, "a")
+    handle = entry.send("guarded")
+    cancel(flow, handle, "run")
+    assert [call.status for call in handle.trace() if call.socket == "pipeline"] == ["cancelled"]
+    assert "failed" not in str(handle.trace())

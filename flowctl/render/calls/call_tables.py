@@ -89,14 +89,14 @@ def _describe_clean_up(run_id: str) -> str:
 
 
 def _describe_whole_run(gone: Cancelled) -> str:
-    met = ((gone.calls, "call"), (gone.values, "waiting value"), (gone.canvases, "canvas pattern"))
+    met = ((gone.calls, "call"), (gone.values, "waiting value"), (gone.canvases, "composition"))
     known = ", ".join(plural(count, noun) for count, noun in met if count)
     if gone.unconfirmed:
         return _describe_unconfirmed(f"run {gone.run_id}", gone.unconfirmed) + (
             known and f" ({known})"
         )
     text = f"run {gone.run_id} cancelled{known and f': {known}'}"
-    return text if gone.cleans_up else f"{text}; none of its calls will start"
+    return text if gone.cleans_up else f"{text}; no further call will start"
 
 
 def _describe_tagged(gone: Cancelled) -> str:

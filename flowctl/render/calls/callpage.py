@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Sequence
 from datetime import datetime
 
+from flowctl.model.addresses import has_socket
 from flowctl.model.calls.calls import Call, Result
 from flowctl.model.calls.messages import Failure
 from flowctl.model.calls.tags import tags_text
@@ -45,7 +46,7 @@ def _page_lines(page: CallRecords) -> Iterator[Line]:
         yield from section("Output")
         yield from (line("  ", printable(row)) for row in final_text(call.output).splitlines())
     yield from section("Times")
-    yield from _time_lines(call)
+    yield from _time_lines(call, page.sent)
     yield from _call_details(call, tags_text(page.tags))
     yield from _related_calls("Next calls", page.sent)
     yield from _related_calls("Replayed as", page.again)
@@ -117,12 +118,13 @@ def _call_details(call: Call, tags: str) -> Iterator[Line]:
     )
 
 
-def _time_lines(call: Call) -> Iterator[Line]:
+def _time_lines(call: Call, sent: Sequence[Call]) -> Iterator[Line]:
+    has_steps = any(step.canvas or not has_socket(step.socket) for step in sent)
     steps = (
         ("sent", call.sent_at, ""),
         ("received", call.received_at, "waiting in the queue"),
         ("started", call.started_at, "waiting for an executor"),
-        ("ended", call.finished_at, "running"),
+        ("ended", call.finished_at, "running, with its steps" if has_steps else "running"),
     )
     before: datetime | None = None
     for name, at, meaning in steps:

@@ -6,7 +6,7 @@ an arrow a running call. All calls share one time axis, which is the title of th
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Sequence, Set
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 from functools import cached_property
@@ -14,6 +14,7 @@ from itertools import groupby
 from math import ceil
 from typing import Any
 
+from flowctl.model.addresses import has_socket
 from flowctl.model.calls.calls import Call
 from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.render.basics.lines import Line, Span
@@ -110,8 +111,8 @@ class Scale:
                 text = text.ljust(cell) + label
         return text
 
-    def bar(self, call: Call, sent_at: datetime | None) -> str:
-        """Return the bar of a call."""
+    def bar(self, call: Call, sent_at: datetime | None, *, has_steps: bool = False) -> str:
+        """Return the bar of a call; one that `has_steps` fails only after these."""
         first = sent_at or began(call)
         if first is None:
             return ""
@@ -124,7 +125,8 @@ class Scale:
         if start is not None and call.status is not CallStatus.WAITING:
             self._draw_period(cells, start, end, WORKS)
         if call.status is CallStatus.FAILED:
-            cells[self.at(end)] = FAILED
+            failed_at = call.finished_at if has_steps else None
+            cells[self.at(failed_at or end)] = FAILED
         elif call.status not in TERMINAL and start is not None:
             cells[self.at(end)] = RUNS
         return "".join(cells).rstrip()
@@ -145,8 +147,9 @@ def waterfall(calls: Sequence[Call], width: int, now: datetime) -> Table:
     attempt_cells = _ATTEMPT if has_retries else 0
     scale = _scale_of(calls, max(8, width - _FIXED - room - attempt_cells), now)
     sent = send_times(calls)
+    owners = {call.parent for call in calls if call.canvas or not has_socket(call.socket)}
     rows = [
-        _row_of(branch.item, elide(label, room), scale, sent.get(branch.item.id))
+        _row_of(branch.item, elide(label, room), scale, sent.get(branch.item.id), owners)
         for branch, label in zip(tree, labels, strict=True)
     ]
     return build(
@@ -203,6 +206,9 @@ def _scale_of(calls: Sequence[Call], cells: int, now: datetime) -> Scale:
     return Scale(begin, max(begin, end), cells)
 
 
-def _row_of(call: Call, label: str, scale: Scale, sent_at: datetime | None) -> WaterfallRow:
-    waited = wait(call, sent_at)
-    return WaterfallRow(call, label, scale.bar(call, sent_at), waited, failure_text(call))
+def _row_of(
+    call: Call, label: str, scale: Scale, sent_at: datetime | None, owners: Set[str]
+) -> WaterfallRow:
+    """Return the row of a call; `owners` are the calls that have steps."""
+    bar = scale.bar(call, sent_at, has_steps=call.id in owners)
+    return WaterfallRow(call, label, bar, wait(call, sent_at), failure_text(call))

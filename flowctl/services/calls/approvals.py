@@ -8,8 +8,10 @@ token, with which a person without an account decides one call.
 from __future__ import annotations
 
 import hmac
+from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import replace
+from datetime import datetime
 
 from msgspec import structs
 
@@ -25,6 +27,7 @@ from flowctl.model.calls.approvals import (
     link_digest,
 )
 from flowctl.model.calls.held_calls import HeldCall, HeldQuery, HoldReason
+from flowctl.model.calls.pointers import read_pointer
 from flowctl.model.calls.tags import Selector
 from flowctl.model.calls.values import Value
 from flowctl.model.cluster.access import Right, Role, Token
@@ -62,8 +65,8 @@ def pending(
             if name in (socket.processor, socket.name)
         ]
         undecided = [call for part in queries for call in _undecided(control, part, limit + offset)]
-        return list(map(_approval, sorted(undecided, key=lambda call: call.since)[offset:][:limit]))
-    return list(map(_approval, _undecided(control, query, limit, offset)))
+        return _approvals(control, sorted(undecided, key=lambda call: call.since)[offset:][:limit])
+    return _approvals(control, _undecided(control, query, limit, offset))
 
 
 def pending_at(
@@ -77,7 +80,7 @@ def pending_at(
     for start in range(0, len(ids), _AT_ONCE):
         query = HeldQuery(ids=ids[start : start + _AT_ONCE], reason=HoldReason.APPROVAL)
         held += _undecided(control, query, _AT_ONCE)
-    return list(map(_approval, held))
+    return _approvals(control, held)
 
 
 def _undecided(control: Control, query: HeldQuery, limit: int, offset: int = 0) -> list[HeldCall]:
@@ -87,7 +90,14 @@ def _undecided(control: Control, query: HeldQuery, limit: int, offset: int = 0) 
     return [call for call in held if call.message.id not in decided]
 
 
-def _approval(call: HeldCall) -> Approval:
+def _approvals(control: Control, held: Sequence[HeldCall]) -> list[Approval]:
+    """Return held calls as approvals, which expire at their timeout or at an earlier deadline."""
+    steps = {call.message.id: step for call in held if (step := read_pointer(call.message.canvas))}
+    deadlines = control.store.traffic.deadlines.of_steps(steps) if steps else {}
+    return [_approval(call, deadlines.get(call.message.id)) for call in held]
+
+
+def _approval(call: HeldCall, deadline: datetime | None = None) -> Approval:
     message = call.message
     network, socket = split_queue(call.socket)
     return Approval(
@@ -96,7 +106,7 @@ def _approval(call: HeldCall) -> Approval:
         socket=socket,
         run_id=message.run_id,
         since=call.since,
-        expires_at=call.due_at,
+        expires_at=min(filter(None, (call.due_at, deadline)), default=None),
         value=Value(hide_links_in_body(message.body), message.content_type)
         if message.content_type
         else None,
@@ -119,7 +129,7 @@ def find(control: Control, name: str) -> Approval:
             )
             raise Refused(f"several approvals wait in run {name}", remedy=f"name one of {named}")
         if undecided:
-            return _approval(undecided[0])
+            return _approvals(control, undecided)[0]
     raise _not_waiting(control, call_id)
 
 
@@ -174,7 +184,7 @@ def find_at(control: Control, socket: Socket, call_id: str) -> Approval:
     if is_id(call_id):
         query = HeldQuery(socket=socket.queue, ids=[call_id], reason=HoldReason.APPROVAL)
         if undecided := _undecided(control, query, 1):
-            return _approval(undecided[0])
+            return _approvals(control, undecided)[0]
         recorded = control.store.traffic.calls.find([CallId(call_id)])
         if (socket.network, socket.name) in present_sockets(control, recorded).values():
             raise _not_waiting(control, call_id)
@@ -251,7 +261,7 @@ def find_by_link(control: Control, token: str) -> Approval:
             is_open = call.due_at is None or call.due_at > control.clock.now()
             digest = call.message.extra.get(LINK_HEADER, "")
             if is_open and hmac.compare_digest(digest, link_digest(token)):
-                return _approval(call)
+                return _approvals(control, [call])[0]
     raise NotFound("link", "", message="this link was used, has expired, or is incomplete")
 
 

@@ -17,7 +17,7 @@ from typing import TypeVar
 from msgspec.structs import replace
 
 from flowctl.clock import SystemClock
-from flowctl.errors import BrokerUnavailable, NotFound, Refused, TimedOut
+from flowctl.errors import BrokerUnavailable, NotFound, Refused, StateDenied, TimedOut
 from flowctl.model.calls.call_queries import Cancelled, CancelledCall
 from flowctl.model.calls.calls import Call
 from flowctl.model.cluster.access import Right
@@ -193,11 +193,26 @@ def run_outcome(control: Control, gone: Cancelled, silent: tuple[str, ...]) -> C
     """Return what became of a run after its cancellation; `silent` is from `await_workers`."""
     traffic = control.store.traffic
     if gone.only is None:
-        state = traffic.runs.state(gone.run_id)
-        cleans_up = bool(state and state.compositions)  # the cancellation has ended all others
+        cleans_up = _run_cleans_up(control, gone.run_id)
     else:
         cleans_up = any(_cleans_up(control, call) for call in traffic.calls.find(gone.only))
     return replace(gone, unconfirmed=silent, cleans_up=cleans_up)
+
+
+def _run_cleans_up(control: Control, run_id: RunId) -> bool:
+    """Return whether a cancelled run has handlers left to run, or calls that these have sent."""
+    traffic = control.store.traffic
+    state = traffic.runs.state(run_id)
+    if state is None or state.has_ended:
+        return False
+    if state.compositions:  # the cancellation has ended all others
+        return True
+    unread = traffic.calls.find([group.call for group in state.waits])
+    while unread and not any(call.is_handler for call in unread):
+        unread = traffic.calls.find(sorted({call.parent for call in unread}))
+    with suppress(StateDenied):  # an account that may only call
+        return bool(unread) or any(sent.cleans_up for sent in traffic.runs.unrecorded(run_id))
+    return bool(unread)
 
 
 def outcome(control: Control, call_id: CallId, silent: tuple[str, ...] = ()) -> CancelledCall:

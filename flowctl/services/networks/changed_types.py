@@ -1,19 +1,21 @@
 """Finds the open runs whose values no longer fit the parameters of an app's tasks.
 
-The values are those in the database: the arguments of steps that have yet to run, the results in
-incomplete lists and in guards, and the values at approvals. The present parameters are those that
-workers have reported, so only a plan that changes some reads any run.
+The values are the arguments of steps that have yet to run, the results in incomplete lists and in
+guards, the values at approvals, and queued messages. The present parameters are those that workers
+have reported, so only a plan that changes some reads any run.
 """
 
 from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
 from functools import cache
 
 import msgspec
 
-from flowctl.errors import StateDenied
+from flowctl.clock import within
+from flowctl.errors import Denied, StateDenied, Unavailable
 from flowctl.model.addresses import QueueName, SocketName, named_queue, queue_of, socket_of
 from flowctl.model.calls.canvas import Canvas, Step
 from flowctl.model.calls.held_calls import HeldCall, HeldQuery, HoldReason
@@ -28,14 +30,17 @@ from flowctl.recipe.changes.renames import moves
 from flowctl.services.control import Control
 from flowctl.services.networks import waiting_values
 from flowctl.services.networks.waiting_values import Indexes
-from flowctl.services.queues import needed_steps, stored_calls
+from flowctl.services.queues import backlog, needed_steps, stored_calls
 from flowctl.text.formatting import first_of, one_line, plural, printable
 
 MOST_RUNS = 5_000
 """The compositions, and the calls at approvals, that a plan reads."""
 MOST_VALUES = 50_000
 """The steps and the results that it reads of these compositions."""
+MOST_MESSAGES = 1_000
+"""The messages that it reads of each queue."""
 _PAGE = 200
+_BROKER_TIMEOUT = 5.0
 _REASON = 200
 """Characters of the example in a warning."""
 
@@ -64,6 +69,7 @@ def warnings(
     try:
         search.read_compositions()
         search.read_approvals()
+        search.read_queues()
     except StateDenied:
         return _unchecked(control, changed)
     return list(search.warnings())
@@ -177,6 +183,45 @@ class _Search:
                 return
         self._is_complete = False
 
+    def read_queues(self) -> None:
+        """Check the messages that wait for the tasks, if the broker responds and permits that."""
+        network = self._target.name
+        with suppress(Unavailable, Denied), within(_BROKER_TIMEOUT):
+            self._control.may_read_messages(network)
+            targets = self._targets()
+            for queue, depth in backlog.depths(self._control, targets).items():
+                # RabbitMQ would withhold what is read from its consumers, and so change the order.
+                is_embedded = self._control.settings.broker.startswith("embedded:")
+                if depth.total and (is_embedded or not (depth.consumers and depth.ready)):
+                    self._check_queue(queue, targets[queue])
+
+    def _targets(self) -> dict[QueueName, QueueName]:
+        """Return the changed task of each queue whose messages are whole inputs of calls."""
+        network = self._target.name
+        flows = self._control.store.flows
+        changed = [socket for socket in flows.sockets(network) if socket.queue in self._changed]
+        unjoined = {
+            socket.name: socket
+            for socket in changed
+            if not (socket.spec.wait_all or socket.spec.join.field)
+        }
+        # The deliveries to a webhook may have fields that its task does not declare.
+        targets = {one.queue: one.queue for one in unjoined.values() if not one.spec.webhook}
+        for plug in flows.plugs(network):
+            socket = unjoined.get(SocketName(plug.spec.target))
+            if socket and not (plug.spec.gather or plug.spec.argument):
+                targets[plug.queue] = socket.queue
+        return targets
+
+    def _check_queue(self, queue: QueueName, target: QueueName) -> None:
+        messages = backlog.peek(self._control, queue, limit=MOST_MESSAGES + 1)
+        if len(messages) > MOST_MESSAGES:
+            self._is_complete = False
+        for message in messages[:MOST_MESSAGES]:
+            if not message.argument:
+                reason = waiting_values.message_misfit(message, self._changed[target])
+                self._note(target, message.run_id, reason)
+
     def _check_approval(self, held: HeldCall, *, is_wrapped: bool) -> None:
         message = held.message
         body = message.body
@@ -233,8 +278,8 @@ class _Search:
 
     def _canvas_of(self, pointer: Pointer) -> Canvas | None:
         if pointer.canvas not in self._canvases:
-            found = self._traffic.canvases.find([pointer.canvas])
-            self._canvases[pointer.canvas] = found[0] if found else None
+            stored = self._traffic.canvases.find([pointer.canvas])
+            self._canvases[pointer.canvas] = stored[0] if stored else None
         return self._canvases[pointer.canvas]
 
     def _note(self, queue: QueueName, run: str, reason: str) -> None:

@@ -13,7 +13,9 @@ from typing import NamedTuple
 import msgspec
 
 from flowctl import decoding
+from flowctl.model.addresses import SocketName
 from flowctl.model.calls.canvas import (
+    BOUND,
     HANDLER,
     Funnel,
     Guard,
@@ -25,13 +27,17 @@ from flowctl.model.calls.canvas import (
     children,
 )
 from flowctl.model.calls.inputs import ARGUMENTS
+from flowctl.model.calls.messages import Message
 from flowctl.model.calls.pointers import Path
+from flowctl.model.calls.values import JSON
 from flowctl.model.networks.flow import Argument
 from flowctl.planning.canvas import at
 from flowctl.portable.converters.record_types import check_names
 from flowctl.portable.converters.scalar_types import Mismatch
+from flowctl.portable.formats.failure_values import FAILURE_MARK
 from flowctl.portable.formats.references import MARK
 from flowctl.portable.formats.unset_marks import without_marks
+from flowctl.portable.tasks.signatures import arguments_of
 from flowctl.recipe.load.typed_contracts import contract_of
 
 Indexes = tuple[int, ...]
@@ -95,6 +101,35 @@ def bound_misfit(step: Step, parameters: Sequence[Argument]) -> str:
         return str(error)
     reasons = (value_misfit(bytes(body), declared[name]) for name, body in values.items())
     return next(filter(None, reasons), "")
+
+
+def message_misfit(message: Message, parameters: Sequence[Argument]) -> str:
+    """Return why the whole input of a call in a message does not fit; empty if it may."""
+    if MARK in message.body or FAILURE_MARK.encode() in message.body:
+        return ""
+    try:
+        arguments = _arguments_in(message, parameters)
+    except Mismatch as error:
+        return str(error)
+    except (ValueError, RecursionError):  # it fails with the present parameters, too
+        return ""
+    if arguments is None:
+        return ""
+    step = Step(socket=SocketName(""), args=json.dumps(arguments), content_type=ARGUMENTS)
+    return bound_misfit(step, parameters)
+
+
+def _arguments_in(message: Message, parameters: Sequence[Argument]) -> object:
+    """Return the arguments of a message by name; None if their form is unknown."""
+    if message.content_type not in (JSON, ARGUMENTS, BOUND):
+        return None
+    value = json.loads(without_marks(message.body))
+    if message.content_type == JSON:
+        return arguments_of(value, [(one.name, one.kind, one.has_default) for one in parameters])
+    if message.content_type == ARGUMENTS:
+        return value
+    free = _first_free(parameters, value["named"])
+    return {**value["named"], free.name: value["input"]} if free and not value["args"] else None
 
 
 def input_parameter(step: Step, parameters: Sequence[Argument]) -> Argument | None:

@@ -235,10 +235,18 @@ def explain(control: Control, calls: Sequence[Call]) -> dict[str, str]:
         for call_id, due_at in store.timers.due_times(ids).items():
             sentences.setdefault(call_id, f"{DELAYED} {clock_time(due_at, 'seconds')}")
         sentences |= _explain_values(control, ids)
+        sentences |= _explain_deadlines(control, [waiting[id_] for id_ in ids])
     for call in (call for call in waiting.values() if call.status is CallStatus.QUEUED):
         if text := pause(queue_of(call.network, call.socket)):
             sentences.setdefault(call.id, text)
     return sentences
+
+
+def _explain_deadlines(control: Control, calls: Sequence[Call]) -> dict[str, str]:
+    """Return when the deadlines in the compositions among these calls pass, by their patterns."""
+    roots = [call.id for call in calls if call.status is CallStatus.WAITING and call.outputs]
+    deadlines = control.store.traffic.deadlines.of_patterns(roots) if roots else {}
+    return {id_: f"must end by {clock_time(due, 'seconds')}" for id_, due in deadlines.items()}
 
 
 def _explain_values(control: Control, ids: Sequence[str]) -> dict[str, str]:

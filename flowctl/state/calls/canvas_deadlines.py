@@ -6,21 +6,22 @@ has failed before stays open to a retry, with which the deadline begins again.
 
 from __future__ import annotations
 
-from collections import Counter
-from collections.abc import Sequence
+from collections import Counter, defaultdict
+from collections.abc import Mapping, Sequence
 from datetime import datetime
 from math import inf
 
 from peewee import SQL
 
 from flowctl.model.calls.canvas import Canvas, Deadline, moment_of, place_id
-from flowctl.model.calls.pointers import Path, path_text, read_path
+from flowctl.model.calls.pointers import Path, Pointer, path_text, read_path, read_pointer
 from flowctl.model.ids import CallId
 from flowctl.model.states import CallStatus
 from flowctl.planning.canvas import at
 from flowctl.state.calls.canvas_closing import Closing
 from flowctl.state.calls.canvas_rows import AFTER_DEADLINE, CanvasRows, LockedCanvas
-from flowctl.state.db.canvas_tables import CanvasNodeRow
+from flowctl.state.db.bulk_sql import chunks
+from flowctl.state.db.canvas_tables import CanvasNodeRow, CanvasRow
 from flowctl.state.db.database import Database, Repository, reading, writing
 from flowctl.state.db.rows import select, server_time, update
 from flowctl.state.db.traffic_tables import CallRow
@@ -41,6 +42,41 @@ class Deadlines(Repository):
         rows = select(self.database, fields, _HAS_DEADLINE, order=fields, limit=1)
         return (rows[0][0] - server_time(self.database)).total_seconds() if rows else inf
 
+    @reading
+    def of_patterns(self, canvases: Sequence[CallId]) -> dict[CallId, datetime]:
+        """Return the deadlines in these canvases, by the calls of their patterns."""
+        return {
+            place_id(id_, path): due
+            for some in chunks(canvases)
+            for id_, path, due in self._in_canvases(some)
+        }
+
+    @reading
+    def of_steps(self, steps: Mapping[CallId, Pointer]) -> dict[CallId, datetime]:
+        """Return the earliest deadline that would end each of these steps, at any depth."""
+        earliest: dict[CallId, datetime] = {}
+        while steps := {id_: step for id_, step in steps.items() if _may_be_ended(step)}:
+            outer: dict[CallId, Pointer | None] = {}
+            deadlines = defaultdict[CallId, dict[Path, datetime]](dict)
+            for some in chunks(sorted({step.canvas for step in steps.values()})):
+                fields = [CanvasRow.id, CanvasRow.outer_step]
+                rows = select(self.database, fields, CanvasRow.id.in_(some))
+                outer |= {id_: read_pointer(text) for id_, text in rows}
+                for id_, path, due in self._in_canvases(some):
+                    deadlines[id_][path] = due
+            for id_, step in steps.items():
+                for path, due in deadlines[step.canvas].items():
+                    if step.path[: len(path)] == path:
+                        earliest[id_] = min(due, earliest.get(id_, due))
+            steps = {id_: up for id_, step in steps.items() if (up := outer.get(step.canvas))}
+        return earliest
+
+    def _in_canvases(self, ids: Sequence[CallId]) -> list[tuple[CallId, Path, datetime]]:
+        row = CanvasNodeRow
+        fields = [row.canvas, row.path, row.due_at]
+        rows = select(self.database, fields, row.canvas.in_(ids), row.due_at.is_null(False))
+        return [(id_, read_path(text) or (), due) for id_, text, due in rows if due]
+
     @writing
     def enforce(self) -> int:
         """Close the parts of some that have passed; return their number."""
@@ -56,6 +92,10 @@ class Deadlines(Repository):
             if is_pending and id_ in canvases and _is_running(rows, canvases[id_], path):
                 Closing(rows, AFTER_DEADLINE).after_deadline(canvases[id_], path)
         return len(due)
+
+
+def _may_be_ended(step: Pointer) -> bool:
+    return step.has_deadline and not step.is_handler
 
 
 def _is_running(rows: CanvasRows, canvas: LockedCanvas, path: Path) -> bool:

@@ -6,6 +6,7 @@ from collections.abc import Mapping
 
 from msgspec import structs
 
+from flowctl.model.calls.call_events import BY_USER
 from flowctl.model.calls.canvas import DEADLINE_PASSED, place_id
 from flowctl.model.calls.messages import Failure
 from flowctl.model.calls.pointers import Path, path_text, read_path
@@ -124,14 +125,16 @@ class FailedParts:
         moves = list(fail_child(tree.program, part, failure))
         if isinstance(moves[-1], Break):
             return
-        self._forget(part)
+        is_late = self._canvas.closing_kind(part) == AFTER_DEADLINE
+        self._forget(part, was_stopped=is_late or failure.type == BY_USER.type)
         self._changes.touch(tree, part, owner)
         self._changes.follow(tree, moves, cause, owner)
 
-    def _forget(self, part: Path) -> None:
-        """End the patterns of a part, and delete its state."""
+    def _forget(self, part: Path, *, was_stopped: bool) -> None:
+        """End the patterns of a part, and delete its state; in a stopped one no step has failed."""
         id_ = self._tree.id
-        status = CallStatus.FAILED if self._tree.is_composition else CallStatus.CANCELLED
+        has_failed = self._tree.is_composition and not was_stopped
+        status = CallStatus.FAILED if has_failed else CallStatus.CANCELLED
         self._rows.end_patterns(id_, part, status, self._changes.now)
         for table in (CanvasFailureRow, CanvasNodeRow, CanvasSlotRow):
             delete(self._rows.database, table, *inside(table, id_, part))

@@ -17,6 +17,7 @@ from ingest.models import Document, File, Verdict
 
 _TABLES = """
 CREATE TABLE IF NOT EXISTS requests (address TEXT PRIMARY KEY);
+CREATE TABLE IF NOT EXISTS uploads (id INTEGER PRIMARY KEY, process INTEGER);
 CREATE TABLE IF NOT EXISTS documents (batch, name, label, pages, PRIMARY KEY (batch, name));
 """
 
@@ -54,11 +55,14 @@ class Client:
 
     def index(self, document: Document) -> None:
         file = document.file
+        with transaction() as database:
+            upload = database.execute("INSERT INTO uploads VALUES (NULL, ?)", (os.getpid(),))
         if "large" in file.name:
             time.sleep(3)
         row = (file.batch, file.name, document.verdict.label, json.dumps(document.pages))
         with transaction() as database:
             database.execute("INSERT OR REPLACE INTO documents VALUES (?, ?, ?, ?)", row)
+            database.execute("DELETE FROM uploads WHERE id = ?", (upload.lastrowid,))
 
     def remove(self, batch_id: str, keep: Sequence[str] = ()) -> None:
         others = "batch = ? AND name NOT IN (SELECT value FROM json_each(?))"

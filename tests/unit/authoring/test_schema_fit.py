@@ -1,6 +1,46 @@
-"""Types that contain themselves are compared once."""
+"""Which types fit each other across a plug; those that contain themselves are compared once."""
 
+from datetime import datetime
+from decimal import Decimal
+from typing import Any, Literal
+
+import pytest
+
+from flowctl import App
 from flowctl.authoring.schema_fit import Schema, misfit
+from flowctl.authoring.type_checks import type_warnings
+
+
+@pytest.mark.parametrize(
+    ("given", "expected", "reason"),
+    [
+        (dict[str, str], dict[str, int], "in its values: expected integer, got string"),
+        (dict[str, int], dict[str, float], ""),
+        (dict[str, Any], dict[str, int], ""),
+        (tuple[int, str], tuple[int, int], "in item 1: expected integer, got string"),
+        (tuple[int, str], list[int], "in item 1: expected integer, got string"),
+        (tuple[int, int, int], tuple[int, int], "expected 2 items, got more"),
+        (tuple[int], tuple[int, int], "expected 2 items, got fewer"),
+        (list[int], tuple[int, float], ""),
+        (Literal["a", "b"], Literal["a", "c"], '"b" is not accepted'),
+        (Literal["a", 1], str, "1 is not accepted"),
+        (Literal["a", 1], Literal["a", "b"] | int, ""),
+        (str, Literal["a"], ""),
+        (Decimal, datetime, "expected date-time, got decimal"),
+        (datetime, str, ""),
+    ],
+)
+def test_types_across_a_plug(given, expected, reason):
+    def make(): ...
+
+    def take(value): ...
+
+    make.__annotations__ = {"return": given}
+    take.__annotations__ = {"value": expected}
+    app = App("types")
+    app.plug(app.task(make), app.task(take))
+    warnings = type_warnings(app)
+    assert [text.endswith(f": {reason}") for text in warnings] == ([True] if reason else [])
 
 
 def issue(kind):

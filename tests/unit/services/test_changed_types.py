@@ -44,7 +44,7 @@ def undo(failure: Failure | None, batch: str) -> None: ...
 def collect(name: str) -> Composition[list[Page]]:
     return parallel([read.s(name), review.s(Page("last"))])
 
-app.plug(signed, archive)
+app.plug(signed, archive, delay="1h")
 app.plug(collect, bind)
 """
 NEW_FIELD = "    text: str\n", "    text: str\n    number: int\n"
@@ -155,3 +155,21 @@ def test_a_plan_says_when_it_has_not_read_all_values(docs, warnings, monkeypatch
     for name in "ab":
         docs.collect.send(name)
     assert "too many runs are open" in warnings(*NEW_FIELD)[-1]
+
+
+def test_queued_messages(docs, warnings):
+    delayed = docs.store.options(delay="1h").send(docs.Page("a"), shelf=3).id[:12]
+    step = docs.read.s("b").then(docs.store.options(delay="1h"), shelf=4).send().id[:12]
+    assert not warnings("shelf: int = 0", "shelf: float = 0")
+    (warning,) = warnings(*NEW_FIELD)
+    assert warning.startswith("tasks.store no longer fits the values of 2 open runs")
+    assert delayed in warning
+    assert step in warning
+
+
+def test_messages_behind_a_plug(docs, warnings, flow):
+    flow.send("approvals.signed", {"text": "a"})
+    flow.approvals(docs.signed)[0].approve()
+    assert not warnings(NEW_FIELD[0], "    text: str\n    number: int = 0\n")
+    (warning,) = warnings(*NEW_FIELD)
+    assert warning.startswith("tasks.archive no longer fits")
