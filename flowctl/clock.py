@@ -77,7 +77,7 @@ class ClusterClock(SystemClock):
 
     def now(self) -> datetime:
         """Return the current time, with time zone UTC."""
-        offset = self.host_offset()
+        offset = 0.0 if self._booted is None else self.host_offset()
         return (
             datetime.fromtimestamp(time.time() - offset, UTC) if offset else SystemClock.now(self)
         )
@@ -113,14 +113,18 @@ class within:  # noqa: N801 - used like a function, as `contextlib.suppress`
     own error.
     """
 
+    __slots__ = ("_seconds", "_token")
+
     def __init__(self, seconds: float | None) -> None:
-        self._seconds = inf if seconds is None else seconds
+        self._seconds = seconds
 
     def __enter__(self) -> None:
-        self._token = _DEADLINE.set(min(time.monotonic() + self._seconds, _DEADLINE.get()))
+        if self._seconds is not None:
+            self._token = _DEADLINE.set(min(time.monotonic() + self._seconds, _DEADLINE.get()))
 
     def __exit__(self, *_error: object) -> None:
-        _DEADLINE.reset(self._token)
+        if self._seconds is not None:
+            _DEADLINE.reset(self._token)
 
 
 class OutageWait(Enum):
@@ -172,4 +176,5 @@ def time_left(most: float) -> float:
     ...     time_left(30.0)
     1.0
     """
-    return min(most, max(LEAST, _DEADLINE.get() - time.monotonic()))
+    deadline = _DEADLINE.get()
+    return most if deadline == inf else min(most, max(LEAST, deadline - time.monotonic()))

@@ -35,7 +35,11 @@ class _DeferredModule:
         object.__setattr__(self, "name", name)
 
     def __getattribute__(self, attribute: str) -> Any:
-        return getattr(_module_of(self), attribute)
+        module = _module_of(self)
+        # Later reads go straight to the module; each send makes several.
+        members = {"__slots__": (), "__getattribute__": module.__getattribute__}
+        object.__setattr__(self, "__class__", type("_LoadedModule", (_DeferredModule,), members))
+        return getattr(module, attribute)
 
     def __setattr__(self, attribute: str, value: object) -> None:
         setattr(_module_of(self), attribute, value)
@@ -55,7 +59,7 @@ class _Placeholder(_DeferredModule):
     def __getattribute__(self, attribute: str) -> Any:
         if attribute == "__spec__" and _is_registered(self):  # each `import` reads it
             return None
-        return getattr(_module_of(self), attribute)
+        return super().__getattribute__(attribute)
 
 
 def _is_registered(deferred: _DeferredModule) -> bool:

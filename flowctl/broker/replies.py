@@ -23,6 +23,7 @@ LEFT_OUT = "flowctl-left-out"
 """Headers of a reply: status of the call, its socket, and whether the body was omitted."""
 TIMES = "flowctl-times"
 """Header that requests the times of a call in its worker; in the reply, it contains them."""
+_STATUSES = {str(status): status for status in CallStatus}
 _FAILURE = decoding.json_decoder(Failure)
 _TIMES = decoding.json_decoder(WorkerTimes)
 
@@ -51,7 +52,7 @@ def is_reply(message: Message) -> bool:
 def read_reply(message: Message) -> Answer | None:
     """Return the answer contained in a reply, or None if it is not one."""
     try:
-        status = CallStatus(message.extra.get(STATUS, ""))
+        status = _STATUSES[message.extra.get(STATUS, "")]
         failure = None
         result = None
         if LEFT_OUT not in message.extra:
@@ -60,7 +61,7 @@ def read_reply(message: Message) -> Answer | None:
             else:
                 failure = _FAILURE.decode(message.body)
         times = _TIMES.decode(message.extra[TIMES]) if TIMES in message.extra else None
-    except (ValueError, msgspec.DecodeError):
+    except (KeyError, ValueError, msgspec.DecodeError):
         return None
     return Answer(
         id=message.id,

@@ -187,8 +187,9 @@ class Socket(PatternPart):
 
     def _prepare(self, given: Invocation, *, is_awaited: bool = False) -> _Prepared:
         timeout = None
-        with suppress(InvalidInput):  # it may be an argument; an option is checked below
-            timeout = timeout_seconds(given.shared.get("timeout", self._chosen.get("timeout")))
+        if (limit := given.shared.get("timeout", self._chosen.get("timeout"))) is not None:
+            with suppress(InvalidInput):  # it may be an argument; an option is checked below
+                timeout = timeout_seconds(limit)
         with sending(), within(timeout):
             record = self._find(is_awaited=is_awaited)
             payloads, options = divide(self._session.control, record, given)

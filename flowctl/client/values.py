@@ -28,6 +28,8 @@ from flowctl.services.values import payloads
 
 _REMEDY = "send JSON values, bytes, files, numpy arrays, or pandas, polars or Arrow tables"
 _encode = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":")).encode
+_BINARY = (bytes, bytearray, memoryview)
+_LISTS = (list, tuple)
 Duration = float | str | timedelta | datetime
 """Text is as in recipes, such as `1h30m`. A `datetime` without a time zone is local time."""
 INSTANT = 1e-6
@@ -49,7 +51,7 @@ def payload(value: object, argument: str = "") -> Payload:
     Raises:
         InvalidInput: the value cannot be converted to JSON.
     """
-    if isinstance(value, bytes | bytearray | memoryview):
+    if isinstance(value, _BINARY):
         return Payload(body=bytes(value), content_type=BYTES, argument=argument)
     try:
         body, has_objects = _check(value)
@@ -131,7 +133,7 @@ def _refuse_keys(value: object) -> None:
             if bad_key is not None or None in part:
                 raise InvalidInput(f"JSON keys must be text, not {bad_key!r}", remedy=_REMEDY)
             waiting.extend(part.values())
-        elif isinstance(part, list | tuple):
+        elif isinstance(part, _LISTS):
             waiting.extend(part)
 
 
@@ -197,6 +199,8 @@ def delay_seconds(delay: Duration) -> float:
     Raises:
         InvalidInput: it is no duration, negative, or longer than 100 years.
     """
+    if type(delay) is float and not delay:
+        return 0.0
     try:
         return to_delay(delay)
     except ValueError as error:

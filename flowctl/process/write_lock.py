@@ -87,7 +87,8 @@ class TimedLock:
 
     def __init__(self, path: Path) -> None:
         self._file = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
-        self._changed = threading.Condition()
+        self._lock = threading.RLock()
+        self._changed = threading.Condition(self._lock)
         self._waits = False
         """Whether the helper thread is in `flock`, perhaps still for a `take` that timed out."""
         self._is_requested = False
@@ -95,7 +96,7 @@ class TimedLock:
 
     def take(self, timeout: float) -> bool:
         """Acquire the lock; return False after the timeout."""
-        with self._changed:
+        with self._lock:
             if not self._waits:
                 if self._try():
                     return True
@@ -112,7 +113,7 @@ class TimedLock:
 
     def close(self) -> None:
         """Close the file, unless the helper thread still uses its descriptor."""
-        with self._changed:
+        with self._lock:
             if not self._waits:
                 os.close(self._file)
 
@@ -125,7 +126,7 @@ class TimedLock:
 
     def _wait(self) -> None:
         fcntl.flock(self._file, fcntl.LOCK_EX)
-        with self._changed:
+        with self._lock:
             self._waits = False
             if self._is_requested:
                 self._is_requested = False

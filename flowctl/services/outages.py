@@ -19,6 +19,9 @@ T = TypeVar("T")
 _REFRESH_TIMEOUT = 1.0
 """Seconds for which a send waits for the database if it knows an earlier answer."""
 _NEEDS = "needs the database"
+# To look up a member takes as long as a call of a function.
+_FULL = OutageWait.FULL
+_NONE = OutageWait.NONE
 
 
 class sending(during_outage):  # noqa: N801 - used like a function, as `contextlib.suppress`
@@ -29,11 +32,11 @@ class sending(during_outage):  # noqa: N801 - used like a function, as `contextl
 
     def __init__(self, control: Control | None = None, count: int = 1) -> None:
         is_daemon = control is not None and control.author is None
-        super().__init__(OutageWait.FULL if is_daemon else OutageWait.NONE)
+        self._chosen = _FULL if is_daemon else _NONE
         self._count = count
 
     def __exit__(self, *raised: object) -> None:
-        super().__exit__(*raised)
+        during_outage.__exit__(self)
         error = raised[1]
         if isinstance(error, FlowError) and not error.outcomes:
             error.note_send([""] * self._count)

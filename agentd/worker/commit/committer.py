@@ -23,6 +23,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
 from math import inf
+from operator import attrgetter
 from typing import TypeVar
 
 from msgspec import structs
@@ -77,6 +78,9 @@ _RETRY_DELAYS = Backoff(0.05, 5.0)
 """First and longest delay, in seconds, between attempts while state or broker are unavailable."""
 _FEED_PAUSE = 0.5
 _COUNT_SECONDS = 2.0
+_acks_later = attrgetter("acks_later")
+_is_leased = attrgetter("is_leased")
+_item = attrgetter("item")
 TIMERS_STOP = 1.0
 """Seconds that a stop waits for timers that are being published; the scheduler sends the rest."""
 
@@ -326,9 +330,9 @@ class Committer:
 
     def _commit(self, commits: list[Commit], sent: list[Outgoing]) -> None:
         reach("worker.executed")
-        sent = [*sent, *_outbox_entries(commit.item for commit in commits)]
+        sent = [*sent, *_outbox_entries(map(_item, commits))]
         began = self._control.clock.monotonic()
-        committed = self._retry(lambda: self._record(commits, sent))
+        committed = self._retry(partial(self._record, commits, sent))
         if committed is None:
             return
         took = began, self._control.clock.monotonic()
@@ -554,10 +558,10 @@ class Committer:
     def _acknowledge(self, batches: list[OutputBatch]) -> None:
         calls = [call for batch in batches for call in batch.items]
         sent = [message for batch in batches if not batch.is_leased for message in batch.outgoing]
-        leased = [batch for batch in batches if batch.is_leased]
+        leased = list(filter(_is_leased, batches))
         if sent or leased:
             reach("worker.published")
-        self._ack(calls, later=all(batch.acks_later for batch in batches))
+        self._ack(calls, later=all(map(_acks_later, batches)))
         reach("worker.acked")
         if leased:
             self._queue.add(self._end_late, leased)

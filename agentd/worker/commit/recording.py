@@ -26,6 +26,8 @@ log = logging.getLogger(__name__)
 def record(control: Control, commits: list[Commit], sent: list[Outgoing]) -> Committed:
     """Commit outcomes, and record the tags of what they send."""
     senders = [commit.finished for commit in commits if commit.finished.sent]
+    if not senders:
+        return _commit(control, commits, sent)
     record_tags(control, [row for finished in senders for row in sent_tags(finished)])
     committed = _commit(control, commits, sent)
     # Only the commit tells which runs start, and with which IDs.

@@ -7,6 +7,7 @@ outcome. A call is *superseded* if a debounce runs a later value instead.
 from __future__ import annotations
 
 from collections.abc import Iterable
+from operator import attrgetter
 
 from agentd.worker.call.active_call import ActiveCall
 from flowctl.broker.replies import TIMES
@@ -17,6 +18,8 @@ from flowctl.model.calls.commits import Finished
 from flowctl.model.calls.messages import Message
 from flowctl.model.calls.timing import WorkerTimes
 from flowctl.model.states import TERMINAL, CallStatus
+
+_reply_to = attrgetter("reply_to")
 
 
 def replies_of(
@@ -75,4 +78,4 @@ def _times(item: ActiveCall, call: Call, committing: float, committed: float) ->
 
 
 def _waiting_senders(call: ActiveCall) -> list[Message]:
-    return [message for message in (call.message, *call.joined) if message.reply_to]
+    return list(filter(_reply_to, (call.message, *call.joined)))

@@ -188,8 +188,11 @@ def stream_commits(control: Control, commits: Sequence[Commit]) -> list[Commit]:
 
     A call whose socket no longer streams becomes one if values have left.
     """
-    doubted = [commit for commit in commits if commit.outcome and not commit.item.stream]
-    if doubted := [commit for commit in doubted if not commit.item.message.canvas]:
+    if doubted := [
+        commit
+        for commit in commits
+        if commit.outcome and not (commit.item.stream or commit.item.message.canvas)
+    ]:
         passed = control.store.traffic.streams.passed(
             [commit.item.message.id for commit in doubted]
         )

@@ -34,7 +34,7 @@ from agentd.worker.intake.prefetch import (
     SHARED_HELD,
     MeanDuration,
     ahead,
-    batch_size,
+    is_packed,
     linger,
     shared_window,
     steady,
@@ -81,7 +81,7 @@ class ExecutorManager:
         """Set the duration of calls, which decides how many an executor is given."""
         self.pace = pace
         self._ahead = ahead(pace)
-        self._packed = batch_size(pace)
+        self._packed = self._ahead if is_packed(pace) else 0
 
     def has_loaded(self) -> bool:
         """Return whether an executor has loaded the code and accepts calls."""

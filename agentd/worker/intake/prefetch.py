@@ -104,15 +104,13 @@ def ahead(pace: MeanDuration) -> int:
     return min(MAX_AHEAD, 1 + _calls_within(pace, AHEAD_SECONDS))
 
 
-def batch_size(pace: MeanDuration) -> int:
-    """Return how many calls are better given to one executor than distributed.
+def is_packed(pace: MeanDuration) -> bool:
+    """Return whether calls are better given to one executor than distributed.
 
-    >>> batch_size(MeanDuration(mean=0.00002, seen=50))
-    64
-    >>> batch_size(MeanDuration(mean=0.001, seen=50))
-    0
+    >>> [is_packed(MeanDuration(mean=mean, seen=50)) for mean in (0.00002, 0.001)]
+    [True, False]
     """
-    return ahead(pace) if pace.known and pace.mean < SHORT else 0
+    return pace.mean < SHORT and pace.known
 
 
 def linger(pace: MeanDuration, executors: int, *, sends: bool = True) -> float:

@@ -144,18 +144,20 @@ class DeliveryThread:
         """Wait for something to do, and claim new messages; return the new offers."""
         poller = select.poll()
         poller.register(self._waker, select.POLLIN)
-        if self._presence is not None:
-            poller.register(self._presence.socket, select.POLLIN)
         for descriptor in self.offers.descriptors():
             poller.register(descriptor, select.POLLIN)
+        # Descriptors are checked in this order, so an offer never arrives without the
+        # notifications of the messages that were published before it.
+        notifications = -1
+        if self._presence is not None:
+            notifications = self._presence.socket.fileno()
+            poller.register(notifications, select.POLLIN)
         ready = dict(poller.poll(self._time_left(self.offers.write_due()) * 1000))
         # More than one read is rarely needed: the rest ends the next sleep at once.
         if ready.pop(self._waker.fileno(), None):
             self._waker.drain()
-        # Offers are read before notifications, so that all messages published before them are
-        # claimed below.
         offers = self.offers.read(ready)
-        if ready and self._drain_wakeups():
+        if notifications in ready and self._drain_wakeups():
             self._claiming = threading.get_ident()
             has_room = self.consumers.check_all_queues()
             self._claiming = 0

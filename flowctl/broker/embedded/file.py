@@ -36,6 +36,7 @@ READY = 0
 DELAYED = -1
 """`message.owner` of a message that an earlier release delayed."""
 
+_PROPERTIES = decoding.json_decoder(dict[str, Any])
 _OPENING = Lock(is_inner=True)
 _FIND_BLOCKER = "find the hung process that has locked the file"
 
@@ -286,6 +287,6 @@ def mark(kept: bytes, body: bytes, **fields: Any) -> bytes:
 
 def _decode_properties(kept: bytes) -> dict[str, Any]:
     try:
-        return decoding.decode(kept, dict[str, Any])
+        return _PROPERTIES.decode(kept)
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError, TypeError) as error:
         raise Malformed(f"unreadable properties: {error}") from error

@@ -111,8 +111,11 @@ class OfferReceiver:
         """Return the new offers, given the result of `poll`; each must be accepted or declined."""
         if self._listener is not None and self._listener.fileno() in events:
             self._connect(self._listener)  # before reading, as it may close another connection
-        offers = [self._read(fd, event) for fd, event in events.items() if fd in self._connections]
-        return [offer for offer in offers if offer is not None]
+        offers = []
+        for descriptor, event in events.items():
+            if descriptor in self._connections and (offer := self._read(descriptor, event)):
+                offers.append(offer)
+        return offers
 
     def accept(self, offer: Offer) -> None:
         """Record that an offer is delivered now."""
@@ -183,8 +186,8 @@ class OfferReceiver:
         with self._lock:  # the descriptor must not be closed and reused meanwhile
             connection = offer.connection
             offer.connection = None
-            if self._unanswered.get(_key(offer)) is offer:
-                del self._unanswered[_key(offer)]
+            if self._unanswered.get(key := _key(offer)) is offer:
+                del self._unanswered[key]
             if packet and _send(connection, packet):
                 return True
             if connection is not None:
@@ -195,14 +198,17 @@ class OfferReceiver:
     def _read(self, descriptor: int, event: int) -> Offer | None:
         connection = self._connections[descriptor]
         # A sender that has hung up publishes the message itself.
-        if not event & select.POLLHUP:
-            with suppress(OSError, msgspec.DecodeError, Malformed):
-                packet = self._buffer[: connection.recv_into(self._buffer)]
-                queue, properties, body = _OFFER.decode(packet)
-                message = unpack(properties, body)
-                return Offer(next(self._numbers), queue, message, properties, connection)
-        self._disconnect(descriptor)
-        return None
+        if event & select.POLLHUP:
+            self._disconnect(descriptor)
+            return None
+        try:
+            packet = self._buffer[: connection.recv_into(self._buffer)]
+            queue, properties, body = _OFFER.decode(packet)
+            message = unpack(properties, body)
+        except (OSError, msgspec.DecodeError, Malformed):
+            self._disconnect(descriptor)
+            return None
+        return Offer(next(self._numbers), queue, message, properties, connection)
 
     def _connect(self, listener: socket.socket) -> None:
         try:

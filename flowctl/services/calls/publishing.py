@@ -124,8 +124,10 @@ def _deliver(
         _set_timers(control, outgoing)
         return
     outgoing = _offer(control, outgoing) if may_be_offered else outgoing
+    if not outgoing:
+        return
     progress = _Progress(control)
-    if may_be_offered and outgoing and outgoing[0].message.again:  # its consumer may have got it
+    if may_be_offered and outgoing[0].message.again:  # its consumer may have got it
         progress.unconfirmed.add(outgoing[0].message.id)
     try:
         _publish_all(control, socket, outgoing, progress, meanwhile)
@@ -147,6 +149,8 @@ def _publish_all(
     meanwhile: Callable[[], object] | None,
 ) -> None:
     progress.publish(outgoing, meanwhile)
+    if not progress.reasons:
+        return
     if "unroutable" in progress.reasons.values():
         # Nobody has used the queue yet. It is made only now, as it nearly always is there.
         # Not in an outage, in which the socket may be one that was removed since it was read.

@@ -10,7 +10,7 @@ from __future__ import annotations
 import threading
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
-from functools import cached_property
+from functools import cached_property, partial
 from itertools import count, takewhile
 from typing import TypeVar
 from weakref import WeakValueDictionary
@@ -71,8 +71,10 @@ class PendingCall:
         """Filled in while the call proceeds, if its sender wants to know them."""
         self.state = calls.QUEUED
         """The state of the calls at the last poll."""
-        self._received = threading.Event()
+        self._has_news = False
+        """Whether a reply has arrived since a waiter last looked."""
         self._wakes: list[Callable[[], object]] = []
+        """One for each thread or event loop that waits; most calls never have one."""
 
     def receive(self, answer: Answer) -> None:
         """Accept a reply, or the hint that the outcome or further values are recorded.
@@ -81,18 +83,33 @@ class PendingCall:
         """
         if self.answer is None and is_whole(answer):
             self.answer = answer
-        self._received.set()
+        self._has_news = True
         for wake in list(self._wakes):
             wake()
 
     def pause(self) -> bool:
         """Wait for the reply for as long as a short call takes; return whether it has arrived."""
-        return self._received.wait(_SHORT_CALL)
+        return self._wait_for_news(_SHORT_CALL)
+
+    def _wait_for_news(self, seconds: float) -> bool:
+        return self._has_news or self._sleep(seconds)
+
+    def _sleep(self, seconds: float) -> bool:
+        """Wait until a reply arrives, also one that comes just now; False after `seconds`."""
+        sleep = threading.Lock()  # an `Event` takes several times as long
+        sleep.acquire()
+        wake = partial(_release, sleep)
+        wakes = self._wakes
+        wakes.append(wake)
+        try:
+            return self._has_news or sleep.acquire(timeout=seconds)
+        finally:
+            wakes.remove(wake)
 
     def expect_no_reply(self) -> None:
         """Stop expecting a reply: it goes to the parent process after a fork."""
         self.expects_reply = False
-        self._received = threading.Event()
+        self._has_news = False
         self._wakes = []
 
     def poll(self, control: Control) -> Answer | None:
@@ -160,8 +177,8 @@ class PendingCall:
         """
         with within(timeout), self._noting_acceptance():
             for pause in self._pauses():
-                self._received.wait(min(pause, until_deadline()))
-                self._received.clear()
+                self._wait_for_news(min(pause, until_deadline()))
+                self._has_news = False
                 if (outcome := look()) is not None:
                     return outcome
                 if on_change is not None:
@@ -200,11 +217,11 @@ class PendingCall:
         with within(timeout), self._noting_acceptance():
             try:
                 for pause in self._pauses():
-                    if self.answer is None and not self._received.is_set():
+                    if self.answer is None and not self._has_news:
                         with suppress(TimeoutError):
                             await asyncio.wait_for(received.wait(), min(pause, until_deadline()))
                     received.clear()
-                    self._received.clear()
+                    self._has_news = False
                     if (outcome := await look()) is not None:
                         return outcome
                     if not until_deadline():
@@ -240,6 +257,11 @@ class PendingCall:
         self.state = self.describe(control)
         after = "timed out" if timeout is None else f"after {timeout:g} s"
         return TimedOut(f"{after}: {self.state}", remedy="increase --timeout")
+
+
+def _release(lock: threading.Lock) -> None:
+    with suppress(RuntimeError):  # an earlier reply has released it
+        lock.release()
 
 
 class PendingNetwork(PendingCall):

@@ -254,7 +254,7 @@ class SqliteDriver(Driver):
 
     def _inode(self) -> int:
         try:
-            return self.path.stat().st_ino
+            return os.stat(self.place).st_ino  # noqa: PTH116 - for each unit of work
         except OSError:
             return 0
 

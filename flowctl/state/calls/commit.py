@@ -66,6 +66,11 @@ MAX_ONE_STATEMENT = 1000
 
 _origin = itemgetter(*map(COLUMNS.index, ("network", "processor", "worker", "agent")))
 _call = attrgetter("call")
+_failed_canvas = attrgetter("failed_canvas")
+_launch = attrgetter("launch")
+_pointer = attrgetter("pointer")
+_sent = attrgetter("sent")
+_id = itemgetter(COLUMNS.index("id"))
 _place = attrgetter("place")
 _entries = attrgetter("entries")
 _STATUS = COLUMNS.index("status")
@@ -169,9 +174,9 @@ def write_commit(
         forget(database, sent)
     if queued := _queued_calls(batch):
         close_calls(database, queued)
-    if reports := [outcome for outcome in batch if outcome.failed_canvas]:
+    if reports := list(filter(_failed_canvas, batch)):
         Canvases(database, cache).supersede_outdated(reports)
-    if not any(outcome.pointer or outcome.launch for outcome in batch):
+    if not (any(map(_pointer, batch)) or any(map(_launch, batch))):
         new, won, closed = _write_outcomes(database, batch)
         committed = Committed(won)
         count_finished(database, chain(map(_call, new), closed))
@@ -225,7 +230,7 @@ def _write_outcomes(
     }
     rule = KEEP_ROW if are_sent_canvases(batch) else OUTCOME
     # Sorted, so that transactions lock the rows in the same order.
-    written = upsert(database, "call", WITH_INPUT, [rows[id_] for id_ in sorted(rows)], rule)
+    written = upsert(database, "call", WITH_INPUT, sorted(rows.values(), key=_id), rule)
     new = winners = list(tracked.values())
     if len(written) < len(tracked):
         won = written | _recorded_earlier(database, tracked, tracked.keys() - written)
@@ -233,7 +238,7 @@ def _write_outcomes(
         winners = list(tracked.values())
         new = [outcome for outcome in winners if outcome.call.id in written]
     sent_earlier = count_sent_earlier(database, new)
-    if senders := [outcome for outcome in (*new, *untracked) if outcome.sent]:
+    if senders := list(filter(_sent, (*new, *untracked))):
         record_sent_calls(database, senders)
     add_outputs(database, sent_earlier)
     _write_results(database, winners)

@@ -15,6 +15,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable, Sequence
+from operator import attrgetter
 from zlib import crc32
 
 from flowctl.model.calls.calls import Call
@@ -28,6 +29,7 @@ from flowctl.state.db.traffic_tables import ADD_FINISHED
 CallInRun = tuple[str, str]
 """The IDs of a run and of one of its calls."""
 
+_run_id = attrgetter("run_id")
 _KEY = ("run_id", "call_id")
 _QUEUED = (*_KEY, "queue", "parent", "cleans_up")
 _COUNTED = ("run_id", "writer", "calls", "last_call")
@@ -72,8 +74,11 @@ def finished_runs(calls: Iterable[Call]) -> list[RunId]:
 
 
 def _counted(calls: Iterable[Call]) -> list[Call]:
-    later = (call for call in calls if str(call.id) != call.run_id)
-    return [call for call in later if call.status is CallStatus.FINISHED and not call.is_relay]
+    return [
+        call
+        for call in calls
+        if str(call.id) != call.run_id and call.status is CallStatus.FINISHED and not call.is_relay
+    ]
 
 
 def count_finished(
@@ -84,7 +89,7 @@ def count_finished(
     Do so once in a transaction, so that all lock the rows in the same order.
     """
     counted = _counted(calls)
-    if (runs := [*(call.run_id for call in counted), *further]) and not database.is_older:
+    if (runs := [*map(_run_id, counted), *further]) and not database.is_older:
         writer = writer_of(database)
         last_calls = {call.run_id: call.id for call in counted}
         rows = [

@@ -96,10 +96,10 @@ def _note_senders(database: Database, senders: Sequence[Finished]) -> None:
         write_events(database, events)
 
 
-def count_sent_earlier(database: Database, outcomes: Sequence[Finished]) -> Counter[str]:
+def count_sent_earlier(database: Database, outcomes: Sequence[Finished]) -> Mapping[str, int]:
     """Count the calls that these have sent before their outcomes, by sender."""
     senders = [(outcome.call.id,) for outcome in outcomes if outcome.may_have_sent]
-    return Counter(parent for parent, _ in look_up(database, _SENT, senders))
+    return Counter(parent for parent, _ in look_up(database, _SENT, senders)) if senders else {}
 
 
 def add_outputs(database: Database, counts: Mapping[str, int]) -> None:

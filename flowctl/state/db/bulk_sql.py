@@ -7,9 +7,11 @@ more than executing it. Each driver passes the rows in its fastest way.
 from __future__ import annotations
 
 from collections.abc import Sequence
+from functools import cache
+from itertools import compress
 from typing import TYPE_CHECKING, Any, TypeVar, cast
 
-from flowctl.state.db.database import OLDEST_SCHEMA, Database, representable
+from flowctl.state.db.database import OLDEST_SCHEMA, UNSTORABLE, Database, representable, unstorable
 
 if TYPE_CHECKING:
     from flowctl.state.db.network_scope import ScopedDatabase
@@ -31,29 +33,33 @@ def insert_rows(
     database: Database, table: str, columns: Sequence[str], rows: Sequence[Row], rule: str = ""
 ) -> None:
     """Insert rows under a conflict rule; without one, an existing key is an error."""
-    columns, rows = _for_schema(database, table, columns, rows)
-    for chunk in chunks(rows, _ROWS):
-        with representable():
+    if database.is_older:
+        columns, rows = _for_older_schema(table, columns, rows)
+    try:
+        for chunk in chunks(rows, _ROWS):
             database.driver.insert(database.cursor(), table, columns, chunk, rule)
+    except UNSTORABLE as error:
+        raise unstorable(error) from error
 
 
 def upsert(
     database: Database, table: str, columns: Sequence[str], rows: Sequence[Row], rule: str
 ) -> set[str]:
     """Insert rows of different ids under a conflict rule and return the ids that were written."""
-    columns, rows = _for_schema(database, table, columns, rows)
+    if database.is_older:
+        columns, rows = _for_older_schema(table, columns, rows)
     written: set[str] = set()
-    for chunk in chunks(rows, _ROWS):
-        with representable():
+    try:
+        for chunk in chunks(rows, _ROWS):
             written.update(database.driver.upsert(database.cursor(), table, columns, chunk, rule))
+    except UNSTORABLE as error:
+        raise unstorable(error) from error
     return written
 
 
-def _for_schema(
-    database: Database, table: str, columns: Sequence[str], rows: Sequence[Row]
+def _for_older_schema(
+    table: str, columns: Sequence[str], rows: Sequence[Row]
 ) -> tuple[Sequence[str], Sequence[Row]]:
-    if not database.is_older:
-        return columns, rows
     from flowctl.state.db.older_schema import without_new_columns
 
     return without_new_columns(table, columns, rows, OLDEST_SCHEMA)
@@ -92,9 +98,13 @@ def look_up(database: Database, query: str, looks: Sequence[Row]) -> list[Row]:
 
 def non_empty(database: Database, tables: Sequence[str]) -> list[str]:
     """Return those of the tables that contain rows."""
+    return list(compress(tables, database.execute(_have_rows(*tables)).fetchone()))
+
+
+@cache
+def _have_rows(*tables: str) -> str:
     looks = ", ".join(f"EXISTS (SELECT 1 FROM {table})" for table in tables)
-    answers = database.execute(f"SELECT {looks}").fetchone()
-    return [table for table, answer in zip(tables, answers, strict=True) if answer]
+    return f"SELECT {looks}"
 
 
 def chunks(values: Sequence[T], size: int = _PORTION) -> list[Sequence[T]]:

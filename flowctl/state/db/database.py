@@ -56,6 +56,8 @@ SCHEMA_VERSION = (
     " WHERE EXISTS (SELECT 1 FROM schema_version WHERE name = '0001_ground.sql')"
 )
 """Finds no version in the table of another application."""
+UNSTORABLE = (ValueError, OverflowError)
+"""What drivers raise for a number or text that the database cannot store."""
 OLDEST_SCHEMA = 43
 """The schema of 0.6.0: senders work on it, and that release may run during a migration."""
 
@@ -157,6 +159,7 @@ class Database(ProcessBound):
             OutcomeUnknown: it may have taken effect.
             SchemaMismatch: it lacks tables.
         """
+        notice()
         session = self._session()
         if self.driver.shared and not is_patient():
             return self._run_for_send(work, mode)
@@ -212,8 +215,10 @@ class Database(ProcessBound):
             sql = with_visible_parts(sql, self._partly_hidden)
         if self.is_older:
             sql = self.for_older_schema(sql)
-        with representable():
+        try:
             cursor.execute(sql, tuple(params) if params else ())
+        except UNSTORABLE as error:
+            raise unstorable(error) from error
         return cursor
 
     def for_older_schema(self, sql: str) -> str:
@@ -257,7 +262,6 @@ class Database(ProcessBound):
                 session.hang_up()
 
     def _session(self) -> _DatabaseSession:
-        notice()
         if self.driver.shared:
             return self._shared
         session: _DatabaseSession | None = getattr(self._local, "session", None)
@@ -441,8 +445,13 @@ class representable:  # noqa: N801 - used like a function, as `contextlib.suppre
         pass
 
     def __exit__(self, _kind: object, error: BaseException | None, _trace: object) -> None:
-        if isinstance(error, (ValueError, OverflowError)):
-            raise InvalidInput(f"the database cannot store this value: {error}") from error
+        if isinstance(error, UNSTORABLE):
+            raise unstorable(error) from error
+
+
+def unstorable(error: BaseException) -> InvalidInput:
+    """Return the error of `representable`; in each commit, `except` is cheaper than `with`."""
+    return InvalidInput(f"the database cannot store this value: {error}")
 
 
 class Repository:
