@@ -128,7 +128,10 @@ class Disturbances:
 
     def _queued(self, queue: str, socket: str) -> list[Target]:
         messages = queues.all_messages(self._control, queue)
-        return [Target(item.run_id, socket, item.id, item.again) for item in messages]
+        # A worker may have died between the commit and the acknowledgement.
+        records = self._control.store.traffic.recorder.known_calls([item.id for item in messages])
+        ended = {m.id for m in messages if m.id in records and records[m.id].covers(m.attempt)}
+        return [Target(m.run_id, socket, m.id, m.again or m.id in ended) for m in messages]
 
     def _started(self) -> Iterator[Target]:
         """Yield the open calls on record, and those that have started last, which may still run."""

@@ -88,10 +88,11 @@ class ScopeLaws:
             if not has_ended or self._trial.is_repaired or self._purges:
                 return
             law = "step of a composition that cannot be cancelled"
+        all_attempts = [*observed.attempts, *self._trial.ledger.lost()]
         later = (
             a
             for a in observed.attempts
-            if a.run == target.run and a.start > cancellation.returned_at
+            if a.run == target.run and _start(a, all_attempts) > cancellation.returned_at
         )
         if late := [a for a in later if self._is_within(a.socket, a.call, target)]:
             yield Violation(law, f"{late[0].socket} within {target.socket or 'its run'}")
@@ -228,6 +229,15 @@ class ScopeLaws:
         has_all = purged.count(target) >= copies and not target.may_be_duplicate
         is_caught = target.socket in influence.guarded(self._flow)
         return has_all and not is_caught and self._flow.nodes[target.socket].records_all
+
+
+def _start(attempt: Attempt, attempts: list[Attempt]) -> float:
+    """Return when the function of an attempt was called; the ledger has the members of a batch in turn."""
+    start = attempt.start
+    for _ in range(attempt.batch - 1):
+        before = (a.start for a in attempts if (a.socket, a.end) == (attempt.socket, start))
+        start = next(before, start)
+    return start
 
 
 def _follows_itself(flow: Flow, socket: str) -> bool:

@@ -49,10 +49,17 @@ class Crashes:
         start = _Start(call, pid, clock.now().timestamp(), trial.is_repaired)
         earlier = self._starts.get(key_of(call.message))
         self._starts[key_of(call.message)] = start
-        if not (self.count and earlier and earlier.is_repaired == start.is_repaired):
+        # Its `track` lets duplicates run after a crash.
+        if not (self.count and earlier) or _is_recorded(call):
             return
-        if not _is_recorded(call):  # its `track` lets duplicates run after a crash
+        if earlier.is_repaired == start.is_repaired or self._is_restored_copy(call):
             trial.ledger.lose(call.message.id, earlier.at)
+
+    def _is_restored_copy(self, call: ActiveCall) -> bool:
+        """Return whether a start after the repair is no retry: the undo of a purge may return a duplicate."""
+        attempts = self.trial.ledger.read()
+        has_succeeded = any(a.succeeded and a.call == call.message.id for a in attempts)
+        return has_succeeded and call.message.again and bool(self.trial.flow.disturbances)
 
     def lose_outcomes(self, pid: int, held: Sequence[Key]) -> None:
         """Take those attempts out of the ledger that a dead worker has run and not recorded."""
