@@ -296,7 +296,12 @@ class Daemon:
             (SLOW, policy.autoscale_every, "autoscale", self._rescale),
             (SLOW, policy.sample_every, "stats", self._feature_job("stats")),
             (SLOW, policy.alerts_every, "alerts", self._feature_job("alerts")),
-            (OLD, policy.retire_every, "retention", lambda _: retire(cautious, policy)),
+            (
+                OLD,
+                policy.retire_every,
+                "retention",
+                lambda _: retire(cautious, policy, self._leads),
+            ),
             (OLD, policy.values_every, "large values", lambda _: values.run()),
         )
         # Polling without adaptors would be a tenth of the cost of an idle scheduler
@@ -306,6 +311,9 @@ class Daemon:
             tasks += ((OLD, scaled(5.0), "moved events", self._correct_moved_events),)
         for thread, seconds, name, act in tasks:
             self._timer.every(seconds, partial(self._act, name, act), thread=thread)
+
+    def _leads(self) -> bool:
+        return not self._stopping and self.leadership.term() is not None
 
     def _feature_job(self, name: str) -> Callable[[LeaderTasks], int]:
         return lambda leader: leader.features.run(name, self.leadership.now())

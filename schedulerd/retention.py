@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+from collections.abc import Callable
 from datetime import datetime, timedelta
 
 from flowctl.clock import Clock
@@ -12,7 +13,7 @@ from flowctl.services.records import retention
 from flowctl.services.values.collection import LEAST_AGE
 from schedulerd.policy import Policy
 
-MAX_TIME_SHARE = 0.5
+MAX_TIME_SHARE = 0.9
 """Maximum share of the time between two runs: deletion must keep up with new calls."""
 SEARCH_SHARE = 0.05
 """Maximum share of the time for searches of unused values.
@@ -56,12 +57,16 @@ class CautiousClock:
         return self._clock.monotonic()
 
 
-def retire(control: Control, policy: Policy) -> int:
+def retire(control: Control, policy: Policy, is_leading: Callable[[], bool] = lambda: True) -> int:
     """Delete expired records and return the number; the rest is deleted next time."""
     deadline = control.clock.monotonic() + MAX_TIME_SHARE * policy.retire_every
+
+    def has_time() -> bool:
+        return is_leading() and control.clock.monotonic() < deadline
+
     configured = {kind: getattr(policy, f"keep_{kind}") for kind in AGES}
     held = [age for age in retention.follow(control, configured) if age.kind != VALUES]
-    rows = retention.collect(control, held, deadline=deadline, with_cancellations=True)
+    rows = retention.collect(control, held, has_time=has_time, with_cancellations=True)
     return sum(collected.count for collected in rows)
 
 

@@ -20,11 +20,11 @@ from flowctl.model.calls.plug_messages import SKIPPED
 from flowctl.model.calls.runs import RunState, RunStatus
 from flowctl.model.cluster.reports import Fire
 from flowctl.model.states import CallStatus
-from flowctl.state.db.drivers import Mode
 from flowctl.state.db.postgres_commit import MANY_CALLS
 from flowctl.state.requests.message_spool import MessageSpool
 from flowctl.state.store import Store, open_store
 from tests import approvals, stores
+from tests.database_work import work_of
 from tests.stores import NOON, finished_commit
 from tests.transactions import recorded_transactions
 
@@ -280,27 +280,6 @@ def test_recovery_closes_the_calls_whose_messages_are_missing(store: Store, tmp_
         assert [(calls.call, calls.count) for calls in state(restored).waits] == [("kept", 1)]
 
 
-def work_of_a_read(store: Store) -> int:
-    """Return the steps of SQLite's virtual machine, or the rows and entries that Postgres reads."""
-    database = store._database
-    read_so_far = """SELECT SUM(pg_stat_get_xact_tuples_returned(oid))
-    FROM pg_class WHERE relnamespace = current_schema()::regnamespace"""
-
-    def measure() -> int:
-        if database.driver.has_procedures:
-            before = database.execute(read_so_far).fetchone()[0]
-            state(store)
-            return int(database.execute(read_so_far).fetchone()[0] - before)
-        steps: list[None] = []
-        connection = database.cursor().connection
-        connection.set_progress_handler(lambda: steps.append(None), 1)
-        state(store)
-        connection.set_progress_handler(None, 0)
-        return len(steps)
-
-    return database.run(measure, Mode.SNAPSHOT)
-
-
 @pytest.mark.parametrize("networks", [(), ("shop",)], ids=["all", "limited"])
 def test_a_read_does_not_grow_with_the_finished_calls(
     store: Store, networks: tuple[str, ...]
@@ -311,8 +290,6 @@ def test_a_read_does_not_grow_with_the_finished_calls(
     work = []
     for begin, end in ((0, 500), (500, 3000)):
         commit(store, *(ended(f"call{number}") for number in range(begin, end)))
-        if store._database.driver.has_procedures:
-            store._database.run(lambda: store._database.execute("ANALYZE call"), Mode.WRITE)
         assert numbers(reader) == (RunStatus.RUNNING, 1 + end, 1, 2)
-        work.append(work_of_a_read(reader))
+        work.append(work_of(store, lambda: state(reader)))
     assert 0 < work[1] <= work[0] + 10

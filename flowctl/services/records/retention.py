@@ -6,9 +6,9 @@ leading scheduler, else it is the default. It is stored in the state database.
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from datetime import datetime, timedelta
-from math import inf
+from itertools import takewhile
 
 from flowctl.errors import BrokerUnavailable, Denied, InvalidInput
 from flowctl.model.addresses import SocketName, dead_queue, queue_of, socket_queue
@@ -32,9 +32,11 @@ from flowctl.services.networks import renamed_queues
 from flowctl.services.queues import backlog, orphaned_queues, trash
 from flowctl.services.records import call_changes
 from flowctl.services.values import collection
+from flowctl.system.polling import poll
 from flowctl.text.formatting import duration
 
-BATCH = 500
+_PAUSE = 0.01
+"""Seconds between transactions, in which other threads get the connection that they share."""
 LONGEST_QUEUED = timedelta(days=90)
 """What was cancelled is remembered for so long at least: its messages may still lie in queues."""
 
@@ -125,11 +127,11 @@ def collect(
     control: Control,
     ages: Sequence[Age],
     network: str = "",
-    deadline: float = inf,
+    has_time: Callable[[], bool] = lambda: True,
     *,
     with_cancellations: bool = False,
 ) -> list[Collected]:
-    """Delete old records; calls that remain at `deadline` (monotonic) are deleted the next time.
+    """Delete old records; calls that remain when `has_time` is false are deleted the next time.
 
     The scheduler does this also in read-only mode, and only it deletes cancellations as well:
     operators may not.
@@ -139,7 +141,7 @@ def collect(
     for age in ages:
         before = _before(now, age)
         if age.kind == "calls":
-            count = _remove_calls(control, before, network, deadline, with_cancellations)
+            count = _remove_calls(control, before, network, has_time, with_cancellations)
         else:
             count = _remove(control, age.kind, before, network)
         count += control.store.retention.expire(age.kind, before, network)
@@ -273,7 +275,11 @@ def _remove_events(control: Control, before: datetime, network: str) -> int:
 
 
 def _remove_calls(
-    control: Control, before: datetime, network: str, deadline: float, with_cancellations: bool
+    control: Control,
+    before: datetime,
+    network: str,
+    has_time: Callable[[], bool],
+    with_cancellations: bool,
 ) -> int:
     traffic = control.store.traffic
     if with_cancellations:
@@ -281,15 +287,14 @@ def _remove_calls(
         traffic.runs.forget_cancelled(forgotten_before)
         traffic.cancels.forget_dropped(forgotten_before)
     traffic.entries.expire(before, network)
-    letters = _dead_letter_sockets(control, before, network)
-    total = 0
-    gone = BATCH
-    while gone == BATCH and control.clock.monotonic() < deadline:
-        gone = traffic.calls.expire(
-            before, BATCH, network, with_cancellations=with_cancellations, letters=letters
-        )
-        total += gone
-    if gone < BATCH:
+    total = traffic.calls.expire(
+        before,
+        network=network,
+        with_cancellations=with_cancellations,
+        letters=_dead_letter_sockets(control, before, network),
+        turns=takewhile(lambda _: has_time(), poll(_PAUSE)),
+    )
+    if has_time():
         _remove_unused_tags(control, before, network)
     return total
 

@@ -56,7 +56,9 @@ _LIMITS = (
     f"SET LOCAL lock_timeout = {_TIMEOUT_MS};"
     " SET LOCAL statement_timeout = 30000;"
     " SET LOCAL idle_in_transaction_session_timeout = 30000;"
+    " SET LOCAL jit = off;"
 )
+"""Without `jit`: to compile a query takes up to a second each time, far longer than to run it."""
 _STARTED = "extract(epoch from pg_postmaster_start_time())::text"
 """Identifies one run of one server."""
 _BEGIN = {
@@ -395,6 +397,10 @@ class PostgresDriver(Driver):
     def delete(self, cursor: Any, table: str, columns: Sequence[str], keys: Sequence[Any]) -> None:
         """Delete the rows whose columns are one of the keys."""
         cursor.execute(*deletion(table, columns, keys))
+
+    def among(self, keys: Sequence[str | int]) -> tuple[str, list[Any]]:
+        """Return the comparison with an array."""
+        return "= ANY(%s)", [_array(keys)]
 
     def look_up(self, cursor: Any, query: str, looks: Sequence[Any]) -> Sequence[Any]:
         """Join with a table of all elements: the server plans one query instead of hundreds."""

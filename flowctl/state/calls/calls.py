@@ -8,9 +8,10 @@ tell whether a run has ended.
 from __future__ import annotations
 
 import sys
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from datetime import datetime, timedelta
+from functools import partial
 from typing import Any
 
 from msgspec import structs
@@ -29,36 +30,26 @@ from flowctl.model.states import ACTIVE, TERMINAL, CallStatus
 from flowctl.model.summaries import RunRow
 from flowctl.state.calls import previous_release
 from flowctl.state.calls.call_conditions import HAS_OWN_FAILURE, OWN_STATUS, conditions_of
-from flowctl.state.calls.cancels import forget_cancelled
-from flowctl.state.calls.canvas_rows import patterns_of
-from flowctl.state.calls.left_values import delete_values
+from flowctl.state.calls.call_deletion import CallDeletion
 from flowctl.state.calls.long_runs import LongRun, find_long, without_middle_rounds
 from flowctl.state.calls.previous_release import NOT_RELAY
-from flowctl.state.calls.reused_keys import forget_inputs
-from flowctl.state.calls.run_rows import forget_calls
-from flowctl.state.calls.streams import shorten
-from flowctl.state.db import catalogue, table_life
-from flowctl.state.db.bulk_sql import chunks, look_up
-from flowctl.state.db.database import Repository, reading, snapshot, writing
+from flowctl.state.db.bulk_sql import chunks
+from flowctl.state.db.database import Repository, reading, snapshot
 from flowctl.state.db.fields import moment
-from flowctl.state.db.rows import count, delete, load, select
+from flowctl.state.db.rows import count, load, select
 from flowctl.state.db.tables import columns
 from flowctl.state.db.traffic_tables import (
     IS_UNFINISHED,
-    IS_UNRUN,
     CallRow,
     EventRow,
     ResultRow,
 )
-from flowctl.state.networks import canvas_deletion
 from flowctl.state.records.retention import awaits_dropped_steps, expired_calls
-from flowctl.state.records.tags import forget_tags
 
 _LISTED = tuple(name for name in Call.__struct_fields__ if name != "output")
 _NEVER = 2**62
 """Greater than every timestamp."""
 _UNFINISHED = [status for status in CallStatus if status is not CallStatus.FINISHED]
-_CHUNK = 500
 _LEAD = timedelta(minutes=1)
 _SHORT = 1000
 """Bytes of a short result."""
@@ -528,7 +519,7 @@ class Calls(Repository):
         where = [*self._resolve(structs.replace(filter, all_records=True)), ~awaits_dropped_steps()]
         if not filter.status:
             where.append(CallRow.status.in_(sorted(TERMINAL)))
-        return self._delete_all(where, sys.maxsize, with_cancellations=False)
+        return CallDeletion(self.database).delete(where, sys.maxsize)
 
     @reading
     def _resolve(self, call_filter: CallFilter) -> list[Any]:
@@ -537,62 +528,17 @@ class Calls(Repository):
     def expire(
         self,
         before: datetime,
-        limit: int,
+        limit: int = sys.maxsize,
         network: str = "",
         *,
         with_cancellations: bool = False,
         letters: DeadLetterSockets = NO_LETTERS,
+        turns: Iterator[float] | None = None,
     ) -> int:
         """Delete at most `limit` of the `expired_calls` (of a network), and return their number."""
-        where = expired_calls(before, network, letters)
-        return self._delete_all(where, limit, with_cancellations)
-
-    def _delete_all(self, where: Sequence[Any], limit: int, with_cancellations: bool) -> int:
-        total = 0
-        while total < limit:
-            deleted = self._delete(where, min(_CHUNK, limit - total), with_cancellations)
-            if deleted == 0:
-                break
-            total += deleted or 0
-        return total
-
-    @writing
-    def _delete(self, where: Sequence[Any], limit: int, with_cancellations: bool) -> int | None:
-        """Delete some calls with everything that refers to them, in one short transaction.
-
-        Return None if it could only delete a part of the values of their streams.
-        """
-        query = CallRow.select(
-            CallRow.id, CallRow.network, CallRow.status, SQL(IS_UNRUN), CallRow.run_id
-        )
-        rows = self.database.rows(query.where(*where).order_by(CallRow.at).limit(limit))
-        ids = [id_ for id_, *_ in rows]
-        if shorten(self.database, ids):
-            return None
-        if with_cancellations:
-            # The message of a call that no worker has ended may still be queued.
-            forget_cancelled(self.database, [row[:3] for row in rows if not row[3]])
-        patterns = self._with_runs(patterns_of(self.database, ids), without=ids)
-        ids += [id_ for _, id_ in patterns]
-        canvas_deletion.forget_canvases(self.database, ids)
-        # The purge of a network leaves the canvases whose steps were in its queues.
-        if unrun := [id_ for id_, _, _, is_unrun, _ in rows if is_unrun]:
-            canvas_deletion.forget_abandoned(self.database, CallRow.id.in_(unrun))
-        delete_values(self.database, ids)
-        forget_calls(self.database, [(row[4], row[0]) for row in rows] + patterns)
-        for declared in catalogue.with_fate(table_life.Retention.WITH_CALL):
-            delete(self.database, declared.table, declared.table.call_id.in_(ids))
-        delete(self.database, EventRow, EventRow.kind == "call", EventRow.object.in_(ids))
-        deleted = delete(self.database, CallRow, CallRow.id.in_(ids))
-        forget_tags(self.database, {row[4] for row in rows})
-        for network in sorted({row[1] for row in rows}):
-            forget_inputs(self.database, network, [row[0] for row in rows if row[1] == network])
-        return deleted
-
-    def _with_runs(self, ids: Sequence[str], without: Sequence[str]) -> list[tuple[str, str]]:
-        """Return the run and ID of each of these calls that is recorded."""
-        looks = [(id_,) for id_ in sorted(set(ids).difference(without))]
-        return look_up(self.database, "SELECT run_id, id FROM call WHERE id = {0}", looks)
+        deletion = CallDeletion(self.database, with_cancellations=with_cancellations, turns=turns)
+        where = partial(expired_calls, before, network, letters)
+        return deletion.delete_older(before, network, where, limit)
 
 
 def _sort_column(call_filter: CallFilter) -> tuple[Any, bool]:

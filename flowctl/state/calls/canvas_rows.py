@@ -32,7 +32,7 @@ from flowctl.state.db.canvas_tables import CanvasFailureRow, CanvasNodeRow, Canv
 from flowctl.state.db.database import Database
 from flowctl.state.db.deferred_writes import DeferredWrites
 from flowctl.state.db.fields import micros
-from flowctl.state.db.rows import cached_sql, count, select, update
+from flowctl.state.db.rows import among, cached_sql, count, select, update
 from flowctl.state.db.traffic_tables import CallRow
 from flowctl.state.networks import canvas_deletion
 
@@ -255,7 +255,7 @@ def inside(table: Any, canvas: CallId, part: Path) -> list[Any]:
 def patterns_of(database: Database, canvases: Sequence[str]) -> list[CallId]:
     """Return the ids of the started patterns of these canvases, except their roots."""
     fields = (CanvasNodeRow.canvas, CanvasNodeRow.path)
-    rows = select(database, fields, CanvasNodeRow.canvas.in_(list(canvases)))
+    rows = select(database, fields, among(database, CanvasNodeRow.canvas, canvases))
     return [place_id(CallId(id_), path) for id_, text in rows if (path := read_path(text))]
 
 

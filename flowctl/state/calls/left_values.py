@@ -22,7 +22,7 @@ from flowctl.state.calls.outbox import put
 from flowctl.state.db.bulk_sql import chunks, look_up
 from flowctl.state.db.database import Database, Repository, reading, writing
 from flowctl.state.db.place_locks import lock_places
-from flowctl.state.db.rows import count, select
+from flowctl.state.db.rows import among, count, select
 from flowctl.state.db.tables import SocketRow
 from flowctl.state.db.traffic_tables import SlotRow
 from flowctl.state.networks.removal import IS_LEFT, end_waits, forget_used_values
@@ -107,7 +107,8 @@ def _as_sent(slot: Slot) -> Message:
 
 def delete_values(database: Database, ids: Sequence[str]) -> None:
     """Delete the values of these calls, and the counts of the gathers that have no other values."""
-    places = set(select(database, [SlotRow.socket, SlotRow.key], SlotRow.call_id.in_(ids)))
+    of_calls = among(database, SlotRow.call_id, ids)
+    places = set(select(database, [SlotRow.socket, SlotRow.key], of_calls))
     if places:
         take(database, ids)
     for socket, key in sorted(places):

@@ -36,7 +36,7 @@ from flowctl.state.db.database import (
     telemetry_writing,
 )
 from flowctl.state.db.fields import micros
-from flowctl.state.db.rows import delete, select
+from flowctl.state.db.rows import among, delete, select
 from flowctl.state.db.traffic_tables import CallRow, ReusedKeyRow, TaskEntryRow
 
 _KEPT = timedelta(days=90)
@@ -210,8 +210,9 @@ def replace_inputs(
 
 def forget_inputs(database: Database, network: str, ids: Iterable[str]) -> None:
     """Delete the recorded inputs of calls in the present transaction."""
-    for chunk in chunks([_INPUT + id_ for id_ in ids]):
-        delete(database, TaskEntryRow, TaskEntryRow.network == network, TaskEntryRow.id.in_(chunk))
+    if entries := [_INPUT + id_ for id_ in ids]:
+        is_input = among(database, TaskEntryRow.id, entries)
+        delete(database, TaskEntryRow, TaskEntryRow.network == network, is_input)
 
 
 def _entries(database: Database, network: str, inputs: Fingerprints, delay: float) -> list[Row]:

@@ -215,6 +215,13 @@ class Driver(Protocol):
         """Delete the rows whose columns, an index of the table, are one of the keys."""
         ...
 
+    def among(self, keys: Sequence[str | int]) -> tuple[str, list[Any]]:
+        """Return the SQL that compares the column before it with keys, and its one parameter.
+
+        For a system without arrays, the keys are JSON.
+        """
+        return "IN (SELECT value FROM json_each(?))", [msgspec.json.encode(keys).decode()]
+
     def look_up(self, cursor: Any, query: str, looks: Sequence[Any]) -> Sequence[Any]:
         """Run a query for each element of `looks`, whose values it refers to as `{0}`, `{1}` ..."""
         ...

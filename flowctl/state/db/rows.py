@@ -15,7 +15,18 @@ from functools import partial
 from typing import Any, TypeVar, cast
 
 from msgspec import Struct
-from peewee import SQL, BigIntegerField, Expression, Field, FieldAlias, Node, TextField, Value, fn
+from peewee import (
+    SQL,
+    BigIntegerField,
+    Expression,
+    Field,
+    FieldAlias,
+    Node,
+    NodeList,
+    TextField,
+    Value,
+    fn,
+)
 
 from flowctl.errors import Conflict, InvalidInput, NotFound
 from flowctl.model.addresses import has_network, split_address
@@ -112,6 +123,17 @@ def within(table: Any, **values: str) -> list[Any]:
 def exactly(table: Any, **values: str) -> list[Any]:
     """Return equality conditions for these columns, including empty values: for writes."""
     return [getattr(table, name) == value for name, value in values.items()]
+
+
+def among(database: Database, column: Any, keys: Iterable[str | int]) -> Any:
+    """Return the condition that a column is one of many keys.
+
+    They are one parameter: with `in_`, writing the statement takes longer than running it.
+    """
+    keys = list(keys)
+    if len(keys) <= _MOST_CACHED_ITEMS:
+        return column.in_(keys)
+    return NodeList((column, SQL(*database.driver.among(keys))))
 
 
 def find(

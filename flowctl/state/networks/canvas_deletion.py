@@ -11,7 +11,7 @@ from flowctl.state.db import catalogue, table_life
 from flowctl.state.db.bulk_sql import chunks
 from flowctl.state.db.canvas_tables import CanvasFailureRow, CanvasRow
 from flowctl.state.db.database import Database
-from flowctl.state.db.rows import delete, update
+from flowctl.state.db.rows import among, delete, update
 from flowctl.state.db.traffic_tables import CallRow, HeldCallRow
 
 IS_KEPT = "reason = 'ended' AND due_at IS NULL AND canvas = call_id"
@@ -20,7 +20,9 @@ IS_KEPT = "reason = 'ended' AND due_at IS NULL AND canvas = call_id"
 
 def free_places(database: Database, ids: Any) -> None:
     """Free the places that these canvases keep; `ids` is a list or a query."""
-    is_own = [HeldCallRow.canvas.in_(ids), SQL(f"canvas <> '' AND {IS_KEPT}")]
+    canvas = HeldCallRow.canvas
+    is_named = among(database, canvas, ids) if isinstance(ids, list) else canvas.in_(ids)
+    is_own = [is_named, SQL(f"canvas <> '' AND {IS_KEPT}")]
     update(database, HeldCallRow, is_own, due_at=0)
 
 
@@ -33,8 +35,8 @@ def forget_canvases(database: Database, ids: Sequence[str]) -> None:
 def delete_canvases(database: Database, ids: Sequence[str]) -> None:
     """Delete all data of canvases that keep no place, except the calls."""
     for declared in catalogue.with_fate(table_life.Retention.WITH_CANVAS):
-        delete(database, declared.table, declared.table.canvas.in_(list(ids)))
-    delete(database, CanvasRow, CanvasRow.id.in_(list(ids)))
+        delete(database, declared.table, among(database, declared.table.canvas, ids))
+    delete(database, CanvasRow, among(database, CanvasRow.id, ids))
 
 
 def forget_abandoned(database: Database, *is_deleted: Any) -> None:

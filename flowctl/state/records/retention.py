@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from datetime import datetime
-from typing import Any
+from typing import Any, NamedTuple
 
 from msgspec import structs
 from peewee import SQL, Expression, fn
@@ -23,7 +23,7 @@ from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.state.db import catalogue, table_life
 from flowctl.state.db.canvas_tables import CanvasFailureRow, CanvasNodeRow, CanvasRow
 from flowctl.state.db.caught_calls import has_caught_failure
-from flowctl.state.db.database import Repository, reading, writing
+from flowctl.state.db.database import Repository, reading, snapshot, writing
 from flowctl.state.db.rows import count, delete, expire, insert, load, update, within
 from flowctl.state.db.tables import SocketRow
 from flowctl.state.db.traffic_tables import (
@@ -53,6 +53,13 @@ _RECORDS: dict[str, Any] = {
     "journal": JournalRow,
 }
 """The table whose rows are counted, by the kind of records."""
+
+
+class Period(NamedTuple):
+    """The calls whose column `at` is `start` or later, and before `end`."""
+
+    start: datetime
+    end: datetime
 
 
 class Retention(Repository):
@@ -87,7 +94,7 @@ class Retention(Repository):
         if not update(self.database, RetentionRow, [RetentionRow.kind == age.kind], **values):
             insert(self.database, RetentionRow, [structs.asdict(age)])
 
-    @reading
+    @snapshot  # only transactions turn the `jit` of Postgres off
     def older(
         self,
         kind: str,
@@ -123,27 +130,44 @@ class Retention(Repository):
         return expire(self.database, table, before, *where)
 
 
-def expired_calls(before: datetime, network: str, letters: DeadLetterSockets) -> list[Any]:
+def expired_calls(
+    before: datetime, network: str, letters: DeadLetterSockets, period: Period | None = None
+) -> list[Any]:
     """Return the conditions for the calls that ended earlier, and to which no open work refers.
 
     A failure is kept with its dead letter. So are the first call of its run, which has the key, the
     other failed calls, which have a part of the state of its canvases, and the retries, which show
-    their outcome.
+    their outcome. With a `period`, which ends by `before`, only its calls and their runs are read.
     """
-    where = [CallRow.at < before, CallRow.status.in_(sorted(TERMINAL))]
+    where = _is_in(period, CallRow) if period else [CallRow.at < before]
+    where.append(CallRow.status.in_(sorted(TERMINAL)))
     # A retried call keeps its `at`, and the events of its run must outlast its outputs.
     where += [CallRow.finished_at.is_null() | (CallRow.finished_at < before)]
     where += [~_has_needed_value(), ~_has_stored_message(), ~_begins_open_run()]
     where += [~_may_repeat_purged_key(), ~awaits_dropped_steps()]
-    where.append(CallRow.run_id.not_in(_runs_with_returning_steps()))
+    where.append(CallRow.run_id.not_in(_runs_with_returning_steps(network, period)))
     if letters.possible:
         is_unneeded = (CallRow.status != CallStatus.FAILED) & (CallRow.parent != "")
         is_unneeded &= CallRow.replays == ""
-        where.append(is_unneeded | CallRow.run_id.not_in(_runs_with_dead_letters(letters)))
+        with_letters = _runs_with_dead_letters(letters, network, period)
+        where.append(is_unneeded | CallRow.run_id.not_in(with_letters))
     return [*where, *within(CallRow, network=network)]
 
 
-def _runs_with_dead_letters(letters: DeadLetterSockets) -> Any:
+def _is_in(period: Period, call: Any) -> list[Any]:
+    return [call.at >= period.start, call.at < period.end]
+
+
+def _is_in_runs_of(call: Any, network: str, period: Period | None) -> list[Any]:
+    """Return the condition that a call's run has a call in a period; none without a period."""
+    if period is None:
+        return []
+    old = CallRow.alias("old_call")
+    runs = old.select(old.run_id).where(*_is_in(period, old), *within(old, network=network))
+    return [call.run_id.in_(runs)]
+
+
+def _runs_with_dead_letters(letters: DeadLetterSockets, network: str, period: Period | None) -> Any:
     """Return the runs whose failure has a dead letter, or may have one that needs stored state.
 
     That state is what a retry of the dead letter continues from.
@@ -164,6 +188,7 @@ def _runs_with_dead_letters(letters: DeadLetterSockets) -> Any:
         ~has_caught_failure(failed),
         socket.in_(sorted(letters.possible)),
         has_letter | needs_state,
+        *_is_in_runs_of(failed, network, period),
     )
 
 
@@ -223,12 +248,15 @@ def _may_repeat_purged_key() -> Any:
     return is_derived & (CallRow.plug == "") & fn.EXISTS(purges)
 
 
-def _runs_with_returning_steps() -> Any:
+def _runs_with_returning_steps(network: str, period: Period | None) -> Any:
     """Return the runs in which a canvas failed for lack of a step whose message may return."""
     step = CallRow.alias("step")
     may_return = step.error.startswith(f"{REMOVED}:") | _is_in_trash(step)
-    causes = step.id.in_(CanvasFailureRow.select(CanvasFailureRow.call_id))
-    return step.select(step.run_id).where(causes, may_return)
+    is_cause = fn.EXISTS(
+        CanvasFailureRow.select(SQL("1")).where(CanvasFailureRow.call_id == step.id)
+    )
+    in_runs = _is_in_runs_of(step, network, period)
+    return step.select(step.run_id).where(SQL(IS_UNFINISHED), *in_runs, may_return, is_cause)
 
 
 def _begins_open_run() -> Any:

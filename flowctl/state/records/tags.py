@@ -37,7 +37,7 @@ from flowctl.state.db.database import (
     writing,
 )
 from flowctl.state.db.fields import micros
-from flowctl.state.db.rows import delete, expire, select, update, within
+from flowctl.state.db.rows import among, delete, expire, select, update, within
 from flowctl.state.db.tables import NetworkRow, SocketRow, TaskRow
 from flowctl.state.db.traffic_tables import CallRow, HeldCallRow, RunTagRow, TimerRow
 from flowctl.state.networks import deleted_networks, name_changes
@@ -186,7 +186,8 @@ class Tags(Repository):
 
 def forget_tags(database: Database, runs: Collection[str], *where: Any) -> None:
     """Delete the tags of those runs that have no recorded call."""
-    delete(database, RunTagRow, RunTagRow.run_id.in_(sorted(runs)), _HAS_NO_CALL, *where)
+    of_runs = among(database, RunTagRow.run_id, sorted(runs))
+    delete(database, RunTagRow, of_runs, _HAS_NO_CALL, *where)
 
 
 def rename_network(database: Database, old: str, new: str) -> None:

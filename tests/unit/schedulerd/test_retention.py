@@ -49,3 +49,12 @@ def test_a_jump_of_the_clock_deletes_nothing_for_a_day(control, clock):
     clock.pass_(400)
     retire(cautious, Policy())
     assert not control.store.traffic.recorder.known_calls(["kept"])
+
+
+def test_a_scheduler_that_stops_deletes_no_further_calls(control, clock):
+    control.store.traffic.recorder.commit([finished_commit("old")])
+    clock.pass_(30 * 86400)
+    retire(control, Policy(), is_leading=lambda: False)
+    assert control.store.traffic.recorder.known_calls(["old"])
+    retire(control, Policy())
+    assert not control.store.traffic.recorder.known_calls(["old"])
