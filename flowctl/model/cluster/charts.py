@@ -91,6 +91,11 @@ class Traffic(Struct, array_like=True):
         return sum(self.durations.values()) + self.unstarted
 
     @property
+    def busy_seconds(self) -> float:
+        """The sum of the durations of the calls, exact to 2 %."""
+        return sum(number * _GROWTH**bucket for bucket, number in self.durations.items())
+
+    @property
     def arrived(self) -> int:
         """The number of messages that entered the queue."""
         return self.taken + self.growth

@@ -53,6 +53,8 @@ _UNFINISHED = [status for status in CallStatus if status is not CallStatus.FINIS
 _LEAD = timedelta(minutes=1)
 _SHORT = 1000
 """Bytes of a short result."""
+_SEARCHED_FOR_SHORT = 10
+"""Calls that are examined for each short result that is requested."""
 _INPUT_BYTES = 8 << 20
 """Of inputs, after which a batch ends."""
 
@@ -162,8 +164,8 @@ class Calls(Repository):
 
     @reading
     def count(self, filter: CallFilter) -> int:  # noqa: A002
-        """Return how many calls there are of which `page` returns a page."""
-        return count(self.database, CallRow, *conditions_of(self.database, filter))
+        """Return the total number that `page` returns."""
+        return self._count_calls(conditions_of(self.database, filter), filter.most)
 
     @reading
     def result(self, call_id: str) -> Result:
@@ -407,17 +409,35 @@ class Calls(Repository):
         ]
 
     @reading
-    def pace(self, network: str, since: datetime, until: datetime | None = None) -> list[InputRate]:
+    def start_of_newest(self, network: str, since: datetime, number: int) -> datetime | None:
+        """Return the time since which a number of calls came; None if `pace` would read fewer."""
+        return self._start_of_newest(
+            number, CallRow.network == network, CallRow.at >= since - _LEAD
+        )
+
+    def _start_of_newest(self, number: int, *where: Any) -> datetime | None:
+        newest = CallRow.select(CallRow.at).where(*where).order_by(CallRow.at.desc())
+        return next((at for (at,) in self.database.rows(newest.limit(1).offset(number - 1))), None)
+
+    @reading
+    def pace(
+        self,
+        network: str,
+        since: datetime,
+        until: datetime | None = None,
+        *,
+        received_since: datetime | None = None,
+    ) -> list[InputRate]:
         """Return the throughput of the sockets of a network since a time, or in a period.
 
-        Calls received more than a minute before it are not counted: their number is unbounded, and
-        this is read every second.
+        Calls received more than a minute before it, or before `received_since`, are not counted:
+        their number is unbounded, and this is read every second.
         """
         keys = (CallRow.socket, CallRow.plug, OWN_STATUS)
         ran = fn.COALESCE(fn.SUM(CallRow.duration), 0.0)
         first = fn.MIN(CallRow.finished_at)
         query = CallRow.select(*keys, fn.COUNT(SQL("*")), ran, first)
-        lately = [CallRow.at >= since - _LEAD, CallRow.finished_at >= since]
+        lately = [CallRow.at >= (received_since or since - _LEAD), CallRow.finished_at >= since]
         if until is not None:
             lately += [CallRow.at <= until, CallRow.finished_at <= until]
         where = [CallRow.network == network, *lately, NOT_RELAY]
@@ -454,6 +474,8 @@ class Calls(Repository):
         self, network: str, processor: str, since: datetime, limit: int
     ) -> list[tuple[datetime, str, bytes]]:
         """Return end, socket and JSON result of the latest calls with short ones, oldest first."""
+        is_recent = CallRow.processor == processor, CallRow.at >= since
+        since = self._start_of_newest(_SEARCHED_FOR_SHORT * limit, *is_recent) or since
         query = (
             CallRow.select(CallRow.finished_at, CallRow.socket, ResultRow.body)
             .join(ResultRow, on=(ResultRow.call_id == CallRow.id))

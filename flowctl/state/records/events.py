@@ -20,11 +20,15 @@ from flowctl.model.calls.calls import Event
 from flowctl.model.cluster.alerts import CHANGE
 from flowctl.state.db.bulk_sql import chunks
 from flowctl.state.db.database import Database, Repository, reading, writing
+from flowctl.state.db.fields import micros
 from flowctl.state.db.rows import check_term, expire, load, select, within, write_events
 from flowctl.state.db.tables import CounterRow
 from flowctl.state.db.traffic_tables import EventRow
 from flowctl.state.db.transaction_ids import NEXT_ID, TransactionIds
 from flowctl.state.records.retention import event_may_expire
+
+_UNORDERED = 200
+"""Neighbouring events among which the order of the IDs may differ from that of the times."""
 
 
 class Events(Repository):
@@ -66,10 +70,26 @@ class Events(Repository):
         self, network: str, processor: str, since: datetime, limit: int
     ) -> Sequence[tuple[datetime, str]]:
         """Return time and note of the latest data events that a processor emitted, oldest first."""
-        where = within(EventRow, kind="call", action="data", network=network)
-        where += [EventRow.at >= since, EventRow.note.contains(f'"{processor}.')]
+        earliest = select(
+            self.database,
+            [EventRow.id],
+            EventRow.at >= since,
+            order=[EventRow.at],
+            limit=_UNORDERED,
+        )
+        if not earliest:
+            return []
+        # By their IDs, whose partial index omits the event of each commit.
+        where = [
+            EventRow.id >= min(earliest)[0],
+            SQL("kind <> 'batch'"),
+            SQL("kind || '' = 'call'"),
+        ]
+        where += [SQL("at + 0") >= micros(since), EventRow.note.contains(f'"{processor}.')]
+        where += within(EventRow, action="data", network=network)
         query = EventRow.select(EventRow.at, EventRow.note).where(*where)
-        return list(self.database.rows(query.order_by(EventRow.at.desc()).limit(limit)))[::-1]
+        latest = self.database.rows(query.order_by(EventRow.id.desc()).limit(limit))
+        return latest[::-1]
 
     @reading
     def lost_starts(self, call_ids: Sequence[str]) -> Counter[str]:

@@ -1,6 +1,6 @@
 """Graphs of networks with their current numbers.
 
-Depths come from the broker, throughput from the recorded calls, and trends from the samples of the
+Depths come from the broker, throughput from `recent_paces.py`, and trends from the samples of the
 scheduler. Numbers without measurements are unknown.
 
 A *pace* (`InputRate`) counts the recent calls of one socket that came over one plug and have one
@@ -33,6 +33,7 @@ from flowctl.features.monitoring.rules.build import Graph, VertexKind, around, b
 from flowctl.features.monitoring.rules.folded_graphs import fold_copies, totals
 from flowctl.features.monitoring.rules.live import Overlay, PlugLive, ProcessorLive
 from flowctl.features.monitoring.rules.tasks import as_tasks
+from flowctl.features.monitoring.services import recent_paces
 from flowctl.model.addresses import (
     QueueName,
     SocketReference,
@@ -158,10 +159,9 @@ def read_meter(
     """Read the data for the current numbers, with the depths of further `queues`."""
     name = topology.network.name
     now = control.clock.now()
-    since = now - timedelta(seconds=SPAN)
     return FlowMeter(
         topology=topology,
-        paces=control.store.traffic.calls.pace(name, since),
+        paces=recent_paces.read(control, topology, now, timedelta(seconds=SPAN)),
         depths=_depths(control, topology, queues),
         before=before,
         workers=control.store.fleet.workers(network=name),
