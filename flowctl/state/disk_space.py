@@ -1,17 +1,19 @@
-"""Returns the space of deleted records to the disk; only a SQLite file needs that.
+"""The space that the database uses and has left, and the return of unused space to the disk.
 
-Otherwise the file keeps its size, and later records use the space again.
+Only a SQLite file needs the latter. Otherwise it keeps its size, and later records use the space.
 """
 
 from __future__ import annotations
 
 import shutil
+from contextlib import suppress
 from pathlib import Path
 
 from flowctl.errors import Refused
-from flowctl.state.db.database import Repository, reading, telemetry_writing
+from flowctl.state.db.database import Repository, reading, snapshot, telemetry_writing
 from flowctl.state.fleet.fleet import Fleets
 from flowctl.state.schema import Schema
+from flowctl.system import processes
 from flowctl.text.formatting import size
 
 STEP = 2000
@@ -20,10 +22,46 @@ REWRITTEN_IN_USE = 100 * 1024**2
 """Bytes of records up to which a file is rewritten while daemons wait for it."""
 _READERS_MS = 1000
 """Time for which writers wait until the readers of the write-ahead log have ended."""
+_SERVER = """SELECT setting, pg_backend_pid(), current_database(), inet_client_port()
+FROM pg_settings, pg_database JOIN pg_tablespace ON pg_tablespace.oid = dattablespace
+WHERE name = 'data_directory' AND datname = current_database() AND spcname = 'pg_default'"""
+"""Has no row for a role that may not read that setting, or a database in another tablespace."""
 
 
 class DiskSpace(Repository):
-    """The unused space in the file of the database."""
+    """The space of the database."""
+
+    @reading
+    def used(self) -> int:
+        """Return the bytes of the database; on Postgres they include space that it can reuse."""
+        if self.database.driver.shared:
+            query = "SELECT pg_database_size(current_database())"
+            return int(self.database.execute(query).fetchone()[0])
+        pages = self._pragma("page_count") - self._pragma("freelist_count")
+        return pages * self._pragma("page_size")
+
+    def room(self) -> int | None:
+        """Return the bytes by which `used` can grow; None if its disk is not known to be here."""
+        if not self.database.driver.shared:
+            unused = self._pragma("freelist_count") * self._pragma("page_size")
+            return unused + shutil.disk_usage(Path(self.database.driver.place).parent).free
+        if folder := self._local_folder():
+            with suppress(OSError):
+                return shutil.disk_usage(folder).free
+        return None
+
+    @snapshot  # behind a pooler, the process serves this connection only during a transaction
+    def _local_folder(self) -> str:
+        """Return the folder of Postgres if a process that this one can see serves its connection.
+
+        The address does not show that: a tunnel, a container or a pooler may listen on this host.
+        """
+        for folder, pid, name, port in self.database.execute(_SERVER).fetchall():
+            title = " ".join(processes.arguments(pid))
+            client = f"({port})" if port else "[local]"
+            if title.startswith("postgres:") and f" {name} " in title and client in title:
+                return str(folder)
+        return ""
 
     def release(self) -> int:
         """Shrink the file and its write-ahead log; return the number of bytes by which they shrank.

@@ -15,6 +15,7 @@ from typing import NamedTuple
 import flowctl
 from flowctl.config.settings import redact
 from flowctl.errors import BrokerUnavailable, Denied, FlowError, Unavailable
+from flowctl.features.monitoring.rules import disk_forecast
 from flowctl.features.monitoring.rules.daemon_findings import RELEASES
 from flowctl.features.monitoring.services import certificates, checks
 from flowctl.features.monitoring.services.supported_releases import find_release
@@ -30,6 +31,7 @@ from flowctl.services.control import Control
 from flowctl.services.daemons import distribution, local_daemons
 from flowctl.services.maintenance import missing_credentials
 from flowctl.services.queues import broker_policies, queues
+from flowctl.services.records import growth, retention
 from flowctl.text.formatting import first_of
 
 _LOW_DISK = 1024**3
@@ -159,6 +161,15 @@ def _disk(control: Control) -> Iterator[Finding]:
     yield Finding(
         "disk", Severity.NOTICE if low else Severity.OK, text, "free disk space" if low else ""
     )
+
+
+def _growth(control: Control) -> Iterator[Finding]:
+    """Say when the disk of the database is full, once the scheduler has measured its growth."""
+    with suppress(Denied):
+        if measured := growth.read(control):
+            kept = retention.kept_seconds(control, "calls")
+            room = control.store.disk_space.room()
+            yield disk_forecast.forecast(measured.size, measured.per_second, room, kept)
 
 
 def _database(control: Control) -> Iterator[Finding]:
@@ -355,6 +366,7 @@ _CHECKS = (
     _Check("home", _home),
     _Check("disk", _disk),
     _Check("database", _database),
+    _Check("growth", _growth, _DATABASE),
     _Check("connections", _connections, _DATABASE),
     _Check("durability", _durability, _DATABASE),
     _Check("broker", _broker),
