@@ -35,7 +35,7 @@ TITLES = {
     "batches": "Batches", "partitions": "Limits by a field", "waits": "Waiting runs", "streams": "Streams",
     "unused": "Processors that nobody calls", "endurance": "Memory over millions of calls",
     "workers": "Many workers", "tags": "Versions and tags", "releases": "Canaries",
-    "large": "Large", "backlog": "A million messages that wait", "run": "This run",
+    "retention": "Retention", "large": "Large", "backlog": "A million messages that wait", "run": "This run",
 }  # fmt: skip
 
 

@@ -25,6 +25,7 @@ from tests.bench import (
     planner,
     recording,
     releases,
+    retention,
     startup,
     streams,
     tags,
@@ -83,6 +84,7 @@ PARTS = {
     "large": Part(large.measure, "many processors, agents and calls", limit=3600.0),
     "workers": Part(workers.measure, "200 workers on a Postgres with 100 connections"),
     "backlog": Part(backlog.measure, "a million messages that wait", limit=1800.0),
+    "retention": Part(retention.measure, "deletion; the size of a database under steady traffic"),
     "recording": Part(recording.measure, "what the databases take", by_default=False),
     "endurance": Part(
         endurance.measure, "memory over millions of calls", limit=7200.0, by_default=False

@@ -106,6 +106,7 @@ def page_tables(record: dict[str, Any]) -> dict[str, str]:
         "workers": workers(figures),
         "releases": releases(figures),
         "endurance": endurance(figures),
+        "retention": retention(figures),
         "api": api(figures),
         "idle": idle(figures),
         "start": start(figures),
@@ -489,6 +490,19 @@ def endurance(figures: Figures) -> str:
     ]
     titles = (f"{calls / 1e6:g}" for calls in counts)
     return markdown_table(_known_rows(rows), ["resident MB after millions of calls", *titles])
+
+
+def retention(figures: Figures) -> str:
+    """The rates of running and deleting calls, and the size of the database under steady traffic."""
+    databases = ("SQLite", "Postgres")
+    measures = {title: title for title in ("calls run a second", "calls deleted a second")}
+    for stage in series(figures, "retention/SQLite/MB/"):
+        measures[f"MB after {stage} times the retention time"] = f"MB/{stage}"
+    rows = [
+        [title, *(figures.cell(f"retention/{database}/{what}") for database in databases)]
+        for title, what in measures.items()
+    ]
+    return markdown_table(_known_rows(rows), ["", *databases])
 
 
 def planner(figures: Figures) -> str:
