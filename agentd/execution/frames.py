@@ -46,6 +46,10 @@ class Kind(IntEnum):
     """Where the call was when it received the signal of a timeout or a cancellation."""
     COLLECTED = 18
     """How many sends of a call wait for its outcome; only if SETUP has `counts_sends`."""
+    LOADED = 19
+    """Instead of READY: the process has become a fork server."""
+    FORKED = 20
+    """From a fork server: the pid of the executor for its oldest request, or an error."""
     INTERRUPT = 30
     """To an executor with many calls: a timeout or a cancellation of one of them."""
     BLOCKED = 31

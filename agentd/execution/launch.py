@@ -18,6 +18,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from agentd.execution.os_user import OsUser
+from agentd.runtime.wire import FORK_REQUEST_BYTES
 from flowctl.system import procfs
 from flowctl.system.backoff import Backoff
 from flowctl.system.polling import poll
@@ -42,10 +43,24 @@ _Pipe = tuple[int, int]
 _Connections = tuple[tuple[socket.socket, socket.socket], _Pipe, _Pipe]
 
 
+class AdoptedProcess:
+    """A forked executor, whose parent this process becomes."""
+
+    pid = 0
+    """0 until its fork server has answered."""
+
+    def wait(self) -> int:
+        """Reap it, and return its exit status."""
+        with suppress(ChildProcessError):
+            if self.pid:
+                return os.waitstatus_to_exitcode(os.waitpid(self.pid, 0)[1])
+        return 0
+
+
 class Launched(NamedTuple):
     """A started executor and the worker's ends of its connections."""
 
-    process: subprocess.Popen[bytes]
+    process: subprocess.Popen[bytes] | AdoptedProcess
     link: socket.socket
     """The socket for frames."""
     stdout: int
@@ -62,12 +77,17 @@ class Launched(NamedTuple):
 
     def end(self) -> None:
         """Kill it with all processes it started."""
-        kill_group(self.process.pid, self.token)
+        if self.pid:
+            kill_group(self.pid, self.token)
+        else:  # if it is still forked, it finds its socket closed and exits
+            with suppress(OSError):
+                self.link.shutdown(socket.SHUT_RDWR)
 
     def send_signal(self, number: int) -> None:
         """Send a signal to the executor alone; its pid stays valid until `reap`."""
         with suppress(OSError):
-            os.kill(self.process.pid, number)
+            if self.pid:
+                os.kill(self.pid, number)
 
     def reap(self) -> int:
         """Kill what is left, and return its exit status."""
@@ -116,6 +136,19 @@ def spawn(
             extra_groups=user.groups if user else None,
         )
     return Launched(process, link, out_read, err_read, token)
+
+
+def request_fork(server: socket.socket, family: str, user: OsUser | None, permits: int) -> Launched:
+    """Send a fork server the connections of a new executor; the arguments are those of `spawn`.
+
+    Raises:
+        OSError: the server has ended.
+    """
+    token = family + secrets.token_hex(16)
+    with _connections(user) as ((link, theirs), (out_read, out_write), (err_read, err_write)):
+        descriptors = [theirs.fileno(), permits, out_write, err_write]
+        socket.send_fds(server, [token.encode().ljust(FORK_REQUEST_BYTES)], descriptors)
+    return Launched(AdoptedProcess(), link, out_read, err_read, token)
 
 
 @contextmanager

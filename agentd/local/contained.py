@@ -123,7 +123,7 @@ def _for_local_run(assignment: Assignment) -> Assignment:
 
     No agent assigns the GPUs of this machine.
     """
-    spec = structs.replace(assignment.processor.spec, calls_per_executor=1)
+    spec = structs.replace(assignment.processor.spec, calls_per_executor=1, fork_executors=False)
     if spec.resources.gpu:
         env = {"NVIDIA_VISIBLE_DEVICES": "all", **spec.env}
         spec = structs.replace(spec, resources=NOTHING, env=env)

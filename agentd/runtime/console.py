@@ -192,6 +192,9 @@ def flush(*streams: Any) -> None:
 class Console:
     """Assigns printed text to the running call."""
 
+    keeps_wire = False
+    """Set while a fork server forks an executor."""
+
     def __init__(self, wire: Wire, limit: int) -> None:
         self._wire = wire
         self._limit = limit
@@ -242,6 +245,11 @@ class Console:
 
     def _release(self) -> None:
         """In a forked child: close the socket, print to the pipes, let SIGTERM end it."""
+        if self.keeps_wire:
+            self._wire.forget_senders()
+            self._idle = self.capture = Capture(self._wire, "", sys.maxsize)
+            signal.pthread_sigmask(signal.SIG_UNBLOCK, {signal.SIGTERM})
+            return
         self._wire.close()
         signal.signal(signal.SIGTERM, signal.SIG_DFL)
         signal.pthread_sigmask(signal.SIG_UNBLOCK, {signal.SIGTERM})

@@ -15,7 +15,7 @@ import sys
 import types
 import weakref
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from functools import partial
 from typing import Any
 
@@ -73,6 +73,10 @@ class EventLoop:
         """Run a coroutine of the present call and return its result."""
         if self.run_for_thread:
             return self.run_for_thread(coroutine)
+        with self._other_loop_hidden():
+            return self._run(coroutine)
+
+    def _run(self, coroutine: Any) -> Any:
         if self._main is None:
             self._catch_up()
             self._earlier = asyncio.all_tasks(self.loop)
@@ -85,6 +89,19 @@ class EventLoop:
             interrupts.cancel_coroutine = None
             interrupts.awaiting_frames = tuple
             self._ran_at = self.loop.time()
+
+    @contextmanager
+    def _other_loop_hidden(self) -> Iterator[None]:
+        """Hide a suspended loop that is still marked as running, as by Playwright's sync API."""
+        other = asyncio._get_running_loop()  # noqa: SLF001
+        if other in (None, self.loop):
+            yield
+            return
+        asyncio._set_running_loop(None)  # noqa: SLF001
+        try:
+            yield
+        finally:
+            asyncio._set_running_loop(other)  # noqa: SLF001
 
     def run_until_frame(self, wire: Wire) -> None:
         """Between calls: run until the worker has sent a frame."""
@@ -222,7 +239,8 @@ class EventLoop:
                 return False
             for task in tasks:
                 task.cancel()
-            self.loop.run_until_complete(asyncio.wait(tasks, timeout=left))
+            with self._other_loop_hidden():
+                self.loop.run_until_complete(asyncio.wait(tasks, timeout=left))
         return True
 
 

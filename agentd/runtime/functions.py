@@ -21,6 +21,7 @@ from typing import TYPE_CHECKING, Any
 from . import origins
 from .commit_hooks import follow_commit_hooks
 from .failures import explain
+from .fork_server import fork_server
 from .monitoring import OPENTELEMETRY, SENTRY, flush, monitored
 from .outputs import PLAIN, Emitter
 from .state import State, note_changes
@@ -89,6 +90,8 @@ class Python:
         django.set_up()
         tasks = [self._show(name) for name in names]
         self.sends.tasks = [task.declared for task in self._tasks.values() if task.declared]
+        fork_server.serve()
+        self.sends.pid = os.getpid()
         for app in dict.fromkeys(task.app for task in self.sends.tasks):
             app.hooks.start(self._wait)
             self._started.append(app)

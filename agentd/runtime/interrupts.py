@@ -64,9 +64,10 @@ class Interrupts:
         signal.signal(CANCEL, handle)
         # For code in C that does not return to the interpreter; the signal then ends the process.
         faulthandler.register(DUMP_STACK, file=2, all_threads=False, chain=True)
-        self._start_watch(wire)
+        self.start_watch(wire)
 
-    def _start_watch(self, wire: Wire) -> None:
+    def start_watch(self, wire: Wire) -> None:
+        """Start the thread that reports long calls; a fork does not copy it."""
         # The thread inherits the mask, so that signals still interrupt the main thread.
         mask = signal.pthread_sigmask(signal.SIG_BLOCK, signal.valid_signals())
         with suppress(RuntimeError):  # the host allows no further thread

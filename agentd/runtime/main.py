@@ -16,10 +16,17 @@ from . import monitoring, origins
 from .authoring import provide_flowctl
 from .console import Console
 from .failures import failure_of
+from .fork_server import fork_server
 from .functions import Python
 from .interrupts import interrupts
+from .lifetime import lifetime
 from .log_records import show_log_records
-from .orderly_exit import THREAD_SECONDS, flush_files_at_exit, limit_wait_for_threads
+from .orderly_exit import (
+    THREAD_SECONDS,
+    exit_without_teardown,
+    flush_files_at_exit,
+    limit_wait_for_threads,
+)
 from .outcome_frames import send_outcome
 from .process import activate_environment, die_with, lift, limit_resources, prepend
 from .values import Outcome, encode
@@ -113,6 +120,8 @@ def serve(wire: Wire) -> int:
     console.install()
     interrupts.install(wire)
     flush_files_at_exit()
+    lifetime.limit(**frame[1].get("replace_after", {}))
+    fork_server.prepare(frame[1].get("fork", ""), wire, console)
     try:
         source = open_source(frame[1])
         tasks = source.describe(frame[1].get("tasks") or ())
@@ -125,7 +134,7 @@ def serve(wire: Wire) -> int:
     console.capture.finish()
     version = ".".join(map(str, sys.version_info[:3]))
     ready = {"pid": os.getpid(), "python": version, "tasks": tasks, "short_calls": True}
-    wire.send(READY, encode(ready))
+    wire.send(READY, encode({**ready, **fork_server.report}))
     if frame[1].get("calls", 1) > 1 and isinstance(source, Python):
         from .many_calls import ManyCalls  # asyncio takes time to load
 
@@ -172,4 +181,7 @@ def main() -> int:
     signal.signal(signal.SIGTERM, lambda number, frame: None)
     faulthandler.enable(file=2)
     permits = lift(int(sys.argv[3])) if len(sys.argv) > 3 else -1
-    return serve(Wire(socket.socket(fileno=lift(int(sys.argv[1]))), permits))
+    status = serve(Wire(socket.socket(fileno=lift(int(sys.argv[1]))), permits))
+    if fork_server.is_forked:
+        exit_without_teardown(status)
+    return status

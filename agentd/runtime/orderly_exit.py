@@ -5,18 +5,23 @@ from __future__ import annotations
 import atexit
 import gc
 import io
+import os
 import signal
 import sys
 import threading
 import traceback
+import weakref
 from types import FrameType
+from typing import Any, NoReturn
 
 from .console import flush
 
 THREAD_SECONDS = 5.0
 """Seconds for which the exit waits for threads that are no daemons."""
-_BUFFERED = (io.TextIOWrapper, io.BufferedWriter, io.BufferedRandom)
+BUFFERED = (io.TextIOWrapper, io.BufferedWriter, io.BufferedRandom)
 _CHECK_INTERVAL = 0.05
+frozen_files: weakref.WeakSet[Any] = weakref.WeakSet()
+"""The files from before `gc.freeze`, which `gc` no longer lists."""
 
 
 def flush_files_at_exit() -> None:
@@ -29,7 +34,23 @@ def flush_files_at_exit() -> None:
 
 
 def _flush_files() -> None:
-    flush(*(file for file in gc.get_objects() if type(file) in _BUFFERED), sys.stdout, sys.stderr)
+    files = [file for file in gc.get_objects() if type(file) in BUFFERED]
+    flush(*files, *frozen_files, sys.stdout, sys.stderr)
+
+
+def exit_without_teardown(status: int) -> NoReturn:
+    """Exit after threads and `atexit` handlers, but destroy no objects.
+
+    In a forked process that would copy all pages, and remove temporary files of its relatives.
+    """
+    try:
+        try:
+            vars(threading)["_shutdown"]()
+        except TimeoutError as error:
+            sys.stderr.write(f"{error}\n")
+        atexit._run_exitfuncs()  # noqa: SLF001
+    finally:
+        os._exit(status)
 
 
 def limit_wait_for_threads(seconds: float) -> None:

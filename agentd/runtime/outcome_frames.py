@@ -10,6 +10,7 @@ from __future__ import annotations
 from json.encoder import encode_basestring as _quote
 from typing import Any
 
+from .lifetime import lifetime
 from .values import JSON, Outcome, encode
 from .wire import COLLECTED, DONE, FAILED, Wire
 
@@ -33,6 +34,8 @@ def send_outcome(
     """
     if "is_reported" in call:  # by its hard time limit
         return
+    if lifetime.is_limited and lifetime.ends_with(call):
+        call.setdefault("report", {})["is_last"] = True
     if "reader" in call:
         call.pop("reader").close()
     if isinstance(outcome, dict):

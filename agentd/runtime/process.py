@@ -50,12 +50,27 @@ def allow_open_files() -> None:
 
 
 def peak_memory() -> int:
-    """Return the most KiB that this process has had in use.
+    """Return the most bytes that this process has had in use.
 
     `getrusage` would include the peak of its parent.
     """
+    return _status_bytes(b"VmHWM:")
+
+
+def private_memory() -> int:
+    """Return the bytes that this process has in use, without mapped files."""
+    return _status_bytes(b"RssAnon:")
+
+
+def _status_bytes(name: bytes) -> int:
     with open("/proc/self/status", "rb") as status:
-        return next((int(line.split()[1]) for line in status if line.startswith(b"VmHWM:")), 0)
+        return next((int(line.split()[1]) << 10 for line in status if line.startswith(name)), 0)
+
+
+def open_descriptors() -> set[int]:
+    """Return the descriptors of this process."""
+    listed = os.listdir("/proc/self/fd")  # with that of the listing itself
+    return {int(name) for name in listed if os.path.lexists(f"/proc/self/fd/{name}")}
 
 
 def lift(number: int) -> int:

@@ -158,7 +158,8 @@ class Sends(sending.Dispatcher):
         """False with a worker of 0.6.0, which knows neither that frame nor separate runs."""
         self._place: dict[str, str] = setup.get("place") or {}
         self._key_scopes: dict[str, str] = setup.get("key_scopes") or {}
-        self._pid = os.getpid()
+        self.pid = os.getpid()
+        """The process that may send."""
         self._lock = threading.Lock()
 
     def own_call(self) -> dict[str, Any] | None:
@@ -166,7 +167,7 @@ class Sends(sending.Dispatcher):
 
         It is None in a child process, or after its end.
         """
-        if os.getpid() != self._pid:
+        if os.getpid() != self.pid:
             return None
         if running := own_call():
             return running.head
@@ -233,7 +234,7 @@ class Sends(sending.Dispatcher):
         from flowctl.portable.tasks.derived_ids import random_digits  # its imports take time
 
         is_in_loop = threading.current_thread() is threading.main_thread()
-        if self.idle_wire is None or not is_in_loop or os.getpid() != self._pid:
+        if self.idle_wire is None or not is_in_loop or os.getpid() != self.pid:
             _refuse_outside_call(request)
         no_call = {"id": random_digits(), "wire": self.idle_wire, "values": self._values}
         try:

@@ -38,11 +38,19 @@ FAILED = 15
 EMIT = 16
 INTERRUPTED = 17
 COLLECTED = 18
+LOADED = 19
+FORKED = 20
 INTERRUPT = 30
 BLOCKED = 31
 REQUEST = 40
 AT_ONCE = "send at once"
 """The kind of the request for sends that do not wait for an outcome."""
+FORK_ALWAYS = "always"
+FORK_IF_EXPECTED = "if expected"
+FORK_MEASURE = "measure"
+"""The values of `fork` in SETUP. With the last, READY reports what forks would save."""
+FORK_REQUEST_BYTES = 256
+"""A request to a fork server is no frame, but a token that is padded with spaces."""
 
 FRAME = struct.Struct(">BII")
 """Kind, bytes of the head, bytes of the body."""
@@ -170,6 +178,22 @@ class Wire:
     def may_begin(self) -> bool:
         """Wait for the permit of the received call; False if the worker has recalled it."""
         return self._permits < 0 or os.read(self._permits, 1) == b"R"
+
+    @property
+    def connection(self) -> socket.socket:
+        """The socket, for a fork server to receive descriptors."""
+        return self._socket
+
+    def forget_senders(self) -> None:
+        """After a fork: drop the frames and the lock of threads that no longer exist."""
+        self.lock = threading.RLock()
+        self._sending = False
+        self._waiting.clear()
+
+    def replace(self, connection: int, permits: int) -> None:
+        """In a forked executor: use copies of these descriptors instead of the inherited ones."""
+        os.dup2(connection, self.fileno(), inheritable=False)
+        os.dup2(permits, self._permits, inheritable=False)
 
     def keep_open(self) -> None:
         """Keep the socket open until the process has ended: the worker then kills what is left."""

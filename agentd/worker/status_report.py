@@ -20,7 +20,14 @@ from agentd.worker.call.status_file import notify_agent
 from agentd.worker.executors.pool import Pool
 from agentd.worker.executors.process import Phase
 from flowctl.model.addresses import QueueName
-from flowctl.model.cluster.fleet import BLOCKED_LOOP, LONG_CALL, CallReport, LongCall, QueueWait
+from flowctl.model.cluster.fleet import (
+    BLOCKED_LOOP,
+    LONG_CALL,
+    CallReport,
+    ForkReport,
+    LongCall,
+    QueueWait,
+)
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.states import Desired, WorkerStatus
 from flowctl.system.files import write_atomically
@@ -54,6 +61,8 @@ class WorkerSnapshot:
     """The line that recently blocked the event loop of an executor with many calls."""
     long_calls: tuple[LongCall, ...] = ()
     queue_waits: tuple[QueueWait, ...] = ()
+    memory_repeats: int = 0
+    forks: ForkReport | None = None
 
 
 def snapshot(
@@ -81,6 +90,8 @@ def snapshot(
         waits_for_gpus=pool.is_waiting,
         blocked_at=_blocking_line(pool, now),
         long_calls=_long_calls(running, now),
+        memory_repeats=sum(side.count_memory_repeats(now) for side in pools),
+        forks=pool.forks.report(pool.size),
         is_assigned=assignment is not None,
         generation=assignment.processor.generation if assignment else 0,
         restarts=assignment.processor.restarts if assignment else 0,
@@ -216,6 +227,8 @@ class StatusReporter:
                     long_calls=current.long_calls,
                     waits_for_queue=bool(self._full_queue or self._long_queue),
                     queue_waits=current.queue_waits,
+                    memory_repeats=current.memory_repeats,
+                    forks=current.forks,
                 ),
             ),
         )

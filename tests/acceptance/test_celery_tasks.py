@@ -476,7 +476,7 @@ def test_purge_discards_the_tasks_that_wait(tasks: Any) -> None:
 @pytest.mark.quick
 def test_worker_signals_and_logging(tasks: Any) -> None:
     result = tasks.started.delay()
-    names = ["celeryd_init", "worker_init", "worker_process_init", "worker_ready"]
+    names = ["celeryd_init", "worker_init", "worker_ready", "worker_process_init"]
     assert result.get(TIMEOUT) == names
     assert ended(result.id).output.endswith(f"INFO/MainProcess] started[{result.id}]: hello\n")
 

@@ -23,7 +23,8 @@ NOT_DRAWN = {
         processors.requirements processors.python processors.container""",
     "selects where workers run, and how many": """
         strategy agents nodes deployments processors.labels processors.host processors.resources
-        processors.scale processors.idle_after processors.enabled processors.canary""",
+        processors.scale processors.idle_after processors.enabled processors.canary
+        processors.fork_executors processors.replace_after""",
     "makes a function fail, as the drawn failures do": "processors.memory",
     "is another name or form of a drawn key": """
         processors.open_sockets processors.sockets.csv processors.sockets.url""",

@@ -19,24 +19,26 @@ from celery import signals
 from celery.app import trace
 from celery.exceptions import NotRegistered
 from flowctl.portable.celery import beat
-from flowctl.portable.celery.entries import FAILURE_TASK
+from flowctl.portable.celery.entries import CHORD_TASK, FAILURE_TASK
 from flowctl.portable.celery.loading import load
 from flowctl.portable.celery.messages import as_arguments
 from flowctl.portable.celery.names import APPLICATION_PREFIX, OTHER_TASKS
+from flowctl.portable.celery.pools import pool_of
 
 from .. import greenlets
+from ..lifetime import lifetime
 from ..origins import may_act_for_running_call
 from ..running_call import current
 from ..tasks import Task, describe, parameters_of
 from ..values import Fault, Outcome, read_input
 from . import results, transport
 from .backend import ExecutorBackend, StoredByTask
-from .lifetime import Lifetime
 from .received import announce, report_unknown
 from .task_requests import request_of
 from .task_run import SOFT_LIMIT, TaskRun
 from .worker import Worker
 
+_OWN_TASKS = (beat.TASK, CHORD_TASK, FAILURE_TASK)
 _current: ContextVar[TaskRun | None] = ContextVar("flowctl_celery_task", default=None)
 
 
@@ -61,9 +63,13 @@ class Application:
         self._calls = setup["calls"] if self.may_exit else 1
         self._created_at = datetime.fromisoformat(setup["created_at"])
         self.app = load(setup["celery"], self._prepare)
-        self._lifetime = Lifetime(self.app.conf)
+        conf = self.app.conf
+        if self.may_exit and pool_of(conf) == "prefork":  # as in Celery, no other pool has limits
+            most_kib = int(conf.worker_max_memory_per_child or 0)
+            lifetime.limit(int(conf.worker_max_tasks_per_child or 0), most_kib << 10)
         self._worker = Worker(self.app, place["processor"], self._calls)
         self._worker.start(is_shared=is_shared)
+        self._pid = os.getpid()  # it may have been forked
         if self._calls > 1:
             greenlets.prepare_many_calls()
         for name, task in self.app.tasks.items():
@@ -141,8 +147,7 @@ class Application:
             run.has_ended = True
             Application._only = None
             _current.reset(token)
-            if self.may_exit and self._lifetime.ends_with(request["task"]):
-                call.setdefault("report", {})["is_last"] = True
+            call["is_internal"] = request["task"] in _OWN_TASKS
 
     def _receive(self, run: TaskRun, request: dict[str, Any]) -> Any:
         """Return the task of a request, or fail the run if the application does not have it."""

@@ -1,4 +1,8 @@
-"""An executor's start and end, shown to the application as those of a worker with one process."""
+"""An executor's start and end, shown to the application as those of a worker.
+
+A fork server is the worker's main process, and its executors are the pool. Any other executor is
+both.
+"""
 
 from __future__ import annotations
 
@@ -11,6 +15,8 @@ from typing import Any
 from celery import _state, signals
 from celery.app import trace
 from flowctl.portable.celery.pools import GREEN, pool_of
+
+from ..fork_server import fork_server
 
 _LEVEL = "CELERY_WORKER_LOGLEVEL"
 
@@ -54,6 +60,8 @@ class Worker:
             _state._set_task_join_will_block(pool_of(app.conf) not in GREEN)  # noqa: SLF001
             self._set_up_logging()
         signals.celeryd_after_setup.send(sender=name, instance=self, conf=app.conf)
+        is_prefork = pool_of(app.conf) == "prefork"
+        fork_server.serve(expects_forks=is_prefork, on_start=self.announce, on_stop=self._stop_main)
         app.loader.init_worker_process()
         signals.worker_process_init.send(sender=None)
 
@@ -68,13 +76,24 @@ class Worker:
 
     def announce(self) -> None:
         """Report that tasks can run."""
-        signals.worker_ready.send(sender=self)
+        if not fork_server.is_forked:
+            signals.worker_ready.send(sender=self)
 
     def stop(self) -> None:
         """Send the signals of a warm shutdown."""
+        if fork_server.is_forked:
+            self._stop_process()
+        else:
+            self._stop_main(with_process=True)
+
+    def _stop_process(self) -> None:
+        signals.worker_process_shutdown.send(sender=None, pid=os.getpid(), exitcode=0)
+
+    def _stop_main(self, *, with_process: bool = False) -> None:
         signals.worker_shutting_down.send(
             sender=self.hostname, sig="SIGTERM", how="Warm", exitcode=0
         )
-        signals.worker_process_shutdown.send(sender=None, pid=os.getpid(), exitcode=0)
+        if with_process:
+            self._stop_process()
         signals.worker_shutdown.send(sender=self)
         self.app.loader.shutdown_worker()

@@ -53,6 +53,10 @@ class Executor(Protocol):
         """All calls that it holds, whether they run or are queued."""
         ...
 
+    def with_process(self, process: ExecutorProcess) -> Executor:
+        """Return an executor of the same kind for another process."""
+        ...
+
     def running_calls(self) -> Sequence[ActiveCall]:
         """Return the calls that run now, oldest first."""
         ...

@@ -46,8 +46,8 @@ from flowctl.model.calls.messages import Message
 
 log = logging.getLogger(__name__)
 
-_LOADING = frozenset({Kind.READY, Kind.BROKEN})
-"""The frames that report whether the code was loaded."""
+_LOADING = frozenset({Kind.READY, Kind.BROKEN, Kind.LOADED, Kind.FORKED})
+"""The frames that report whether the code was loaded, or an executor was forked."""
 _REQUEST = Kind.REQUEST
 _is_awaited = attrgetter("item.is_awaited")
 _sends = attrgetter("finished.outgoing")
@@ -240,6 +240,7 @@ class ExecutorManager:
     def close(self) -> None:
         """Kill the remaining executors with all their processes."""
         self._report_ended(self._clock.monotonic())
+        self.pool.forks.retire()
         for executor in self.pool:
             executor.process.kill()
             self.pool.remove_dead(executor)
@@ -259,16 +260,20 @@ class ExecutorManager:
         if frames is None:
             self._on_exit(executor)
             return
+        is_spent = False
         for frame in frames:
             if "is_last" in frame.head:  # first: the calls that it returns must go to others
                 self.pool.renew(executor)
+                is_spent = True
         self._handle_frames(executor, frames)
+        if is_spent:
+            self._adjust_pool()
 
     def _handle_frames(self, executor: Executor, frames: Sequence[Frame]) -> None:
         ended: list[EndedCall] = []
         for frame in frames:
             if frame.kind in _LOADING:
-                self._on_loaded(executor.process, frame)
+                self._on_loaded(executor, frame)
             elif frame.kind is _REQUEST:
                 self._on_request(executor, frame.head)
             elif ended_call := executor.handle_frame(frame):
@@ -303,15 +308,23 @@ class ExecutorManager:
         self.set_pace(self.pace)
         self._ended.give(self._callbacks.ended, now)
 
-    def _on_loaded(self, process: ExecutorProcess, frame: Frame) -> None:
-        if process.phase is not Phase.STARTING:
+    def _on_loaded(self, executor: Executor, frame: Frame) -> None:
+        process = executor.process
+        if frame.kind is Kind.FORKED:
+            self.pool.record_forked(executor, frame.head)
+            self._adjust_pool()
+        elif process.phase is not Phase.STARTING:
             pass  # retired while it started: its result would count as that of newer code
         elif frame.kind is Kind.BROKEN:
             process.phase = Phase.BROKEN
             self._report_start_failure(process.mask.hide(_reason(frame.head)))
         elif process.memory.is_over(self._clock.monotonic()):
             self._reject_oversized(process)
+        elif frame.kind is Kind.LOADED:
+            self.pool.record_loaded(executor, frame.head)
+            self._adjust_pool()
         else:
+            self.pool.forks.record_ready(process, frame.head)
             process.memory.mark_loaded()
             process.reads_short_calls = bool(frame.head.get("short_calls"))
             self.pool.record_ready(process, self._clock.monotonic())
@@ -341,6 +354,7 @@ class ExecutorManager:
         status = self.pool.remove_dead(executor)
         held = list(executor.calls)
         executor.handle_exit(status)
+        self.pool.record_memory_repeats(process, self._clock.monotonic())
         if executor.calls:
             self.pool.suspects.divide(list(executor.calls))
         elif len(held) == 1 and executor.capacity > 1:
@@ -351,6 +365,8 @@ class ExecutorManager:
 
     def _exit_reason(self, process: ExecutorProcess, status: int) -> str:
         """Return why an executor has ended while it loaded the code."""
+        if process.start_error:
+            return process.start_error
         if process.memory.was_enforced(None):
             return f"the code cannot be loaded: {process.memory.reason()}"
         if self._clock.monotonic() - process.since > START_LIMIT:

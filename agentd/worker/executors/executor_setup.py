@@ -14,7 +14,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from msgspec.structs import replace
+from msgspec.structs import asdict, replace
 
 from agentd.containers.setup import (
     FILES,
@@ -33,6 +33,7 @@ from agentd.execution.own_secrets import secrets_in_files
 from agentd.execution.variables import executor_variables
 from agentd.host.gpu_assignments import assign
 from agentd.provisioning.allowed_sources import check_assignment
+from agentd.runtime.wire import FORK_ALWAYS, FORK_IF_EXPECTED, FORK_MEASURE
 from agentd.worker.call.builtin_processors import overrides
 from agentd.worker.call.masking import Mask
 from agentd.worker.executors import spare_executor
@@ -77,6 +78,8 @@ def setup_of(assignment: Assignment, identity: Identity) -> dict[str, Any]:
         "tasks": tasks,
         "typed": spec.typed,
         "calls": spec.calls_per_executor,
+        "fork": _fork_mode(spec),
+        "replace_after": asdict(spec.replace_after),
         "batches": sorted({socket.spec.task for socket in sockets if socket.spec.batch}),
         "webhooks": sorted({socket.spec.task for socket in sockets if socket.spec.webhook}),
         "place": {
@@ -100,6 +103,14 @@ def setup_of(assignment: Assignment, identity: Identity) -> dict[str, Any]:
         "output_cap": OUTPUT_CAP,
         "frame_cap": MAX_RESULT,
     }
+
+
+def _fork_mode(spec: ProcessorSpec) -> str:
+    if spec.fork_executors is False or spec.fork_conflict:
+        return ""
+    if spec.fork_executors:
+        return FORK_ALWAYS
+    return FORK_IF_EXPECTED if spec.source.celery else FORK_MEASURE
 
 
 def needs_new_executors(before: Assignment, after: Assignment, identity: Identity) -> bool:
@@ -215,13 +226,23 @@ def start_process(
     process.gpus = gpus
     process.mask = mask_of(assignment, identity, variables.secrets)
     setup = setup_of(assignment, identity) | {"scratch": scratch, "is_executor": True}
-    setup["values"] = VALUES if options.image else str(_make_values(spec, identity, user))
-    if identity.files:
-        setup["files"] = FILES if options.image else _lasting_folder(identity, user)
+    setup |= _shared_folders(spec, identity, user)
     if spare:  # it was started before its folder existed
         setup["cwd"] = setup["cwd"] or scratch
+    process.may_become_server = setup["fork"] in (FORK_ALWAYS, FORK_IF_EXPECTED)
+    process.family = identity.token
+    process.user = user
     process.send(Kind.SETUP, setup)
     return process
+
+
+def _shared_folders(spec: ProcessorSpec, identity: Identity, user: OsUser | None) -> dict[str, str]:
+    """Return the folders for large values and for lasting files, as an executor sees them."""
+    is_contained = bool(spec.container.image)
+    folders = {"values": VALUES if is_contained else str(_make_values(spec, identity, user))}
+    if identity.files:
+        folders["files"] = FILES if is_contained else _lasting_folder(identity, user)
+    return folders
 
 
 def mask_of(assignment: Assignment, identity: Identity, secrets: Sequence[str]) -> Mask:

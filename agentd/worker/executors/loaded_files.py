@@ -56,6 +56,9 @@ class LoadedCode:
 
     def ready(self) -> None:
         """Retire the executors with other files than the newest serving one."""
+        for process in (executor.process for executor in self._pool):
+            if process.forked_from in self._files:
+                self._files[process.number] = self._files[process.forked_from]
         alive = {executor.process.number for executor in self._pool}
         self._files = {number: files for number, files in self._files.items() if number in alive}
         serving = sorted(

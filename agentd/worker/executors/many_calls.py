@@ -68,6 +68,10 @@ class ConcurrentExecutor:
         """Other attempts of calls that run here: frames could not distinguish them."""
         self._has_stuck_calls = self._is_oversized = False
 
+    def with_process(self, process: ExecutorProcess) -> ConcurrentExecutor:
+        """Return an executor of the same kind for another process."""
+        return ConcurrentExecutor(process, self._callbacks, self._clock, self.capacity)
+
     def running_calls(self) -> Sequence[ActiveCall]:
         """Return all its calls."""
         return list(self.calls)
@@ -217,6 +221,8 @@ class ConcurrentExecutor:
         )
         if call and is_oversized:
             self._callbacks.ended([self._finish(call, memory.outcome(call, self._clock))])
+        elif is_oversized:
+            memory.repeated_calls = len(self.calls)
         elif call:
             self._callbacks.ended(
                 [self._finish(call, outcomes.from_crash(call, status, self._clock))]

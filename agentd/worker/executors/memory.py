@@ -7,6 +7,7 @@ cached files do not count, since the kernel can reclaim them.
 
 from __future__ import annotations
 
+import logging
 import time
 from typing import Protocol
 
@@ -18,6 +19,8 @@ from flowctl.clock import Clock
 from flowctl.model.calls.messages import Failure
 from flowctl.system import procfs
 from flowctl.text.formatting import size
+
+log = logging.getLogger(__name__)
 
 _MAX_FILL_RATE = 10 << 30
 """Bytes per second that a process can allocate at most."""
@@ -52,10 +55,12 @@ class MemoryMonitor:
         """Bytes: last measured, after loading, before the present call, and assumed as refused."""
         self._call: ActiveCall | None = None
         self._has_exceeded = False
+        self.repeated_calls = 0
+        """The calls that the limit has killed, and that run again although they have not failed."""
 
     def is_over(self, now: float, call: ActiveCall | None = None) -> bool:
         """Measure; return whether the executor exceeds its limit while it runs `call`."""
-        if not self.limit:
+        if not (self.limit and self._process.pid):
             return False
         self._begin(call)
         started = time.thread_time()
@@ -112,6 +117,8 @@ class MemoryMonitor:
         else:
             message = f"{self.reason()}; earlier calls had left {size(left)}"
             outcome.failure = Failure(type="memory", message=message)
+            log.warning("call %s is killed and repeated: %s", call.message.id, message)
+            self.repeated_calls = 1
         return outcome
 
 

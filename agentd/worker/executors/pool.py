@@ -1,20 +1,23 @@
 """The pool of executors: starts the desired number, replaces dead ones and retires surplus ones.
 
 To *retire* an executor is to give it no further calls, and stop it after its present ones. To
-*renew* it is the same for one that has reached a limit such as Celery's
-`worker_max_tasks_per_child`. *Suspects* are the calls of an executor that died with several; they
-run again in further executors (`suspects.py`).
+*renew* it is the same for one that has reached a limit of `replace_after`. *Suspects* are the
+calls of an executor that died with several; they run again in further executors (`suspects.py`).
+Fork servers (`fork_servers.py`) are watched like executors, but do not count as such.
 """
 
 from __future__ import annotations
 
 import logging
 import selectors
+from collections import deque
 from collections.abc import Callable, Iterator
 from itertools import count
+from typing import Any
 
 from agentd.execution.frames import Kind
 from agentd.worker.executors.executor import Executor
+from agentd.worker.executors.fork_servers import ForkServers
 from agentd.worker.executors.process import ExecutorProcess, Phase
 from agentd.worker.executors.suspects import Suspects
 from flowctl.model.networks.flow import ProcessorSpec
@@ -28,6 +31,8 @@ STOP_LIMIT = 30.0
 """Seconds that an idle executor may take to exit."""
 OVERLAP = 7
 """Executors with many calls that may be alive beyond twice their desired number; see `resize`."""
+REPEATS_SHOWN = 3600.0
+"""Seconds for which a call that `memory` has repeated is reported."""
 _BACKOFF = Backoff(1.0, 300.0)
 """First and longest delay, in seconds, after a failed start."""
 # To look up a member takes as long as a call of a function.
@@ -51,6 +56,8 @@ class Pool:
         """How many calls may run in all executors together; 0 if each runs one at a time."""
         self._most_alive = 0
         self.suspects = Suspects()
+        self.forks = ForkServers()
+        self._memory_repeats: deque[tuple[float, int]] = deque()
         self.failures = 0
         """Number of consecutive failed starts."""
         self._not_before = 0.0
@@ -64,12 +71,13 @@ class Pool:
         """Number of executors that have run their share of calls, without a ready successor."""
 
     def __iter__(self) -> Iterator[Executor]:
-        """Iterate over the living executors."""
-        return iter(list(self._executors.values()))
+        """Iterate over the living executors and fork servers."""
+        return iter([*self._executors.values(), *self.forks.servers.values()])
 
     def __contains__(self, executor: Executor) -> bool:
         """Return whether an executor is in this pool, and was not removed yet."""
-        return self._executors.get(executor.process.number) is executor
+        number = executor.process.number
+        return (self._executors.get(number) or self.forks.servers.get(number)) is executor
 
     def resize(self, spec: ProcessorSpec, concurrency: int) -> None:
         """Set the number of calls at once; `adjust` starts and retires executors for it.
@@ -88,8 +96,8 @@ class Pool:
             executor.process.version = version
 
     def has_executors(self) -> bool:
-        """Return whether any executor is alive, or calls wait for a new one."""
-        return bool(self._executors or self.suspects.groups)
+        """Return whether any process is alive, or calls wait for a new executor."""
+        return bool(self._executors or self.suspects.groups or self.forks.servers)
 
     def count_running(self) -> int:
         """Return how many calls run, or wait to run again after the end of their executor."""
@@ -159,7 +167,7 @@ class Pool:
         if self.limit or self.suspects.groups:
             missing = min(missing, self._most_alive - len(self._executors))
         count = min(missing, 1) if self.failures else missing
-        self.is_waiting = not all(self._start() for _ in range(count))
+        self.is_waiting = not all(self._start(now) for _ in range(count))
 
     def _place_suspects(self, now: float) -> None:
         """Give each empty executor a group, and no other call."""
@@ -199,6 +207,15 @@ class Pool:
         self._not_before = 0.0
         for executor in self._in_phase(Phase.STARTING, Phase.READY):
             self.retire(executor)
+        self._retire_fork_server()
+
+    def _retire_fork_server(self) -> None:
+        self.forks.retire()
+        self._stop_unused_servers()
+
+    def _stop_unused_servers(self) -> None:
+        for server in self.forks.unused(self._executors.values()):
+            self.retire(server)
 
     def stop(self) -> None:
         """Retire all executors and start no others; kill those that have not loaded the code."""
@@ -212,6 +229,7 @@ class Pool:
             for executor in self._in_phase(Phase.STARTING, Phase.BROKEN):
                 executor.process.kill()
                 self.remove_dead(executor)
+            self._retire_fork_server()
 
     def choose(self, now: float, ahead: int, packed: int) -> Executor | None:
         """Return the executor with the best rank for the next call, or None."""
@@ -237,6 +255,7 @@ class Pool:
 
     def kill_late(self, now: float) -> None:
         """Kill the executors that start too slowly, or that the user's code keeps from exiting."""
+        self.forks.kill_silent(now)
         for executor in self:
             process = executor.process
             if process.phase is Phase.STARTING and now - process.since > START_LIMIT:
@@ -248,6 +267,30 @@ class Pool:
                     log.warning("killing executor %d: it did not exit in time", process.number)
                     process.kill()
 
+    def record_loaded(self, server: Executor, head: dict[str, Any]) -> None:
+        """Record that a starting executor has become a fork server."""
+        del self._executors[server.process.number]
+        self.forks.add(server, head)
+        self._stop_unused_servers()
+
+    def record_forked(self, server: Executor, head: dict[str, Any]) -> None:
+        """Let the executor begin that a server has forked."""
+        self.forks.answer(server.process, head)
+        for executor in self._in_phase(Phase.STARTING):
+            self.flush(executor)
+
+    def record_memory_repeats(self, process: ExecutorProcess, now: float) -> None:
+        """Record the calls that run again because an executor has exceeded `memory`."""
+        if process.memory.repeated_calls:
+            self._memory_repeats.append((now, process.memory.repeated_calls))
+
+    def count_memory_repeats(self, now: float) -> int:
+        """Return the number of those calls in the last `REPEATS_SHOWN` seconds."""
+        repeats = self._memory_repeats
+        while repeats and now - repeats[0][0] > REPEATS_SHOWN:
+            repeats.popleft()
+        return sum(calls for _, calls in repeats)
+
     def record_ready(self, process: ExecutorProcess, now: float) -> None:
         """Record that a process has loaded the code."""
         process.phase = Phase.READY
@@ -258,6 +301,7 @@ class Pool:
 
     def record_failure(self, now: float) -> float:
         """Record a failed start; return the seconds until the next attempt."""
+        self._retire_fork_server()  # the code may have been repaired by the next attempt
         self.failures += 1
         self._renewals = 0
         delay = _BACKOFF.delay(self.failures)
@@ -270,15 +314,20 @@ class Pool:
         for stream in (process.socket, process.stdout, process.stderr):
             if stream in self._selector.get_map():
                 self._selector.unregister(stream)
-        del self._executors[process.number]
+        if self._executors.pop(process.number, None) is None:
+            self.forks.remove(executor)
         status = process.close()
+        self._stop_unused_servers()
         if not process.release_gpus():
             self._leaving.append(process)
         return status
 
-    def _start(self) -> bool:
+    def _start(self, now: float) -> bool:
         """Start an executor; return whether there were free GPUs for it."""
-        executor = self._make(next(self._numbers))
+        if self.forks.must_wait(self._executors.values()):
+            return True
+        number = next(self._numbers)
+        executor = self.forks.fork(number, now) if self.forks.current else self._make(number)
         if executor is None:
             return False
         process = executor.process

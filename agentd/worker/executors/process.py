@@ -48,6 +48,7 @@ class Phase(StrEnum):
     READY = "ready"
     RETIRING = "retiring"  # finishes its calls, then stops
     INTERRUPTED = "interrupted"  # its call cleans up, then it stops
+    FORKING = "forking"  # is a fork server, and runs no calls
     BROKEN = "broken"  # could not import; exits
 
 
@@ -65,6 +66,15 @@ class ExecutorProcess:
     blocked_at = ""
     blocked_until = 0.0
     """The line that last blocked its event loop, and until when that is reported."""
+    may_become_server = False
+    """Whether its setup lets it become a fork server."""
+    family = ""
+    user: OsUser | None = None
+    """With `family`, the arguments of `spawn` that the executors forked from it share."""
+    forked_from = 0
+    """The number of its fork server; 0 if it has imported the code itself."""
+    start_error = ""
+    """Why it was not forked."""
 
     def __init__(self, number: int, launch: Launch, now: float, memory: int = 0) -> None:
         self.number = number
@@ -98,8 +108,14 @@ class ExecutorProcess:
 
     @property
     def pid(self) -> int:
-        """The process id; 0 while a container starts."""
+        """The process id; 0 while a container starts, or while it is forked."""
         return self._process.pid
+
+    def adopt(self, pid: int) -> None:
+        """Record the pid that its fork server has reported, and limit its memory."""
+        assert isinstance(self._process, Launched)
+        self._process.process.pid = pid
+        self.memory = MemoryMonitor(self._process, self.memory.limit)
 
     def send(self, kind: Kind, head: object, body: bytes = b"") -> None:
         """Queue a frame; `flush` writes it."""

@@ -61,6 +61,10 @@ class SerialExecutor:
         self._input = ("", False)
         """With `_route`, what the last ROUTE frame described: content type, and if it is named."""
 
+    def with_process(self, process: ExecutorProcess) -> SerialExecutor:
+        """Return an executor of the same kind for another process."""
+        return SerialExecutor(process, self._callbacks, self._clock)
+
     def running_calls(self) -> Sequence[ActiveCall]:
         """Return its first call."""
         return (self.calls[0],) if self.calls else ()

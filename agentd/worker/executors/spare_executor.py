@@ -12,6 +12,7 @@ from typing import NamedTuple
 
 from agentd.execution.launch import Launched, spawn
 from agentd.worker.executors.process import ExecutorProcess, ProcessOptions
+from flowctl.system import procfs
 
 log = logging.getLogger(__name__)
 
@@ -48,7 +49,7 @@ def take(options: ProcessOptions) -> ExecutorProcess | None:
     if not _waiting:
         return None
     spare = _waiting.pop()
-    if spare.options == options and spare.launched.process.poll() is None:
+    if spare.options == options and procfs.stat(spare.launched.pid):
         return spare.process
     spare.process.close()
     return None

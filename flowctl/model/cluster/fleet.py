@@ -158,6 +158,15 @@ class QueueWait(Struct, frozen=True, kw_only=True):
     """When the queue last had room for one."""
 
 
+class ForkReport(Struct, frozen=True, kw_only=True):
+    """Why the executors of a worker are not forked as desired, or else what forks would save."""
+
+    obstacles: str = ""
+    saved_bytes: int = 0
+    saved_seconds: float = 0.0
+    """CPU time of each deploy."""
+
+
 class CallReport(Struct, frozen=True, kw_only=True):
     """What shows whether the calls of a worker move."""
 
@@ -169,6 +178,9 @@ class CallReport(Struct, frozen=True, kw_only=True):
     """Whether its outputs wait for the consumer of a full queue."""
     queue_waits: tuple[QueueWait, ...] = ()
     """Those of these queues that have had no room for some seconds."""
+    memory_repeats: int = 0
+    """Calls of the last hour that `memory` has killed and repeated because of other calls."""
+    forks: ForkReport | None = None
 
 
 class Worker(Record, frozen=True, kw_only=True):

@@ -16,6 +16,7 @@ from flowctl.model.networks.limits import DECIDE_WITHIN
 
 CODE_FIELDS = (
     "source", "requirements", "env", "env_file", "python", "memory", "container", "typed",
+    "fork_executors", "replace_after",
 )  # fmt: skip
 """The fields of a processor in which the two sides can differ."""
 SCHEDULER = "scheduler"

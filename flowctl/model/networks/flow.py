@@ -44,6 +44,7 @@ from flowctl.model.networks.limits import (
 from flowctl.model.networks.locks import Lock
 from flowctl.model.networks.nodes import TYPE_HELP, Inline, ProcessorType
 from flowctl.model.networks.pages import Page
+from flowctl.model.networks.replacement import Replacement
 from flowctl.model.networks.reservations import Reservation, executors_for
 from flowctl.model.networks.schedule import Schedule
 from flowctl.model.networks.schedule import schedule_text as schedule_text
@@ -345,6 +346,17 @@ class ProcessorSpec(Struct, frozen=True, kw_only=True):
         ),
         CommandOption(),
     ] = 1
+    fork_executors: Annotated[
+        bool | None,
+        RecipeKey(
+            "Import the code once on each host, and fork the executors from that process.",
+            default="only for Celery's prefork pool",
+        ),
+    ] = None
+    replace_after: Annotated[
+        Replacement,
+        RecipeKey("Replace an executor between calls when it reaches a limit.", default="never"),
+    ] = Replacement()
     scale: Annotated[Scale | None, RecipeKey("Adapt the concurrency to the load.")] = None
     idle_after: Annotated[
         float,
@@ -419,6 +431,15 @@ class ProcessorSpec(Struct, frozen=True, kw_only=True):
     def executors_for(self, concurrency: int) -> int:
         """Return the slots that one deployment needs for this concurrency."""
         return executors_for(concurrency, self.calls_per_executor)
+
+    @property
+    def fork_conflict(self) -> str:
+        """Why its executors cannot be forked; empty if they can."""
+        if self.source.kind is SourceKind.COMMAND:
+            return "a command has no code to import"
+        if self.container.image:
+            return "each executor has a separate container"
+        return "each executor starts with other GPUs" if self.resources.gpu else ""
 
     def secrets(self) -> frozenset[str]:
         """Return the names of the secrets that its environment variables and its container use."""

@@ -95,9 +95,8 @@ SETTINGS = {
     ),
     "worker_autoscaler": Harmless("no effect; set `scale` of the processors"),
     "worker_max_tasks_per_child worker_max_memory_per_child": Harmless(
-        "executors are replaced as in Celery, but each new one imports the application, "
-        "which takes "
-        "longer than a fork"
+        "executors are replaced as in Celery; one with a container or GPUs is not forked, "
+        "and so imports the application again"
     ),
     "worker_prefetch_multiplier worker_disable_prefetch worker_eta_task_limit "
     "worker_enable_prefetch_count_reduction": Harmless(
@@ -157,8 +156,8 @@ SIGNALS = {
         "celeryd_init celeryd_after_setup worker_init worker_ready worker_shutting_down "
         "worker_shutdown"
     ): (
-        "sent in each executor, not once for a worker, and the handler cannot send tasks; "
-        "make it safe to repeat"
+        "sent once for each queue on a host, or in each executor if these are not forked, "
+        "and the handler cannot send tasks; make it safe to repeat"
     ),
     "task_received": Harmless(
         "sent right before a task starts, not when a delayed one is published; nothing to do"

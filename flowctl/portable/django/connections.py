@@ -29,6 +29,15 @@ def renewing(start: Callable[..., Any]) -> Callable[..., Any]:
     return start_call
 
 
+def close_before_fork() -> None:
+    """Close the connections and their pools, which forked processes must not share."""
+    db.connections.close_all()
+    for alias, options in db.connections.databases.items():
+        if options.get("OPTIONS", {}).get("pool"):
+            with suppress(AttributeError):  # the option of another backend
+                db.connections[alias].close_pool()
+
+
 def _renew() -> None:
     """Close the connections of this thread that are broken or older than CONN_MAX_AGE."""
     db.reset_queries()

@@ -49,6 +49,10 @@ class ProcessorSettings(TypedDict, total=False):
     cpus: int | Literal["auto"]
     """The older name of `concurrency`."""
     calls_per_executor: int
+    fork_executors: bool
+    """Import the code once on each host, and fork the executors from that process."""
+    replace_after: Mapping[str, Json]
+    """When an executor is replaced between calls: `calls`, `memory`."""
     scale: Mapping[str, Json]
     idle_after: str | float | timedelta
     timeout: str | float | timedelta

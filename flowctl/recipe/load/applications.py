@@ -31,7 +31,9 @@ from flowctl.recipe.syntax.diagnostics import Notes
 from flowctl.recipe.syntax.document import MappingNode, Node, tree_of
 from flowctl.recipe.syntax.schema import PROCESSOR
 
-_OF_CODE = frozenset({"source", "requirements", "env", "env_file", "python", "container", "run_as"})
+_OF_CODE = frozenset(
+    {"source", "requirements", "env", "env_file", "python", "container", "run_as", "fork_executors"}
+)
 """The keys that all queues take from the processor that names their application."""
 _KEYS = frozenset({"celery", "django"})
 _SIZES = frozenset({"concurrency", "scale"})

@@ -55,6 +55,7 @@ def _check_processor(processor: ProcessorSpec, notes: Notes) -> None:
     _check_canary(path, processor, notes)
     _check_retry(path, processor.retry, notes)
     _check_container(path, processor, notes)
+    _check_executors(path, processor, notes)
     is_code = not (notes.has(f"{path}.source") or source.application)
     for socket in processor.sockets:
         inner = f"{path}.sockets.{socket.name}"
@@ -88,6 +89,18 @@ def _check_command(path: str, processor: ProcessorSpec, notes: Notes) -> None:
     if processor.calls_per_executor > 1:
         message = "a command answers one call at a time"
         notes.add(f"{path}.calls_per_executor", message, "`concurrency` starts several programs")
+
+
+def _check_executors(path: str, processor: ProcessorSpec, notes: Notes) -> None:
+    if processor.fork_executors and processor.fork_conflict:
+        remedy = "set it to false for this processor"
+        notes.add(f"{path}.fork_executors", processor.fork_conflict, remedy)
+    most = processor.replace_after.memory
+    if most and processor.source.kind is SourceKind.COMMAND:
+        notes.add(f"{path}.replace_after", "the memory of a command is not measured", "use `calls`")
+    elif 0 < processor.memory <= most:
+        message = "its `memory` is never reached: the processor's `memory` kills the call first"
+        notes.add(f"{path}.replace_after", message, "choose a smaller size")
 
 
 def _check_scale(path: str, processor: ProcessorSpec, notes: Notes) -> None:

@@ -30,6 +30,7 @@ from flowctl.model.networks.limits import (
     Retry,
     Scale,
 )
+from flowctl.model.networks.replacement import Replacement
 from flowctl.model.networks.reservations import Reservation
 from flowctl.model.networks.secret import SecretReference
 from flowctl.model.networks.waits import Delay, Join
@@ -52,6 +53,7 @@ _RECORDS: dict[Any, tuple[str, Plain | None]] = {
     QueueLimits: ("limits of a queue", None),
     Container: ("a container", scalars.CONTAINER),
     Reservation: ("what each executor reserves", None),
+    Replacement: ("when an executor is replaced", None),
     Webhook: ("a webhook", scalars.WEBHOOK),
     SecretReference: ("a secret", scalars.TEXT),
 }

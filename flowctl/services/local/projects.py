@@ -64,7 +64,7 @@ import logging
 
 from flowctl import App
 
-app = App("{name}", concurrency=2)
+app = App("{name}", concurrency=2, fork_executors=True)
 log = logging.getLogger(__name__)
 
 

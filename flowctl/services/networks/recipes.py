@@ -32,7 +32,15 @@ from flowctl.model.addresses import QueueName, has_network, network_in
 from flowctl.model.cluster.access import Right
 from flowctl.model.cluster.releases import PREVIOUS
 from flowctl.model.cluster.rollouts import PlannedRollout
-from flowctl.model.networks.flow import Argument, Network, NetworkSpec, PlugSpec, SocketSpec, Source
+from flowctl.model.networks.flow import (
+    Argument,
+    Network,
+    NetworkSpec,
+    PlugSpec,
+    ProcessorSpec,
+    SocketSpec,
+    Source,
+)
 from flowctl.model.summaries import AffectedWork
 from flowctl.portable.celery.support import WITHOUT_DJANGO_TASKS
 from flowctl.recipe.changes.diff import Changes, diff, with_edited
@@ -536,16 +544,20 @@ def check(control: Control, planned: Plan) -> None:
 
 
 def _check_previous_daemons(control: Control, changes: Changes) -> None:
-    """Refuse a limit that covers compositions while daemons run that would ignore it."""
-    covering = [
-        change.name
+    """Refuse settings while daemons run that would ignore them."""
+    ignored = [
+        f"`covers` in the limit of {change.name}"
         for change in changes.of("socket")
         if isinstance(spec := change.after, SocketSpec)
         if spec.limit and spec.limit.covers_composition
     ]
-    if covering and control.store.traffic.previous_daemons.may_run():
+    for change in changes.of("processor"):
+        if isinstance(after := change.after, ProcessorSpec):
+            keys = {"fork_executors": after.fork_executors, "replace_after": after.replace_after}
+            ignored += [f"`{key}` of {change.name}" for key, value in keys.items() if value]
+    if ignored and control.store.traffic.previous_daemons.may_run():
         raise Refused(
-            f"daemons of {PREVIOUS} would ignore `covers` in the limit of {covering[0]}",
+            f"daemons of {PREVIOUS} would ignore {ignored[0]}",
             remedy="upgrade all hosts first; see flowctl ls agents",
         )
 

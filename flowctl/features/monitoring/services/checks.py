@@ -15,7 +15,7 @@ from flowctl.clock import host_offset
 from flowctl.errors import BrokerUnavailable, Denied
 from flowctl.features.alerts.rules.alert_rules import CHECKED_RULES, NO_PROGRESS
 from flowctl.features.alerts.services import alerts
-from flowctl.features.monitoring.rules import daemon_findings, stalls
+from flowctl.features.monitoring.rules import daemon_findings, executor_findings, stalls
 from flowctl.model.addresses import QueueName, SocketName, processor_of, socket_of, socket_queue
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call
@@ -155,6 +155,16 @@ def _processors(observation: Observation) -> Iterator[Finding]:
     for processor in observation.processors:
         for request in socket_state.held_sockets(processor).values():
             yield request.finding
+
+
+def _executors(observation: Observation) -> Iterator[Finding]:
+    reporting = [
+        worker
+        for worker in observation.workers
+        if worker.call_report and (worker.call_report.forks or worker.call_report.memory_repeats)
+    ]
+    for processor in observation.processors:
+        yield from executor_findings.of_executors(processor, reporting)
 
 
 def _progress(observation: Observation) -> Iterator[Finding]:
@@ -453,6 +463,7 @@ CHECKS: tuple[Callable[[Observation], Iterable[Finding]], ...] = (
     _hosts,
     _extensions,
     _processors,
+    _executors,
     _progress,
     _deployments,
     _rollouts,

@@ -62,7 +62,9 @@ class Worker:
         if text:
             self.module.write_text(text)
         self.code.record_start(number, self.assignment)
-        self.pool.alive[number] = SimpleNamespace(process=SimpleNamespace(number=number))
+        self.pool.alive[number] = SimpleNamespace(
+            process=SimpleNamespace(number=number, forked_from=0)
+        )
 
     def serve(self, number: int) -> None:
         self.pool.ready.append(number)

@@ -1,0 +1,57 @@
+"""Finds what a forked process would lose or share: threads, connections and open files."""
+
+from __future__ import annotations
+
+import fcntl
+import os
+import socket
+import threading
+from collections.abc import Collection
+from contextlib import suppress
+
+from . import greenlets
+from .process import open_descriptors
+
+_STATELESS = ("/dev/null", "/dev/zero", "/dev/random", "/dev/urandom")
+
+
+def find_obstacles(own: Collection[int]) -> list[str]:
+    """Return a phrase for each obstacle; `own` are the descriptors from before the import."""
+    if library := greenlets.library():
+        return [f"the patches of {library}"]
+    others = (thread for thread in threading.enumerate() if thread is not threading.main_thread())
+    found = [f'the thread "{thread.name}"' for thread in others]
+    for descriptor in sorted(open_descriptors().difference(own)):
+        with suppress(OSError):  # a thread has closed it
+            found.append(_describe(descriptor))
+    return list(dict.fromkeys(filter(None, found)))
+
+
+def _describe(descriptor: int) -> str:
+    """Return what a descriptor refers to; empty if processes can share it, as they can a log."""
+    target = os.readlink(f"/proc/self/fd/{descriptor}")
+    if target.startswith("socket:"):
+        return _describe_socket(descriptor)
+    if target in _STATELESS or fcntl.fcntl(descriptor, fcntl.F_GETFL) & os.O_APPEND:
+        return ""
+    if target.startswith("/"):
+        return f"the open file {target}"
+    return "a pipe" if target.startswith("pipe:") else "an event loop"
+
+
+def _describe_socket(descriptor: int) -> str:
+    is_blocking = os.get_blocking(descriptor)
+    with socket.socket(fileno=os.dup(descriptor)) as connection:
+        os.set_blocking(descriptor, is_blocking)  # a default timeout changes it for both
+        if connection.type == socket.SOCK_DGRAM:  # as for syslog and statsd
+            return ""
+        try:
+            return f"a connection to {_address(connection.getpeername())}"
+        except OSError:
+            return f"a socket at {_address(connection.getsockname())}"
+
+
+def _address(address: object) -> str:
+    if isinstance(address, tuple):
+        return f"{address[0]}:{address[1]}"
+    return str(address or "a local process")

@@ -1,0 +1,222 @@
+"""Forks executors from the loaded code; `agentd/worker/executors/fork_servers.py` is the other end.
+
+If SETUP has `fork`, the process becomes a *fork server* after the import, and runs no calls. It
+reports that by LOADED instead of READY. Each request then has the token and the four descriptors of
+an executor, and is answered by FORKED. The server forks twice, so that the worker adopts the
+executor, and reaps and kills it like any other. That executor continues where the import ended.
+"""
+
+from __future__ import annotations
+
+import array
+import gc
+import os
+import socket
+import sys
+import time
+from collections.abc import Callable
+from contextlib import suppress
+from typing import Any
+
+from .console import Console, flush
+from .interrupts import interrupts
+from .orderly_exit import (
+    THREAD_SECONDS,
+    exit_without_teardown,
+    frozen_files,
+    limit_wait_for_threads,
+)
+from .process import die_with, open_descriptors, private_memory
+from .values import encode
+from .wire import (
+    FORK_ALWAYS,
+    FORK_IF_EXPECTED,
+    FORK_MEASURE,
+    FORK_REQUEST_BYTES,
+    FORKED,
+    LOADED,
+    SETUP,
+    Wire,
+)
+
+_TOKEN = "FLOWCTL_EXECUTOR"
+_DESCRIPTORS = 4
+_HEAVY_BYTES = 20 << 20
+_HEAVY_SECONDS = 1.0
+"""What an import must cost to be reported."""
+
+
+class ForkServer:
+    """There is one for the process; without `prepare`, as in local runs, it does nothing."""
+
+    def __init__(self) -> None:
+        self.is_forked = False
+        """Whether this process is a forked executor."""
+        self.report: dict[str, Any] = {}
+        """Entries for the head of READY."""
+        self._mode = ""
+
+    def prepare(self, mode: str, wire: Wire, console: Console) -> None:
+        """Note the state before the import."""
+        self._mode = mode
+        self._wire = wire
+        self._console = console
+        if mode:
+            self._worker = os.getppid()
+            self._own_descriptors = open_descriptors()
+            self._memory = private_memory()
+            self._cpu_seconds = time.process_time()
+
+    def serve(
+        self,
+        *,
+        expects_forks: bool = False,
+        on_start: Callable[[], None] = lambda: None,
+        on_stop: Callable[[], None] = lambda: None,
+    ) -> None:
+        """After the import: become a fork server if that is desired and safe.
+
+        Then this returns only in the forked executors, and the two functions run in the server.
+        Code that `expects_forks` is forked in spite of threads and connections.
+        """
+        mode = self._mode
+        self._mode = ""
+        if mode == FORK_MEASURE:
+            self._measure()
+        if mode != FORK_ALWAYS and not (mode == FORK_IF_EXPECTED and expects_forks):
+            return
+        from . import greenlets
+
+        obstacles = self._find_obstacles()
+        if obstacles and (greenlets.library() or not expects_forks):
+            self.report = {"fork_obstacles": obstacles} if mode == FORK_ALWAYS else {}
+            return
+        on_start()
+        if not self._serve_requests(obstacles):
+            on_stop()
+            limit_wait_for_threads(THREAD_SECONDS)
+            exit_without_teardown(0)
+
+    def _measure(self) -> None:
+        memory = private_memory() - self._memory
+        seconds = time.process_time() - self._cpu_seconds
+        if memory >= _HEAVY_BYTES or seconds >= _HEAVY_SECONDS:
+            from .fork_obstacles import find_obstacles
+
+            if not find_obstacles(self._own_descriptors):
+                self.report = {"import_bytes": memory, "import_seconds": seconds}
+
+    def _find_obstacles(self) -> list[str]:
+        from .fork_obstacles import find_obstacles
+
+        _close_django_connections()
+        gc.collect()  # garbage may have open files
+        return find_obstacles(self._own_descriptors)
+
+    def _serve_requests(self, obstacles: list[str]) -> bool:
+        """Return True in each new executor, and False in the server when it is to exit."""
+        from .inherited_state import InheritedState
+
+        _close_django_connections()  # `on_start` may have opened one
+        inherited = InheritedState()
+        self._console.capture.finish()
+        self._wire.send(LOADED, encode({"fork_obstacles": obstacles}))
+        while request := self._next_request():
+            flush(*frozen_files)  # else each executor would write their buffers
+            answer = self._fork(*request)
+            if answer is None:
+                self._begin_executor()
+                inherited.renew()
+                return True
+            self._wire.send(FORKED, encode(answer))
+        return False
+
+    def _next_request(self) -> tuple[str, list[int]] | None:
+        """Return a token and descriptors; None after a STOP frame, or if the worker is gone."""
+        descriptors = array.array("i")
+        room = socket.CMSG_SPACE(_DESCRIPTORS * descriptors.itemsize)
+        if self._wire.has_data:
+            return None
+        try:
+            token, attached, _, _ = self._wire.connection.recvmsg(FORK_REQUEST_BYTES, room)
+        except ConnectionError:
+            return None
+        if not attached:
+            return None
+        descriptors.frombytes(attached[0][2])
+        return token.decode().strip(), list(descriptors)
+
+    def _fork(self, token: str, descriptors: list[int]) -> dict[str, Any] | None:
+        """Return the head of FORKED, or None in the new executor."""
+        opened = list(descriptors)
+        self._console.keeps_wire = True
+        try:
+            reading, writing = os.pipe()
+            opened.append(reading)
+            try:
+                middle = os.fork()
+                if middle == 0:
+                    self._detach(token, descriptors, writing)
+                    return None
+            finally:
+                os.close(writing)
+            pid = os.read(reading, 32)
+            with suppress(ChildProcessError):  # the code may reap all children
+                os.waitpid(middle, 0)
+            return {"pid": int(pid)} if pid else {"error": "the new process has ended"}
+        except OSError as error:
+            return {"error": str(error)}
+        finally:
+            self._console.keeps_wire = False
+            for descriptor in opened:
+                os.close(descriptor)
+
+    def _detach(self, token: str, descriptors: list[int], writing: int) -> None:
+        """Fork again; return in a process that shares no session, token or pipe with the server."""
+        try:
+            if os.fork():
+                os._exit(0)
+            os.setsid()
+            _replace_token(token)
+            link, permits, stdout, stderr = descriptors
+            self._wire.replace(link, permits)
+            os.dup2(stdout, 1)
+            os.dup2(stderr, 2)
+            os.write(writing, str(os.getpid()).encode())
+        except BaseException:  # it must not continue as a second server
+            os._exit(70)
+
+    def _begin_executor(self) -> None:
+        """Wait until the worker has adopted this process and has limited its memory."""
+        frame = self._wire.receive()
+        if frame is None or frame[0] != SETUP:
+            os._exit(0)
+        die_with(self._worker)
+        self.is_forked = True
+        interrupts.start_watch(self._wire)
+
+
+def _close_django_connections() -> None:
+    from flowctl.portable.django.loading import is_set_up
+
+    if is_set_up() and "django.db" in sys.modules:
+        from flowctl.portable.django.connections import close_before_fork
+
+        close_before_fork()
+
+
+def _replace_token(token: str) -> None:
+    """Change the variable also where /proc shows it, since the worker kills processes by it."""
+    import ctypes
+
+    entry = f"{_TOKEN}={os.environ.get(_TOKEN)}".encode()
+    os.environ[_TOKEN] = token
+    with open("/proc/self/stat", "rb") as stat:
+        start, end = map(int, stat.read().rpartition(b")")[2].split()[47:49])
+    offset = ctypes.string_at(start, end - start).find(entry)
+    replacement = f"{_TOKEN}={token}".encode()
+    if offset >= 0 and len(replacement) == len(entry):  # setproctitle overwrites all variables
+        ctypes.memmove(start + offset, replacement, len(replacement))
+
+
+fork_server = ForkServer()

@@ -1,0 +1,43 @@
+"""The findings about forks and memory limits that workers report of their executors. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+
+from flowctl.model.cluster.findings import Finding, Severity
+from flowctl.model.cluster.fleet import ForkReport, Worker
+from flowctl.model.networks.flow import Processor
+from flowctl.planning.findings import about
+from flowctl.text.formatting import duration, plural, size
+
+
+def of_executors(processor: Processor, workers: Sequence[Worker]) -> Iterator[Finding]:
+    """Yield what the workers of a processor, which are among `workers`, report."""
+    reports = [
+        worker.call_report
+        for worker in workers
+        if worker.call_report
+        if (worker.network, worker.processor) == (processor.network, processor.name)
+    ]
+    if repeats := sum(report.memory_repeats for report in reports):
+        text = (
+            f"{processor.name}: `memory` has killed and repeated {plural(repeats, 'call')} "
+            "in the last hour"
+        )
+        remedy = "set `replace_after: {memory: SIZE}` below `memory`, or raise `memory`"
+        yield about(processor, text, remedy, Severity.WARNING)
+    if forks := [report.forks for report in reports if report.forks]:
+        yield _of_forks(processor, forks)
+
+
+def _of_forks(processor: Processor, reports: Sequence[ForkReport]) -> Finding:
+    if obstacles := max(report.obstacles for report in reports):
+        text = f"{processor.name}: executors are not forked, because the import leaves {obstacles}"
+        return about(processor, text, "move that into `on_start`, or remove `fork_executors`")
+    memory = size(sum(report.saved_bytes for report in reports))
+    seconds = duration(sum(report.saved_seconds for report in reports))
+    text = (
+        f"{processor.name}: each executor imports the code; forks would save up to {memory} "
+        f"of memory, and {seconds} of CPU time at each deploy"
+    )
+    return about(processor, text, "set `fork_executors: true`")

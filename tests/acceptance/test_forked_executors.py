@@ -1,0 +1,98 @@
+"""Forked executors on real daemons: hooks, timeouts, deploys, canaries, findings and a killed worker."""
+
+from __future__ import annotations
+
+import json
+import os
+import signal
+from pathlib import Path
+from typing import Any
+
+import psutil
+import pytest
+
+from flowctl.system import procfs
+from tests.cluster import Cluster, until
+from tests.cluster_fixtures import start_cluster
+
+CODE = """
+import os, sys, threading, time
+from flowctl import App
+app = App("forks")
+IMPORT, STARTED = os.getpid(), []
+if os.environ.get("THREAD"):
+    threading.Thread(target=time.sleep, args=[600], name="poll", daemon=True).start()
+
+@app.on_start
+def start():
+    STARTED.append(os.getpid())
+
+@app.task
+def which(gate: str = "") -> dict:
+    if gate:
+        open(gate + ".reached", "w").close()
+    while gate and not os.path.exists(gate):
+        time.sleep(0.05)
+    found = {"import": IMPORT, "started": STARTED, "pid": os.getpid(), "worker": os.getppid()}
+    return {**found, "level": os.environ.get("LEVEL"), "python": sys.executable}
+"""
+
+
+@pytest.fixture(scope="module")
+def cluster(request: pytest.FixtureRequest) -> Cluster:
+    return start_cluster(request, slots=4)
+
+
+def apply(cluster: Cluster, folder: Path, *flags: str, **keys: Any) -> None:
+    (folder / "forks.py").write_text(CODE)
+    processor = {
+        "source": {"path": str(folder), "module": "forks"},
+        "concurrency": 2,
+        "fork_executors": True,
+        "sockets": {"which": {}},
+        **keys,
+    }
+    recipe = folder / "flow.yaml"
+    recipe.write_text(json.dumps({"network": "forks", "processors": {"p": processor}}))
+    cluster.flowctl("apply", str(recipe), "-y", *(flags or ["--wait"]))
+
+
+def which(cluster: Cluster) -> dict[str, Any]:
+    return json.loads(cluster.invoke("-n", "forks", "call", "p.which", '""').stdout)
+
+
+def test_forks_follow_deploys_and_end_with_their_worker(cluster: Cluster, tmp_path: Path) -> None:
+    apply(cluster, tmp_path, replace_after={"calls": 1})
+    first, second = which(cluster), which(cluster)
+    assert first["import"] == second["import"] != first["pid"] != second["pid"]
+    assert second["started"] == [second["pid"]]
+
+    apply(cluster, tmp_path, env={"THREAD": "1"})
+    refusal = 'executors are not forked, because the import leaves the thread "poll"'
+    until(lambda: refusal in cluster.invoke("-n", "forks", "status").stdout, "the finding")
+    assert not procfs.exists(first["import"])
+
+    apply(cluster, tmp_path)
+    worker = psutil.Process(which(cluster)["worker"])
+    until(lambda: len(worker.children()) == 3, "a server and two executors")
+    family = worker.children()
+    os.kill(worker.pid, signal.SIGKILL)
+    until(lambda: not any(procfs.stat(process.pid) for process in family), "their end")
+    assert which(cluster)["worker"] != worker.pid
+
+
+def test_a_canary_has_a_separate_server(cluster: Cluster, tmp_path: Path) -> None:
+    apply(cluster, tmp_path, env={"LEVEL": "old"})
+    apply(cluster, tmp_path, "--canary", "50%", env={"LEVEL": "new"})
+    imports: dict[str, int] = {}
+
+    def have_both_run() -> bool:
+        result = which(cluster)
+        assert result["import"] != result["pid"]
+        imports[result["level"]] = result["import"]
+        return len(imports) == 2
+
+    until(have_both_run, "calls on both sides")
+    assert imports["old"] != imports["new"]
+    cluster.flowctl("-n", "forks", "rollout", "abort")
+    until(lambda: not procfs.exists(imports["new"]), "the end of the canary's server")
