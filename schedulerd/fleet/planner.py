@@ -5,7 +5,7 @@ from __future__ import annotations
 import logging
 from collections.abc import Sequence
 
-from msgspec import Struct
+from msgspec import Struct, structs
 
 from flowctl import failpoints
 from flowctl.extensions.kinds import STRATEGY
@@ -19,6 +19,7 @@ from flowctl.planning.moving.evacuation import STAYS
 from flowctl.planning.moving.mover import Mover, MovingPlan
 from flowctl.planning.placement import PlacementPlan
 from flowctl.services.control import Control
+from flowctl.services.leader.fleet_cache import FleetCache
 from flowctl.text.formatting import plural
 from schedulerd.fleet import fleet_health
 from schedulerd.fleet.copies import CopyUpdater
@@ -48,6 +49,9 @@ class Planner:
 
     def __init__(self, control: Control, policy: Policy, term: int, *, observe: bool) -> None:
         self._control = control
+        self._fleet_cache = FleetCache(control)
+        self._settled: dict[int, PlannerRun] = {}
+        """The last run by the reading of its fleet, if it left nothing to do."""
         self._term = term
         self._observe = observe
         self._watch = fleet_health.AgentMonitor(control, policy, term)
@@ -64,12 +68,21 @@ class Planner:
         Raises:
             Conflict: another scheduler leads.
         """
-        fleet = self._control.store.fleet.snapshot()
-        if self._watch.mark(fleet.agents) + fleet_health.finish_retired(self._control, fleet):
-            fleet = self._control.store.fleet.snapshot()
+        fleet, reading = self._fleet_cache.read()
+        marked = self._watch.mark(fleet.agents)
+        if not marked and reading in self._settled:
+            self.extensions.record()
+            return self._settled[reading]
+        self._settled = {}
+        if marked + fleet_health.finish_retired(self._control, fleet):
+            fleet, reading = self._fleet_cache.read()
+        return self._reconcile(fleet, reading)
+
+    def _reconcile(self, fleet: Fleet, reading: int) -> PlannerRun:
         if not self._observe:
             self._copies.run(fleet)
-        self.extensions.strategies.begin(_strategy_names(fleet))
+        strategies = _strategy_names(fleet)
+        self.extensions.strategies.begin(strategies)
         moving = self._mover.plan(fleet, self._control.clock.monotonic(), self._cut_off.names)
         placement = moving.placement
         placed = self._place(placement.steps)
@@ -81,12 +94,16 @@ class Planner:
             verdict.is_in_desired_state(processor)
             for verdict, processor in zip(observed, fleet.processors, strict=True)
         )
-        return PlannerRun(
+        run = PlannerRun(
             revision=fleet.revision,
             restless=not is_steady or placed > 0 or (bool(self._mover.moves) and not self._observe),
             placed=placed,
             sentence=describe(fleet, placement, observed, placed, observe=self._observe),
         )
+        # The strategy of an extension may decide otherwise about the same fleet.
+        if not (placement.steps or self._mover.moves or strategies):
+            self._settled = {reading: structs.replace(run, restless=False)}
+        return run
 
     def _report_moves(self, moving: MovingPlan) -> None:
         for move in moving.begun:

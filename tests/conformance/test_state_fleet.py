@@ -400,3 +400,27 @@ def test_snapshot_contains_the_whole_fleet(store: Store) -> None:
     assert [deployment.name for deployment in seen.deployments] == ["d1"]
     assert [worker.deployment for worker in seen.workers] == ["d1"]
     assert seen.strategies == {"shop": "EFFICIENT"}
+
+
+def test_the_digest_shows_reports_but_no_heartbeats(store: Store) -> None:
+    apply(store, shop())
+    beat(store, "host")
+    store.fleet.place([create("d1"), create("d2")], term=None)
+    store.fleet.beat_worker(worker())
+    fleet, first = store.fleet.with_digest()
+    assert fleet == store.fleet.snapshot()
+    beat(store, "host")
+    store.fleet.beat_worker(worker(memory=1, cpu_percent=77.0))
+    assert store.fleet.digest() == (tuple(store.fleet.agents()), first)
+    digests = [first]
+    for change in (
+        lambda: store.fleet.beat_worker(worker(busy=1)),
+        lambda: store.fleet.report("d2", "shop", DeploymentStatus.ERROR, "why"),
+        lambda: store.fleet.mark_agents(["host"], AgentStatus.SUSPECT, term=None),
+        lambda: store.fleet.forget_worker(worker().name),
+        lambda: store.flows.restart("shop", "parse"),
+    ):
+        change()
+        _, digest = store.fleet.digest()
+        assert digest not in digests
+        digests.append(digest)

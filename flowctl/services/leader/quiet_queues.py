@@ -18,6 +18,7 @@ from flowctl.model.cluster.placement import Fleet
 from flowctl.model.networks.flow import Processor
 from flowctl.model.networks.nodes import ProcessorType
 from flowctl.model.states import AgentStatus, WorkerStatus
+from flowctl.services.leader.fleet_cache import CachedFleet
 from flowctl.services.leader.flow_cache import CachedFlows
 
 Key = tuple[str, str]
@@ -55,25 +56,27 @@ class QuietQueues:
         self._depths: Mapping[QueueName, Depth] = {}
         self._beats: Beats = {}
         self._revision = -1
+        self._inputs: tuple[int, int] | None = None
+        """The revision of the flows and the reading of the fleet at the last measurement."""
         self._turns = Turns()
 
     def measure(
         self,
         model: CachedFlows,
-        fleet: Fleet,
+        cached: CachedFleet,
         read_depths: Callable[[Sequence[QueueName]], Mapping[QueueName, Depth]],
     ) -> Mapping[QueueName, Depth]:
-        """Return the depths of all queues that exist; `fleet` must have been read before.
+        """Return the depths of all queues that exist; the fleet must have been read before.
 
         Raises:
             BrokerUnavailable: from `read_depths`; the next measurement includes all queues.
         """
-        beats = _beats_without_calls(model, fleet)
+        fleet = cached.fleet
+        inputs = model.revision, cached.reading
+        rests = inputs == self._inputs
+        beats = self._beats if rests else _beats_without_calls(model, fleet)
         owners = model.owners
-        unchanged = {key for key, times in beats.items() if self._beats.get(key) == times}
-        if fleet.revision != self._revision:  # a running worker may have stopped consuming
-            unchanged -= awake(fleet.workers)
-        quiet = frozenset(name for name in self.names if owners.get(name) in unchanged)
+        quiet = self.names if rests else self._still_quiet(model, fleet, beats)
         due = self._turns.take(quiet)
         skipped = quiet.difference(due)
         try:
@@ -84,7 +87,11 @@ class QuietQueues:
                 depths |= {name: self._depths[name] for name in skipped}
         except BaseException:
             self.names = frozenset()
+            self._inputs = None
             raise
+        if rests and depths == self._depths:
+            return self._depths
+        self._inputs = inputs
         self._depths = depths
         self._beats = beats
         self._revision = fleet.revision
@@ -94,6 +101,13 @@ class QuietQueues:
             if owners[name] in beats and _is_quiet(name, depth)
         )
         return depths
+
+    def _still_quiet(self, model: CachedFlows, fleet: Fleet, beats: Beats) -> frozenset[QueueName]:
+        """Return the quiet queues of the processors whose workers have reported nothing since."""
+        unchanged = {key for key, times in beats.items() if self._beats.get(key) == times}
+        if fleet.revision != self._revision:  # a running worker may have stopped consuming
+            unchanged -= awake(fleet.workers)
+        return frozenset(name for name in self.names if model.owners.get(name) in unchanged)
 
 
 def is_idle(worker: Worker) -> bool:

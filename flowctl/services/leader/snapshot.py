@@ -15,6 +15,7 @@ from flowctl.model.cluster.placement import Fleet
 from flowctl.planning import findings
 from flowctl.services.cluster import obstacles
 from flowctl.services.control import Control
+from flowctl.services.leader.fleet_cache import CachedFleet, FleetCache
 from flowctl.services.leader.flow_cache import REVISION_MAX_AGE, CachedFlows, FlowCache
 from flowctl.services.leader.quiet_queues import QuietQueues
 from flowctl.services.queues import backlog
@@ -29,6 +30,8 @@ class Snapshot(Struct, frozen=True):
     """By queue, without delayed messages; empty while the broker is unavailable."""
     blocked: Finding | None
     """Why the broker refuses messages; None if it accepts them."""
+    reading: int
+    """It stays the same while the fleet rests: see `fleet_cache.py`."""
 
 
 class SnapshotReader:
@@ -39,6 +42,7 @@ class SnapshotReader:
     ) -> None:
         self._control = control
         self._flow_cache = flow_cache
+        self._fleet_cache = FleetCache(control)
         self._good_for = good_for
         self.quiet = QuietQueues()
         self._taken: tuple[float, Snapshot] | None = None
@@ -49,13 +53,13 @@ class SnapshotReader:
         if self._taken is not None and now - self._taken[0] < self._good_for:
             return self._taken[1]
         model = self._flow_cache.fresh()
-        fleet = self._control.store.fleet.snapshot()
-        current = Snapshot(model, fleet, *self._queues(model, fleet))
+        cached = self._fleet_cache.read()
+        current = Snapshot(model, cached.fleet, *self._queues(model, cached), cached.reading)
         self._taken = now, current
         return current
 
     def _queues(
-        self, model: CachedFlows, fleet: Fleet
+        self, model: CachedFlows, fleet: CachedFleet
     ) -> tuple[Mapping[QueueName, Depth], Finding | None]:
         """Return the depths of all queues, and why the broker refuses messages."""
         if not model.queues:

@@ -161,6 +161,7 @@ class PostgresDriver(Driver):
     has_procedures = True
     has_accounts = True
     parameter = "%s"
+    digest = "SUM(hashtextextended(ROW({})::text, 0))"
     lock = "FOR UPDATE"
     now = "(extract(epoch from clock_timestamp()) * 1000000)::bigint"
     migration_lock = "SELECT pg_advisory_xact_lock(7019270101)"

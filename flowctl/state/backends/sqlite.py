@@ -102,6 +102,7 @@ class SqliteDriver(Driver):
         "find": "instr",
     }
     parameter = "?"
+    digest = "json_group_array(json_array({}))"
 
     def __init__(self, url: str) -> None:
         self.path, self._synchronous = _parse(url)

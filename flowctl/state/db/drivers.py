@@ -109,6 +109,8 @@ class Driver(Protocol):
     """Whether the server authenticates users and enforces their rights."""
     parameter: str
     """Placeholder of a parameter in SQL."""
+    digest: str
+    """SQL aggregate of the columns `{}` that differs if any of their values does."""
     lock: str = ""
     """Clause that locks the rows of a SELECT."""
     now: str = ""

@@ -66,6 +66,7 @@ from flowctl.state.db.tables import (
 )
 from flowctl.state.db.traffic_tables import LeaseRow
 from flowctl.state.fleet.assignments import assignments
+from flowctl.state.fleet.digest import Digest, read_digest
 from flowctl.state.fleet.placement import calls_per_executor, place, reservations
 from flowctl.state.fleet.worker_beats import write_beats
 from flowctl.state.fleet.worker_reports import forget_reports
@@ -391,6 +392,18 @@ class Fleets(Repository):
         forget_reports(self.database, name)  # its record may have been deleted with its network
         release_ended(self.database, name)
         delete(self.database, WorkerRow, WorkerRow.name == name)
+
+    @snapshot
+    def digest(self) -> tuple[tuple[Agent, ...], Digest]:
+        """Return the agents, and a value that shows whether a snapshot has changed."""
+        agents = tuple(self.agents())
+        return agents, read_digest(self.database, agents)
+
+    @snapshot
+    def with_digest(self) -> tuple[Fleet, Digest]:
+        """Return a snapshot and its digest."""
+        fleet = self.snapshot()
+        return fleet, read_digest(self.database, fleet.agents)
 
     @snapshot
     def snapshot(self) -> Fleet:

@@ -30,7 +30,6 @@ from flowctl.state.db.rows import (
     bump_revision,
     check_term,
     delete,
-    insert_many,
     load,
     record,
     select,
@@ -202,7 +201,14 @@ class Scheduling(Repository):
     @telemetry_writing
     def sample(self, samples: Sequence[Sample]) -> None:
         """Store samples."""
-        insert_many(self.database, SampleRow, map(structs.asdict, samples))
+        # Only two columns need a conversion, and each minute repeats all series.
+        encode = SampleRow.traffic.db_value
+        rows = [
+            (micros(s.at), s.kind, s.object, s.metric, s.value, s.traffic and encode(s.traffic))
+            for s in samples
+        ]
+        names = ("at", "kind", "object", "metric", "value", "traffic")
+        insert_rows(self.database, "sample", names, rows)
 
     @reading
     def samples(

@@ -82,6 +82,8 @@ class AlertMonitor:
         self._stalls = StallMeter(control)
         self._failed_runs = FailedRunMeter(control)
         self._reminders = Reminders()
+        self._without_work: tuple[object, Readings] = None, {}
+        """The last inputs and results of `_read_flows`, if no call ran or waited."""
 
     def run(self, now: datetime) -> int:
         """Measure, raise and clear; return the number of changes."""
@@ -94,17 +96,17 @@ class AlertMonitor:
         described = {
             **dict(self._canaries(snapshot, now)),
             **extension_readings(report, snapshot.fleet.agents),
-            **self._stalls.read(snapshot, active.values(), now),
             **self._failed_runs.read(),
         }
-        readings = self._readings(snapshot, failures, now, moment)
+        readings, stalls = self._read_flows(snapshot, failures, rules, active, now)
+        readings |= self._readings(snapshot, now, moment)
         readings |= {subject: value for subject, (value, _) in described.items()}
         self._began = min(self._began, moment)
         readings |= _continued(rules, active.values(), readings, moment - self._began)
         verdict = judge(rules.values(), readings, frozenset(active), self._since, moment)
         self._since = verdict.since
         texts = self._texts(snapshot, failures, now) if active or verdict.raised else {}
-        texts = {**texts, **{subject: text for subject, (_, text) in described.items()}}
+        texts = {**texts, **stalls, **{subject: text for subject, (_, text) in described.items()}}
         new = [_alert(rules[key[0]], key, value, now, texts) for key, value in verdict.raised]
         cleared = [active.pop(key) for key in verdict.cleared]
         if new or cleared:
@@ -129,14 +131,36 @@ class AlertMonitor:
         if changed or due:
             self._control.store.alerts.reword(changed, due, term=self._term)
 
-    def _readings(
-        self, snapshot: Snapshot, failures: Failures, now: datetime, moment: float
-    ) -> Readings:
+    def _read_flows(
+        self,
+        snapshot: Snapshot,
+        failures: Failures,
+        rules: Mapping[str, Rule],
+        active: Mapping[Key, Alert],
+        now: datetime,
+    ) -> tuple[Readings, Texts]:
+        """Return the readings of queues and processors, and the texts of stalls.
+
+        While the fleet rests without work, these stay the same. Only those of pending and active
+        alerts can then change a verdict, and the others are omitted.
+        """
         failed = {(finding.network, finding.processor): count for finding, count in failures}
+        inputs = snapshot.reading, snapshot.model.revision, snapshot.depths, failed, rules
+        known_inputs, known = self._without_work
+        if inputs == known_inputs and not snapshot.blocked:
+            keys = (key for key in (*active, *self._since) if key[0] in rules)
+            subjects = ((*key[1:], rules[key[0]].metric) for key in keys)
+            return {subject: known[subject] for subject in subjects if subject in known}, {}
+        stalls = self._stalls.read(snapshot, active.values(), now)
+        readings = self._queues(snapshot.model, snapshot.depths)
+        readings |= processor_readings(snapshot.fleet.processors, failed)
+        readings |= {subject: seconds for subject, (seconds, _) in stalls.items()}
+        self._without_work = (None, {}) if _may_have_work(snapshot) else (inputs, dict(readings))
+        return readings, {subject: text for subject, (_, text) in stalls.items()}
+
+    def _readings(self, snapshot: Snapshot, now: datetime, moment: float) -> Readings:
         adaptors = self._adaptors.statuses()
         return {
-            **self._queues(snapshot.model, snapshot.depths),
-            **processor_readings(snapshot.fleet.processors, failed),
             **agent_readings(snapshot.fleet.agents, now),
             **self._schedules(snapshot.model, snapshot.fleet.processors, now),
             BLOCKED: self._seconds_blocked(bool(snapshot.blocked), moment),
@@ -236,6 +260,17 @@ class AlertMonitor:
             )
             for socket in due
         }
+
+
+def _may_have_work(snapshot: Snapshot) -> bool:
+    """Return whether calls may run or wait, so that readings change with time."""
+    reports = filter(None, (worker.call_report for worker in snapshot.fleet.workers))
+    return (
+        snapshot.blocked is not None
+        or any(worker.busy for worker in snapshot.fleet.workers)
+        or any(report.long_calls or report.queue_waits for report in reports)
+        or any(depth.total and not is_dead(name) for name, depth in snapshot.depths.items())
+    )
 
 
 def _continued(

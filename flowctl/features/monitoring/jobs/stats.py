@@ -25,7 +25,7 @@ from flowctl.model.networks.flow import Processor
 from flowctl.model.states import AgentStatus
 from flowctl.planning.desired_concurrency import target_concurrency
 from flowctl.services.control import Control
-from flowctl.services.leader.snapshot import SnapshotReader
+from flowctl.services.leader.snapshot import Snapshot, SnapshotReader
 
 STALE = 60.0
 """Seconds after which an unchanged value is stored again."""
@@ -47,14 +47,19 @@ class Sampler:
         self._call_counter = CallCounter(control, term, (self._meter, self._learner))
         self._last: dict[Series, tuple[float, float]] = {}
         """The value that was stored last, and its monotonic time."""
+        self._inputs: object = None
+        """What the values of all objects except agents were last derived from."""
+        self._stale_at = 0.0
+        """When the first of these values has to be stored again."""
 
     def run(self, now: datetime) -> int:
         """Measure everything and store what changed; return the number of stored values."""
         snapshot = self._snapshots.current()
         self._call_counter.run()
-        measured = fleet_values(snapshot.fleet) | queue_values(snapshot.depths)
-        measured |= network_values(snapshot.model.owners, snapshot.depths)
         moment = self._control.clock.monotonic()
+        inputs = snapshot.reading, snapshot.depths
+        is_complete = inputs != self._inputs or moment >= self._stale_at
+        measured = _all_values(snapshot) if is_complete else _values_of_agents(snapshot.fleet)
         fresh = {key: value for key, value in measured.items() if self._is_news(key, value, moment)}
         samples = [
             Sample(at=now, kind=kind, object=name, metric=metric, value=value)
@@ -62,14 +67,23 @@ class Sampler:
         ] + self._meter.samples(now, snapshot.model, snapshot.depths)
         if samples:
             self._control.store.scheduling.sample(samples)
-        kept = {key: self._last[key] for key in measured if key in self._last}
-        self._last = kept | {key: (value, moment) for key, value in fresh.items()}
+        self._last |= {key: (value, moment) for key, value in fresh.items()}
+        if is_complete:
+            self._last = {key: self._last[key] for key in measured}
+            self._inputs = inputs
+            times = (at for (kind, _, _), (_, at) in self._last.items() if kind != "agent")
+            self._stale_at = min(times) + STALE
         self._learner.run(now, snapshot.model.sockets)
         return len(samples)
 
     def _is_news(self, key: Series, value: float, moment: float) -> bool:
         last = self._last.get(key)
         return last is None or last[0] != value or moment - last[1] >= STALE
+
+
+def _all_values(snapshot: Snapshot) -> dict[Series, float]:
+    values = fleet_values(snapshot.fleet) | queue_values(snapshot.depths)
+    return values | network_values(snapshot.model.owners, snapshot.depths)
 
 
 def queue_values(depths: Mapping[QueueName, Depth]) -> dict[Series, float]:
@@ -95,7 +109,7 @@ def network_values(
 def fleet_values(fleet: Fleet) -> dict[Series, float]:
     """Return the measurements of agents, workers, processors, networks and the whole cluster."""
     values: dict[Series, float] = defaultdict(float)
-    values.update(_series("agent", ((agent.name, agent_values(agent)) for agent in fleet.agents)))
+    values.update(_values_of_agents(fleet))
     values.update(
         _series("worker", ((worker.name, _of_worker(worker)) for worker in fleet.workers))
     )
@@ -109,6 +123,10 @@ def fleet_values(fleet: Fleet) -> dict[Series, float]:
             values["processor", address_of(network, processor), metric] += value
             values["network", network, metric] += value
     return values
+
+
+def _values_of_agents(fleet: Fleet) -> dict[Series, float]:
+    return dict(_series("agent", ((agent.name, agent_values(agent)) for agent in fleet.agents)))
 
 
 def _series(
