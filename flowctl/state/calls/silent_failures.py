@@ -37,6 +37,9 @@ class SilentFailures(Repository):
         A canvas of a recipe is also returned if a step has failed with one of these types. A gather
         that lacks the value of a call is left out: that call was cancelled, or has a dead letter.
         """
+        # The scheduler asks every few seconds, and the full query is slow to generate.
+        if not select(self.database, [CallRow.id], SQL(_MAY_BE_SILENT), limit=1):
+            return []
         is_canvas = fn.EXISTS(CanvasRow.select(SQL("1")).where(CanvasRow.id == CallRow.id))
         is_incomplete = _begins(f"{INCOMPLETE}:")
         lacks_call = _begins(f"{INCOMPLETE}: {MISSING_VALUE_OF_CALL}")

@@ -203,8 +203,9 @@ class Scheduling(Repository):
         """Store samples."""
         # Only two columns need a conversion, and each minute repeats all series.
         encode = SampleRow.traffic.db_value
+        times = {at: micros(at) for at in {sample.at for sample in samples}}
         rows = [
-            (micros(s.at), s.kind, s.object, s.metric, s.value, s.traffic and encode(s.traffic))
+            (times[s.at], s.kind, s.object, s.metric, s.value, s.traffic and encode(s.traffic))
             for s in samples
         ]
         names = ("at", "kind", "object", "metric", "value", "traffic")
