@@ -37,8 +37,9 @@ class SilentFailures(Repository):
         A canvas of a recipe is also returned if a step has failed with one of these types. A gather
         that lacks the value of a call is left out: that call was cancelled, or has a dead letter.
         """
+        order = (CallRow.finished_at.desc(),)
         # The scheduler asks every few seconds, and the full query is slow to generate.
-        if not select(self.database, [CallRow.id], SQL(_MAY_BE_SILENT), limit=1):
+        if not select(self.database, [CallRow.id], SQL(_MAY_BE_SILENT), order=order, limit=1):
             return []
         is_canvas = fn.EXISTS(CanvasRow.select(SQL("1")).where(CanvasRow.id == CallRow.id))
         is_incomplete = _begins(f"{INCOMPLETE}:")
@@ -50,7 +51,6 @@ class SilentFailures(Repository):
         where = [SQL(_MAY_BE_SILENT), is_silent]
         if network:  # by its index, SQLite would read all calls of the network
             where.append(CallRow.network.concat("") == network)
-        order = (CallRow.finished_at.desc(),)
         rows = select(self.database, [CallRow.id], *where, order=order, limit=limit)
         return [id_ for (id_,) in rows]
 

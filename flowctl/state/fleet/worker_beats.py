@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from typing import Any
 
 from msgspec import Struct, structs
 
@@ -63,7 +64,7 @@ def write_beats(database: Database, beats: Sequence[WorkerBeat]) -> None:
         events += status_events(database, "worker", [before], beat.status, beat.reason)
         values = structs.asdict(beat) | {"heartbeat_at": now}
         rows.append(identity(database) | _NO_REQUESTS | values)
-    fields = columns(WorkerRow, tuple(rows[0]))
+    fields: Sequence[Any] = columns(WorkerRow, tuple(rows[0]))
     cells = [tuple(field.db_value(row[field.name]) for field in fields) for row in rows]
     insert_rows(database, "worker", tuple(rows[0]), cells, _RULE)
     write_events(database, events)
