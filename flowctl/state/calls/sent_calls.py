@@ -114,16 +114,18 @@ def _drop(database: Database, sender: Finished, repeats: set[CallId]) -> None:
     now = database.clock.now()
     with_other_input = reused_keys.other_inputs(database, network, _keyed_inputs(sender, repeats))
     dropped_outputs = sum(bool(call.parent) for call in sender.sent if call.id in repeats)
+    # The others have no key, such as the one notice that several failures send to a gather.
+    sends = {call.id for call in sender.sent if call.id in repeats and not call.plug}
     sender.sent = tuple(call for call in sender.sent if call.id not in repeats)
     sender.outgoing = tuple(sent for sent in sender.outgoing if sent.message.id not in repeats)
-    if sender.call.status is not CallStatus.QUEUED:  # else no call has sent them
+    if sends and sender.call.status is not CallStatus.QUEUED:  # else no call has sent them
         reason = "a call with the same key exists"
         dropped = dropped_sends.DroppedSends(
-            attempt=sender.call.attempt, count=len(repeats), reason=reason
+            attempt=sender.call.attempt, count=len(sends), reason=reason
         )
         sender.events += (dropped.event(sender.call, now),)
     changed: dict[str, Any] = {"outputs": sender.call.outputs - dropped_outputs}
-    warning = _warning(database, repeats)
+    warning = _warning(database, sends)
     if with_other_input:
         warning += f"warning: {keyed_inputs.other_arguments(with_other_input)}\n"
         sender.events += tuple(
