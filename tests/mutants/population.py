@@ -130,6 +130,7 @@ SUBJECTS = {
         "flowctl/services/queues/stored_calls.py",
         "flowctl/services/runs/found_runs.py",
         "flowctl/services/runs/run_results.py",
+        "flowctl/state/calls/long_runs.py",
         "flowctl/state/calls/part_counts.py",
         "flowctl/state/calls/run_rows.py",
         "flowctl/state/calls/runs.py",
@@ -137,6 +138,7 @@ SUBJECTS = {
     ),
     "retention": (
         "flowctl/services/records/retention.py",
+        "flowctl/state/calls/call_deletion.py",
         "flowctl/state/records/retention.py",
     ),
     "previous release": ("flowctl/state/calls/previous_release.py",),

@@ -48,6 +48,9 @@ def main() -> int:
     parser.add_argument(
         "--guards", type=int, default=0, help="flows with handlers and deadlines, in all these ways"
     )
+    parser.add_argument(
+        "--extensions", type=int, default=0, help="flows with options of sends, and more commands"
+    )
     parser.add_argument("--first", type=int, default=0, metavar="SEED", help="the first seed")
     parser.add_argument(
         "--daemons", type=int, default=0, help="flows to run on daemons, half on each back end"
@@ -70,7 +73,7 @@ def _run_parts(options: argparse.Namespace) -> Iterator[list[Outcome]]:
     if options.histories:
         names = tuple(options.operation or operations.NAMES)
         yield _run_locally("histories", options.histories, partial(history, names=names), options)
-    for name in ("disturbances", "workers", "disturbed-workers", "guards"):
+    for name in ("disturbances", "workers", "disturbed-workers", "guards", "extensions"):
         if count := getattr(options, name.replace("-", "_")):
             yield _run_locally(name.replace("-", " "), count, SERIES[name], options)
     if options.daemons:

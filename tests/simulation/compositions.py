@@ -41,6 +41,10 @@ class StepCall:
     """Whether it runs only if its `catch` is ended from outside."""
     is_certain: bool = True
     """False if the failure of another branch may have prevented it."""
+    delays: int = 0
+    """The number of the parts with a `delay` that begin with it."""
+    is_urgent: bool = False
+    """Whether a part around it, in its own composition, has a `priority`."""
 
     @property
     def entry(self) -> Entry:
@@ -91,6 +95,14 @@ class GuardCall(NamedTuple):
     """The types of failure that the handler may get; the empty text stands for none."""
 
 
+class Branch(NamedTuple):
+    """A branch or item that has started: the first task of its part, and what the progress of its run counts."""
+
+    task: str
+    is_done: bool
+    has_failed: bool = False
+
+
 @dataclass(frozen=True)
 class _Place:
     own: Any
@@ -99,6 +111,8 @@ class _Place:
     extent: Path = ()
     is_caught: bool = False
     is_spare: bool = False
+    delays: int = 0
+    is_urgent: bool = False
 
     def below(self, index: int) -> _Place:
         return replace(self, path=(*self.path, index))
@@ -134,6 +148,7 @@ class Composition:
         self.results: set[tuple[str, str]] = set()
         """The socket and result of each step that has one."""
         self.guards: dict[Path, GuardCall] = {}
+        self.branches: dict[Path, Branch] = {}
         self.has_own_failure = False
         """Whether a guard or a deadline has failed without an outer part that catches that."""
         self._flow = flow
@@ -180,7 +195,8 @@ class Composition:
         has_failed = isinstance(outcome, Failed)
         node = self._flow.nodes[guard.task]
         is_spare = place.is_spare or (guard.form == "catch" and not has_failed)
-        result = self._call(node, {"x": place.own}, replace(place.below(1), is_spare=is_spare))
+        after_body = replace(self._after(place, 0).below(1), is_spare=is_spare)
+        result = self._call(node, {"x": place.own}, after_body)
         causes = {step.failure for step in outcome.steps} if has_failed else {""}
         handler = self.steps[*place.path, 1]
         body = self._steps_in(inner.path)
@@ -194,7 +210,11 @@ class Composition:
         return outcome
 
     def _with_option(self, part: Part, value: Any, place: _Place) -> Any:
-        inner = place.below(0)
+        inner = replace(
+            place.below(0),
+            delays=place.delays + (part.form == "delay"),
+            is_urgent=place.is_urgent or part.form == "priority",
+        )
         outcome = self._given_up.get(inner.path) or self._part(part.parts[0], value, inner)
         if part.form != "deadline" or not (isinstance(outcome, Failed) and outcome.is_waiting):
             return outcome
@@ -207,7 +227,13 @@ class Composition:
             value = self._part(part, value, place.below(index))
             if isinstance(value, Failed):
                 break
+            place = self._after(place, index)
         return value
+
+    def _after(self, place: _Place, index: int) -> _Place:
+        """Return a place without its delays, unless its part with this index has no step."""
+        has_waited = place.delays and self._steps_in((*place.path, index))
+        return replace(place, delays=0) if has_waited else place
 
     def _branches(self, whole: Part, branches: list[tuple[Part, Any]], place: _Place) -> Any:
         if whole.on_failure != "stop":
@@ -217,6 +243,8 @@ class Composition:
         for index, (part, value) in enumerate(branches):
             outcomes.append(self._part(part, value, place.below(index)))
             starts.append(len(self._called))
+            is_done = not isinstance(outcomes[-1], Failed)
+            self._note_branch(place.below(index), Branch(_first_task(part), is_done))
         lost = {index: own for index, own in enumerate(outcomes) if isinstance(own, Failed)}
         failed = {index: own for index, own in lost.items() if not own.is_waiting}
         # No retry repairs a failure in a part that is omitted or kept.
@@ -232,6 +260,10 @@ class Composition:
             return Failed(tuple(step for own in failed.values() for step in own.steps))
         return outcomes
 
+    def _note_branch(self, place: _Place, branch: Branch) -> None:
+        if not place.is_spare:
+            self.branches[place.path] = branch
+
     def _tolerant_branches(
         self, whole: Part, branches: list[tuple[Part, Any]], place: _Place
     ) -> list[Any] | Failed:
@@ -240,7 +272,9 @@ class Composition:
         for index, (part, value) in enumerate(branches):
             inner = place.tolerated(index, is_caught=whole.on_failure == "catch")
             outcome = self._given_up.get(inner.path) or self._part(part, value, inner)
-            if not isinstance(outcome, Failed):
+            has_failed = isinstance(outcome, Failed)
+            self._note_branch(inner, Branch(_first_task(part), True, has_failed))
+            if not has_failed:
                 results.append(outcome)
                 continue
             self._given_up[inner.path] = outcome
@@ -260,7 +294,7 @@ class Composition:
                 return Failed((step,), is_waiting=step.failure == "deadline")
             output = arguments["x"] if node.kind == "approval" else values.output(node, arguments)
             returned = values.returned(node, arguments)
-            place = replace(place.below(0), own=output)
+            place = replace(place.below(0), own=output, delays=0, is_urgent=False)
             if returned is None or returned.form != "call":
                 break
             node = self._flow.nodes[returned.task]
@@ -280,6 +314,8 @@ class Composition:
                 self._failure(node, arguments),
                 is_caught=place.is_caught,
                 is_spare=place.is_spare,
+                delays=place.delays,
+                is_urgent=place.is_urgent,
             )
             self.steps[place.path] = step
             self._called.append(step)
@@ -294,6 +330,13 @@ class Composition:
         if values.choose(node.failures, arguments) == "broken" and not self._is_repaired:
             return "StepError" if node.is_step else "DrawnError"
         return ""
+
+
+def _first_task(part: Part) -> str:
+    """Return an empty text if a part begins with a list."""
+    while part.form in ("chain", *GUARDS, *OPTIONS):
+        part = part.parts[0]
+    return part.task
 
 
 def _branches_of(part: Part, value: Any) -> list[tuple[Part, Any]]:

@@ -12,19 +12,28 @@ from typing import Protocol
 
 from flowctl.errors import FlowError, RecipeError
 from flowctl.services.control import Control
-from tests.simulation import laws, overlap_laws
+from tests.simulation import laws, overlap_laws, records
 from tests.simulation.composition_laws import CompositionLaws
 from tests.simulation.descent import Unspecified
 from tests.simulation.disturbances import Disturbances
+from tests.simulation.endings import Endings, refused_letters
+from tests.simulation.event_laws import EventLaws
+from tests.simulation.extensions import ENDINGS
 from tests.simulation.graph import Flow
-from tests.simulation.interpreter import Interpreter
+from tests.simulation.interpreter import Expected, Interpreter
 from tests.simulation.key_laws import KeyLaws
 from tests.simulation.laws import Violation
 from tests.simulation.limit_laws import LimitLaws
+from tests.simulation.message_laws import MessageLaws
 from tests.simulation.recipes import Layout, documents
+from tests.simulation.record_laws import RecordLaws
 from tests.simulation.scope_laws import ScopeLaws
+from tests.simulation.sequels import Sequels
 from tests.simulation.state_laws import StateLaws
+from tests.simulation.summary_laws import SummaryLaws
+from tests.simulation.time_laws import TimeLaws
 from tests.simulation.trial import Observed, Trial, apply
+from tests.simulation.wait_laws import WaitLaws
 
 
 @dataclass
@@ -101,6 +110,8 @@ def run(runtime: Runtime, flows: Sequence[Flow]) -> list[Outcome]:
     for course in going:
         course.check_second_rest()
     for course in courses:
+        with course.noting_errors():
+            course.check_sequel()
         course.outcome.operations = course.trial.operations
     return [course.outcome for course in courses]
 
@@ -122,6 +133,8 @@ class _Course:
         self._state_laws = StateLaws(runtime, self.trial)
         self._limit_laws = LimitLaws(runtime, self.trial)
         self.trial.watchers += [self._state_laws.after_step, self._limit_laws.after_step]
+        self._wait_laws = WaitLaws(runtime, self.trial)
+        self.trial.watchers.append(self._wait_laws.after_step)
 
     @contextmanager
     def noting_errors(self) -> Iterator[None]:
@@ -166,10 +179,33 @@ class _Course:
         outcome.violations += self._state_laws.at_rest(expected, observed)
         outcome.violations += self._limit_laws.at_rest(observed)
         outcome.violations += overlap_laws.violations(self.trial, observed)
+        outcome.violations += self._wait_laws.violations
+        outcome.violations += self._reported(expected)
+
+    def _reported(self, expected: Expected) -> Iterator[Violation]:
+        """Compare all that flowctl reports, for a flow with extensions."""
+        trial = self.trial
+        if not trial.flow.is_extended or self.outcome.violations:
+            return
+        found = records.read(self._runtime.control, trial)
+        for kind in (RecordLaws, EventLaws, SummaryLaws, MessageLaws):
+            yield from kind(trial, expected, found).violations()
+        if not trial.is_repaired:
+            yield from TimeLaws(trial, expected, found).violations()
+
+    def check_sequel(self) -> None:
+        flow, outcome = self.trial.flow, self.outcome
+        if flow.is_extended and not (flow.cluster or outcome.violations or outcome.unspecified):
+            self.trial.watchers.clear()
+            sequels = Sequels(self._runtime, self.trial)
+            outcome.violations += sequels.carry_out()
+            outcome.violations += sequels.collect()
 
     def end(self) -> None:
         if self.trial.flow.ending == "cancel":
             self.trial.cancel_runs()
+        elif self.trial.flow.ending in ENDINGS:
+            self.outcome.violations += Endings(self._runtime.control, self.trial).carry_out()
         else:
             self.trial.repair_and_retry()
 
@@ -178,6 +214,12 @@ class _Course:
         if self.trial.flow.ending == "cancel":
             self.outcome.violations += laws.after_cancellation(self.trial, self._first, observed)
             self.outcome.violations += self._state_laws.after_cancellation(observed)
+            if self.trial.flow.is_extended:
+                self.outcome.violations += refused_letters(self._runtime.control)
+            return
+        if self.trial.flow.ending == "give up":
+            self.outcome.violations += laws.after_giving_up(self._first, observed)
+            self.outcome.violations += self._state_laws.early_ends(observed)
             return
         try:
             if self.trial.has_forgotten_failures:
@@ -187,6 +229,7 @@ class _Course:
                 *laws.at_rest(self.trial, expected, observed),
                 *CompositionLaws(self.trial, expected, observed).violations(),
                 *self._state_laws.at_rest(expected, observed),
+                *self._reported(expected),
             ]
         except Unspecified as reason:
             self.outcome.unspecified = str(reason)

@@ -13,9 +13,10 @@ APPROVALS = "approvals"
 """The processor in which an app has them."""
 DEADLINE = 2 * 3600
 """Seconds; only a step that never ends takes so long."""
+DELAY = 30
 _OPTIONS = {
     "deadline": f".options(deadline={DEADLINE})",
-    "delay": ".options(delay=30)",
+    "delay": f".options(delay={DELAY})",
     "priority": '.options(priority="high")',
 }
 _ON_FAILURE = {"stop": "", "omit": ', on_failure="omit"', "catch": ', on_failure="keep"'}

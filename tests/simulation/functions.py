@@ -19,7 +19,14 @@ from tests.simulation.values import Arguments
 
 _WORK = 0.01
 """Seconds that a function takes on real daemons, so that calls can overlap."""
-_POLL_INTERVAL = 1700
+POLL_INTERVAL = 1700
+SEND_OPTIONS = {
+    "separate": True,
+    "delay": 30,
+    "tags": {"sent": "yes"},
+    "priority": "low",
+    "expires": 400 * 86400,
+}
 
 
 class DrawnError(Exception):
@@ -62,6 +69,10 @@ class Attempt:
     """If the input is the description of a failure: its socket, and the fields of `values.Described`."""
     cause: str = ""
     """For a handler: the type of the failure that it has received."""
+    number: int = 1
+    parent: str = ""
+    is_scheduled: bool = False
+    """These three are from its context."""
 
 
 class Ledger:
@@ -117,13 +128,15 @@ class Function:
 
     def poll(self) -> NoReturn:
         """Wait for something that never happens. It has no retries, so a poll that counts as one fails."""
-        raise Retry(after=_POLL_INTERVAL)
+        raise Retry(after=POLL_INTERVAL)
 
     def sender(self, context: Any, arguments: Arguments, targets: list[Any]) -> Any:
-        """Send the result to other tasks before the attempt can fail."""
+        """Send the result before the attempt can fail; each target is a task and the names of its options."""
         output = values.result(self._node, arguments)
-        for target in targets:
-            if not self._node.commits:
+        for target, names in targets:
+            if names:
+                _send_with_options(target, names, output, key=context.call_id)
+            elif not self._node.commits:
                 target.send(output)
             elif not self._has_run(context):
                 _on_commit(partial(target.send, output))
@@ -211,12 +224,23 @@ class Function:
             batch=batch,
             failure=_failure_in(arguments.get("x")),
             cause=cause,
+            number=context.attempt,
+            parent=context.parent,
+            is_scheduled=context.due_at is not None,
         )
         self._ledger.append(attempt)
         if self._node.stalls and not self._ledger.repair_mark.exists():
             surroundings.stall()
         if fails:
             raise (StepError if self._node.is_step else DrawnError)(attempt.input)
+
+
+def _send_with_options(target: Any, names: tuple[str, ...], value: Any, key: str) -> None:
+    options = SEND_OPTIONS | {"key": key}
+    sender = target.options(**{name: options[name] for name in names})
+    sender.send(value)
+    if "key" in names:
+        sender.send(value)
 
 
 def _failure_in(value: Any) -> list[str | None]:

@@ -142,6 +142,8 @@ class Plug:
     """With `wait: all`, the parameter that the name of the plug selects."""
     gather: str = ""
     keys: dict[str, Any] = field(default_factory=dict)
+    options: tuple[str, ...] = ()
+    """For a send: the names of its options. With "key", the task sends twice."""
 
 
 @dataclass
@@ -183,7 +185,11 @@ class Flow:
     plugs: list[Plug] = field(default_factory=list)
     sends: list[Send] = field(default_factory=list)
     ending: str = "retry"
-    """What follows the first rest: "retry" after a repair, "cancel" of all runs, or "unstream" and a retry."""
+    """What follows the first rest: "retry" after a repair, "cancel" of all runs, "unstream" and a retry, or one
+    of `extensions.ENDINGS`.
+    """
+    sequel: str = ""
+    """What follows the last rest: nothing, or one of `extensions.SEQUELS`."""
     operations: list[tuple[int, str]] = field(default_factory=list)
     """Names in `operations.NAMES`, each after so many calls or waits."""
     disturbances: list[tuple[int, str]] = field(default_factory=list)
@@ -192,6 +198,8 @@ class Flow:
     """None for a local run."""
     has_guards: bool = False
     """Whether `guard_grammar.py` has changed it."""
+    is_extended: bool = False
+    """Whether `extensions.py` has; then the laws also compare all that flowctl reports about it."""
 
     @property
     def workers(self) -> int:

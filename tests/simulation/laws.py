@@ -16,6 +16,10 @@ WAITING_WORK = ("slot", "held_call", "timer", "outbox", "queues", "queued_call",
 """What must be empty when nothing waits. Other tables may remember the end of a gather or join that lost a value."""
 
 
+Claims = Iterator[tuple[str, object]]
+"""Names, each with a value that must be true."""
+
+
 class Violation(NamedTuple):
     law: str
     detail: str
@@ -41,11 +45,26 @@ def after_cancellation(trial: Trial, before: Observed, observed: Observed) -> It
         yield Violation("wait in a cancelled run", ", ".join(sorted(left)))
 
 
+def after_giving_up(before: Observed, observed: Observed) -> Iterator[Violation]:
+    """No call that has started runs again."""
+    started = {attempt.call for attempt in before.attempts}
+    later = observed.attempts[len(before.attempts) :]
+    if again := [attempt.socket for attempt in later if attempt.call in started]:
+        yield Violation("call runs after it was given up", ", ".join(again))
+
+
 def nothing_runs_again(observed: Observed) -> Iterator[Violation]:
     """What holds after a retry also if its result is unspecified."""
     counts = Counter((a.socket, a.call) for a in observed.attempts if a.succeeded)
     if again := sorted(socket for (socket, _), count in counts.items() if count > 1):
         yield Violation("call ran again", ", ".join(again))
+
+
+def unmet(subject: str, about: object, claims: Claims) -> Iterator[Violation]:
+    """Yield a violation for each claim whose value is false."""
+    for name, holds in claims:
+        if not holds:
+            yield Violation(f"wrong {subject}: {name}", str(about)[:900])
 
 
 def listed(calls: Iterable[tuple[str, str]]) -> str:

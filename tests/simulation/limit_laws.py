@@ -103,7 +103,7 @@ class LimitLaws:
 
 def _is_in_ledger(node: Node) -> bool:
     """Return whether each call that takes a place of a socket writes a line at once."""
-    return not (
+    return "covers" not in node.keys.get("limit", {}) and not (
         node.steps or node.is_checked or node.diverges or {"batch", "rate"} & node.keys.keys()
     )
 

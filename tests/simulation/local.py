@@ -11,14 +11,17 @@ from contextlib import ExitStack, closing, contextmanager
 from functools import partial
 from math import inf
 from pathlib import Path
+from random import Random
 from typing import TYPE_CHECKING
 from unittest.mock import patch
 
 from agentd.local import shared_flow
 from agentd.local.shared_flow import SharedFlow
+from agentd.worker.commit import batches
 from flowctl.config.settings import Settings
 from flowctl.errors import InvalidInput, RecipeError, Refused
-from flowctl.model.addresses import DEAD
+from flowctl.model.addresses import DEAD, QueueName
+from flowctl.model.calls.messages import Message
 from flowctl.model.local_run import LocalRunOrder
 from flowctl.services.control import Control
 from flowctl.services.local import run_recipe
@@ -30,7 +33,7 @@ from tests.simulation.key_laws import SCHEDULE_PERIODS
 from tests.simulation.laws import Violation
 from tests.simulation.recipes import SIMULATED, Layout, documents
 from tests.simulation.stepped_queue import SteppedQueue
-from tests.simulation.trial import Trial, apply
+from tests.simulation.trial import Published, Trial, apply
 
 if TYPE_CHECKING:
     from tests.simulation.workers.runtime import SteppedRuntime
@@ -149,6 +152,7 @@ def _local_runtime(seed: int, kind: type[LocalRuntime] | None = None) -> Iterato
         runtime = (kind or LocalRuntime)(shared, layout)
         surroundings = functions.Surroundings(runtime.now, runtime.work, runtime.stall)
         stack.enter_context(patch.object(functions, "surroundings", surroundings))
+        stack.enter_context(patch.object(batches, "random", Random(f"jitter/{seed}")))
         stack.callback(logging.disable, logging.root.manager.disable)
         logging.disable(logging.ERROR)
         yield runtime
@@ -202,6 +206,8 @@ class LocalRuntime:
         (trial,) = trials
         flow = trial.flow
         self._shared.queue.after_step = partial(self._after_step, trial)
+        if flow.is_extended:
+            self._note_messages(trial)
         trial.start()
         can_expire = any(send.expires for send in flow.sends)
         if can_expire and flow.seed % 2:
@@ -209,6 +215,16 @@ class LocalRuntime:
         if flow.scheduled:
             self._advance(trial, SCHEDULE_PERIODS * SIMULATED["period"])
             trial.stop_schedule()
+
+    def _note_messages(self, trial: Trial) -> None:
+        broker = self._shared.queue._broker
+        append = broker._append
+
+        def note(queue: QueueName, message: Message) -> None:
+            trial.published.append(Published(queue, message))
+            append(queue, message)
+
+        broker._append = note
 
     def come_to_rest(self, trials: Sequence[Trial]) -> None:
         self._advance(trials[0], inf)

@@ -26,7 +26,8 @@ def send(control: Control, flow: Flow, layout: Layout, sent: Send) -> str:
     )
     # All compositions of an app share their keys.
     key = f"{layout.prefix(flow)}{node.name}-{sent.number}" if sent.form == "twice" else ""
-    options = SendOptions(key=key)
+    trace = values.trace_of(sent.number) if flow.is_extended else ""
+    options = SendOptions(key=key, traceparent=trace)
     begun = canvases.prepare(
         control, composed.program, [payload(None)], options, network=network, composed=composed
     )

@@ -248,7 +248,8 @@ def _code(flow: Flow, node: Node, layout: Layout) -> list[str]:
     required = [parameter for parameter in node.parameters if parameter not in node.optional]
     parameters = ", ".join([*required, *(f"{parameter}=None" for parameter in node.optional)])
     arguments = f"given({', '.join(f'{p}={p}' for p in [*required, *node.optional])})"
-    sends = [layout.prefix(flow) + plug.target for plug in flow.leaving(node.name, "send")]
+    sent = flow.leaving(node.name, "send")
+    sends = [f"({layout.prefix(flow)}{plug.target}, {plug.options})" for plug in sent]
     if node.kind == "router":
         for route in "ab":
             lines += [

@@ -47,6 +47,8 @@ def failure_text(outcome: Outcome, *, is_local: bool = True) -> str:
         count = f"--flows 0 {option} 1"
     if outcome.flow.has_guards:
         count = "--flows 0 --guards 1"
+    if outcome.flow.is_extended:
+        count = "--flows 0 --extensions 1"
     return "\n".join(
         [
             *(f"{law}: {detail}" for law, detail in outcome.violations[:3]),

@@ -50,6 +50,12 @@ def _repaired_history(seed: int) -> Flow:
     return histories.with_operations(draw(seed), _names_before("delete_socket"))
 
 
+_EXTENDED = (
+    *(2, 3, 4, 9, 14, 17, 20, 21, 23, 24, 25, 26, 28, 29, 35, 36, 37, 38, 39),
+    *(51, 58, 60, 74, 75, 80, 86, 92, 93, 95, 104, 107, 108, 109, 113, 117, 125, 126, 130),
+)
+"""Of the first 130 seeds, those that reach the most logic of the engine for their CPU time."""
+
 TESTED = (
     Seeds("flows", SERIES["flows"], range(25), range(25, 250), _most_are_accepted),
     Seeds("histories", SERIES["histories"], range(25), range(25, 50), _operations_took_place),
@@ -63,6 +69,7 @@ TESTED = (
         _operations_took_place,
     ),
     Seeds("guards", SERIES["guards"], range(15), range(15, 40), _most_are_accepted),
+    Seeds("extensions", SERIES["extensions"], _EXTENDED, (), _most_are_accepted),
     # These reach laws that the other quick seeds do not; see `test_laws.py`.
     Seeds("resumed-streams", SERIES["flows"], (39,)),
     Seeds("interrupted-guards", SERIES["guards"], (210, 931)),

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from tests.simulation import disturbances, histories, operations
+from tests.simulation.extensions import extended
 from tests.simulation.grammar import draw
 from tests.simulation.graph import Flow
 from tests.simulation.guard_grammar import draw_with_guards
@@ -43,6 +44,12 @@ def _guarded(seed: int) -> Flow:
     return with_cluster(flow) if seed % 5 in (2, 3) else flow
 
 
+def _extended(seed: int) -> Flow:
+    """Return a flow with the extensions. By its seed it has handlers, or runs on stepped workers."""
+    flow = draw_with_guards(seed) if seed % 4 == 1 else draw(seed)
+    return extended(with_cluster(flow) if seed % 6 == 2 else flow)
+
+
 SERIES: dict[str, Callable[[int], Flow]] = {
     "flows": _flow,
     "histories": history,
@@ -50,5 +57,6 @@ SERIES: dict[str, Callable[[int], Flow]] = {
     "workers": _on_workers,
     "disturbed-workers": _disturbed_on_workers,
     "guards": _guarded,
+    "extensions": _extended,
 }
 """These are no lambdas, because `make simulate` passes them to other processes."""

@@ -69,6 +69,7 @@ def _edits(flow: Flow) -> Iterator[Edit]:
     for plug in flow.plugs:
         yield partial(_remove_plug, _identity(plug))
     yield lambda own: setattr(own, "ending", "retry")
+    yield lambda own: setattr(own, "sequel", "")
     for name, node in flow.nodes.items():
         yield partial(_make_task, name)
         yield from _composition_edits(node)
@@ -303,7 +304,10 @@ def describe(flow: Flow) -> str:
     for node in flow.nodes.values():
         names = ("kind", "table", "optional", "lap", *_BEHAVIOUR)
         own = [f"{n}={getattr(node, n)}" for n in names if getattr(node, n) != getattr(_PLAIN, n)]
-        own += [f"sends {plug.target}" for plug in flow.leaving(node.name, "send")]
+        own += [
+            " ".join(["sends", plug.target, *plug.options])
+            for plug in flow.leaving(node.name, "send")
+        ]
         if node.loop:
             own.append(f"returns {expression(node.loop)} before round {node.rounds}")
         if node.returns:
@@ -321,7 +325,7 @@ def describe(flow: Flow) -> str:
         lines.append(" ".join([f"# send r{send.number} to {send.target}", *options]))
     if flow.cluster:
         lines.append(f"# on {flow.cluster}")
-    return "\n".join([*lines, f"# then: {flow.ending}"])
+    return "\n".join([*lines, f"# then: {flow.ending}; {flow.sequel}".rstrip("; ")])
 
 
 def _one_line(value: Any) -> str:

@@ -170,11 +170,8 @@ class StateLaws:
         if node.composes or (shared and not attempts):
             allowed = {text for name, text in expected.results if name == node.name}
         else:
-            allowed = (
-                {succeeded[0].outputs[0]}
-                if len(succeeded) == 1 and not _failed(attempts)
-                else set()
-            )
+            is_whole = all(_is_guarded(attempt, expected) for attempt in _failed(attempts))
+            allowed = {succeeded[0].outputs[0]} if len(succeeded) == 1 and is_whole else set()
         may_raise = len(succeeded) != 1 or expected.has_losses or not allowed
         if found not in allowed and not (found is None and may_raise):
             yield Violation(

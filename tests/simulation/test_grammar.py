@@ -11,6 +11,7 @@ from flowctl.recipe.syntax.schema import RECIPE
 from tests.simulation.composition_forms import FORMS, forms_of
 from tests.simulation.grammar import draw
 from tests.simulation.recipes import SIMULATED, Layout, documents
+from tests.simulation.series import SERIES
 
 FLOWS = 400
 
@@ -32,7 +33,6 @@ NOT_DRAWN = {
     "starts a run from outside, as the drawn sends do": "processors.sockets.webhook processors.sockets.at",
     "acts only after an outage of the scheduler": "processors.sockets.catchup",
     "makes a call fail only in a loop that is longer than the drawn ones": "processors.sockets.max_rounds",
-    "stops a partition at a failure, which the interpreter does not model": "processors.sockets.limit.covers",
     "can only have its default in a limit": "processors.sockets.limit.rate.scope",
 }
 """Keys without a rule in the grammar, by the reason; the keys below them are included."""
@@ -84,7 +84,8 @@ def test_the_tested_seeds_run_each_form_of_composition(flows):
 
 def test_each_recipe_key_is_drawn_or_has_a_reason(flows):
     layout = Layout(Path(), SIMULATED)
-    recipes = [own for flow in flows for own in documents([flow], layout).values()]
+    extended = list(map(SERIES["extensions"], range(20)))
+    recipes = [own for flow in flows + extended for own in documents([flow], layout).values()]
     drawn = {key for recipe in recipes for key in used_keys(RECIPE, recipe)}
     exempt = {key for names in NOT_DRAWN.values() for key in names.split()}
     known = set(keys(RECIPE))

@@ -3,17 +3,21 @@
 from datetime import timedelta
 
 import pytest
+from msgspec import structs
 
 from agentd.worker.call import partitions
 from agentd.worker.commit import streams
 from agentd.worker.intake.cancellations import Cancellations
 from flowctl.model.calls.held_calls import HeldCall
+from flowctl.model.calls.messages import Message
 from flowctl.model.calls.plug_messages import with_task_input
 from flowctl.planning import composition_ends
+from flowctl.portable.tasks import step_options
 from flowctl.services.records import retention
 from flowctl.services.runs import found_runs
 from flowctl.state.calls import cancels, debouncing, reused_keys, run_rows
 from flowctl.state.calls.canvas_rows import CanvasRows
+from flowctl.state.calls.part_counts import PartCounter
 from flowctl.state.calls.timers import Timers
 from tests.simulation import report
 from tests.simulation.series import SERIES
@@ -117,3 +121,23 @@ def test_a_key_that_expires_before_its_call_is_due_is_noticed(monkeypatch):
 
     monkeypatch.setattr(reused_keys, "_entries", without_delay)
     assert "AssertionError: gc has deleted the input" in failed_assertions(971)
+
+
+def test_a_plug_that_loses_the_trace_is_noticed(monkeypatch):
+    child = Message.child
+
+    def without_trace(message, *arguments, **options):
+        return structs.replace(child(message, *arguments, **options), traceparent="")
+
+    monkeypatch.setattr(Message, "child", without_trace)
+    assert is_noticed("wrong message: trace", "extensions", range(8))
+
+
+def test_a_part_that_is_never_done_is_noticed(monkeypatch):
+    monkeypatch.setattr(PartCounter, "end", lambda *_, **__: None)
+    assert is_noticed("wrong progress: parts", "extensions", range(8))
+
+
+def test_a_step_without_its_delay_is_noticed(monkeypatch):
+    monkeypatch.setattr(step_options, "_delayed", lambda part, _delay: part)
+    assert is_noticed("wrong time: the delay of a step is too short", "extensions", range(1, 60, 4))

@@ -7,13 +7,14 @@ from collections import Counter
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass, field
+from typing import NamedTuple
 
 from flowctl.client.values import arguments, payload, value_of
 from flowctl.errors import Refused
 from flowctl.model.calls.approvals import Approval, Verdict
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call
-from flowctl.model.calls.messages import SendOptions
+from flowctl.model.calls.messages import Message, SendOptions
 from flowctl.model.calls.waits import Wait
 from flowctl.model.states import CallStatus
 from flowctl.services.calls import approvals, calls, cancellations, replays, schedules
@@ -27,6 +28,11 @@ from tests.simulation.graph import HOME, Flow, Send
 from tests.simulation.recipes import Document, Layout
 
 _ALL = 1_000_000
+
+
+class Published(NamedTuple):
+    queue: str
+    message: Message
 
 
 @dataclass
@@ -81,9 +87,17 @@ class Trial:
         """When a person acted at an approval, by its socket and input."""
         self.outages: list[tuple[float, float]] = []
         """The times in which work may be late, because a process was dead or the work was held on purpose."""
+        self.published: list[Published] = []
+        """The messages that have entered a queue; only a local run notes them."""
         self.watchers: list[Callable[[], bool]] = []
         """What looks or acts after each step; each returns whether it has acted."""
         self._control = control
+        self._cancelled: set[str] = set()
+
+    @property
+    def slack(self) -> float:
+        """Seconds that may lie between two events on a simulated clock, of which one follows from the other at once."""
+        return 2.5 if self.flow.cluster else 0.2
 
     def after_step(self) -> bool:
         """Let the watchers look and act; return whether workers may have something new to do."""
@@ -115,22 +129,25 @@ class Trial:
     def send(self, send: Send) -> None:
         """Start the next run; raise `PublishFailed` if its queue is full."""
         now = self._control.clock.now().timestamp()
-        self.runs.append(self._send(send))
+        self.runs.append(self.send_once(send))
         self.sent_at.append(now)
         if send.form == "twice":
-            self._send(send)
+            self.send_once(send)
 
-    def _send(self, send: Send) -> str:
+    def send_once(self, send: Send) -> str:
         if self.flow.nodes[send.target].kind == "program":
             return programs.send(self._control, self.flow, self.layout, send)
         value = values.first_value(send.number, send.padding)
         given = {"x": value, "extra": True} if send.form == "optional" else {"x": value}
         body = payload(value) if send.form in ("plain", "twice") else arguments(given)
         durations = self.layout.durations
+        is_extended = self.flow.is_extended
         options = SendOptions(
             key=f"key{send.number}" if send.form == "twice" else "",
             delay=durations["delay"] if send.is_delayed else 0.0,
             is_checked=send.form == "typed",
+            traceparent=values.trace_of(send.number) if is_extended else "",
+            tags=("sender=user",) if is_extended and send.form == "named" else (),
         ).with_urgency(send.priority, durations["life"] if send.expires else None)
         socket = sockets.find(self._control, self.address(send.target))
         return calls.send(self._control, socket, [body], options)[0]
@@ -148,8 +165,10 @@ class Trial:
                 has_acted |= bool(self.name_of(approval.socket)) and self._decide(approval)
         if any(node.cancels == "delayed" for node in nodes.values()):
             for call_id in self._delayed_to_cancel():
-                self._cancel(call_id)
-                has_acted = True
+                if call_id not in self._cancelled:  # it stays listed while its queue is full
+                    self._cancelled.add(call_id)
+                    self._cancel(call_id)
+                    has_acted = True
         return has_acted
 
     def _cancel(self, call_id: str) -> None:
@@ -197,10 +216,13 @@ class Trial:
             with suppress(Refused):  # it has ended
                 cancellations.request_run(self._control, run)
 
-    def repair_and_retry(self) -> None:
-        """Do what `flowctl errors retry --all` does, for the sockets of this flow."""
+    def repair(self) -> None:
         self.ledger.repair_mark.touch()
         self.is_repaired = True
+
+    def repair_and_retry(self) -> None:
+        """Do what `flowctl errors retry --all` does, for the sockets of this flow."""
+        self.repair()
         replays.retry(self._control, self.retriable())
 
     def retriable(self) -> list[Call]:

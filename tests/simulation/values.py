@@ -37,6 +37,11 @@ def first_value(number: int, padding: int = 0) -> dict[str, Any]:
     return _value(f"r{number}", number, f"k{number}", 0, padding)
 
 
+def trace_of(number: int) -> str:
+    """Return the `traceparent` with which a run is sent; every second one has none."""
+    return "" if number % 2 else f"00-{number + 1:032x}-{1:016x}-01"
+
+
 def _value(name: str, number: int, key: str, laps: int, padding: int) -> dict[str, Any]:
     return {
         "name": name,

@@ -131,7 +131,7 @@ def _has_rule(flow: Flow, node: Node) -> bool:
         or bool({"rate", "limit", "debounce"} & keys.keys())
         or "timeout" in node.join
         or keys.get("batch", {}).get("wait") == "linger"
-        or any("delay" in plug.keys for plug in flow.entering(node.name))
+        or any("delay" in (*plug.keys, *plug.options) for plug in flow.entering(node.name))
         or any(send.is_delayed for send in flow.sends if send.target == node.name)
         or _has_back_pressure(flow, node)
         or any(map(_is_timed, (node, *callers_of(flow, node))))
