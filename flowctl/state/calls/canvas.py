@@ -271,7 +271,10 @@ class Canvases:
         if isinstance(step.outcome, Failure) and not self._accepts_failure(canvas, step):
             return None
         if canvas.has_failures:
-            CanvasFailures(self.rows).replace(canvas, step.pointer.path)
+            failures = CanvasFailures(self.rows)
+            if failures.is_taken(canvas, step.pointer.path):
+                return None
+            failures.replace(canvas, step.pointer.path)
         if step.pointer.is_handler and isinstance(step.outcome, Value):
             return after_handler(self._database, canvas.tree, step)
         return step

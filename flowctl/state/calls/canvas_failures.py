@@ -18,6 +18,7 @@ from flowctl.model.calls.canvas import COMPLETE, Breakage, Canvas, around, child
 from flowctl.model.calls.pointers import Path, Pointer, path_text, read_path, read_pointer
 from flowctl.model.ids import CallId
 from flowctl.model.states import CallStatus
+from flowctl.planning.canvas import pointer_of
 from flowctl.state.calls import previous_release
 from flowctl.state.calls.canvas_closing import Closing, has_final_failure
 from flowctl.state.calls.canvas_deadlines import renew_deadlines
@@ -78,6 +79,16 @@ class CanvasFailures:
             locked = self._rows.lock(paths)
             steps = [call for id_ in locked for call in self._clear(locked[id_], paths[id_])]
 
+    def is_taken(self, canvas: LockedCanvas, path: Path) -> bool:
+        """Return whether a handler has a failure that has closed a part, which will end with it.
+
+        The failure stays, and a retry runs only the handler, as it does once the part has ended.
+        """
+        is_cause = path_text(path) in canvas.closed.values()
+        if not (is_cause and pointer_of(canvas.tree, path).is_handler):
+            return False
+        return self._rows.has_failure(canvas.tree.id, path)
+
     def replace(self, canvas: LockedCanvas, path: Path) -> None:
         """Remove the failure of a step, if any, because the step has a new outcome."""
         self.reopen(self._clear(canvas, [path]))
@@ -111,6 +122,7 @@ class CanvasFailures:
     def _clear(self, canvas: LockedCanvas, paths: Sequence[Path]) -> list[CallId]:
         """Remove failures; return the calls that no longer carry a failure outwards."""
         tree = canvas.tree
+        paths = [path for path in paths if not self.is_taken(canvas, path)]
         deleted = sum(
             delete(self._database, CanvasFailureRow, *_at_position(tree, some))
             for some in chunks(paths)

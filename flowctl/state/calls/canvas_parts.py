@@ -126,7 +126,7 @@ class FailedParts:
         if isinstance(moves[-1], Break):
             return
         is_late = self._canvas.closing_kind(part) == AFTER_DEADLINE
-        self._forget(part, was_stopped=is_late or failure.type == BY_USER.type)
+        self._forget(part, was_stopped=is_late or failure.reason == BY_USER.type)
         self._changes.touch(tree, part, owner)
         self._changes.follow(tree, moves, cause, owner)
 
