@@ -19,6 +19,7 @@ from tests.simulation.histories import AdministeredBroker
 
 app = App("scopes")
 review = app.approval("review", str)
+announced = app.approval("announced", str)
 
 PLANS: dict[str, Callable[[], Any]] = {}
 """What `entry` and `inner` return, by their input."""
@@ -86,6 +87,11 @@ def on_error(failure: dict) -> dict:
     return failure
 
 
+@app.task
+def notify(request: dict) -> dict:
+    return request
+
+
 @app.task(max_rounds=5000)
 def page(number: int, last: int) -> Composition[str]:
     """A loop with a step in each round; the last round waits for a person."""
@@ -131,6 +137,7 @@ def joined(composed: Any, plain: str) -> list[Any]:
 
 app.plug(entry, after)
 app.plug(entry, on_error, on="error")
+app.plug(announced, notify, on="request")
 app.plug(scatter, part)
 app.plug(part, gathered, gather=scatter, on_failure="wait")
 app.plug(fork, branch)

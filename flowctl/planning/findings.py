@@ -295,20 +295,23 @@ def incomplete_joins(joins: IncompleteJoins, now: datetime, runs: str) -> Findin
     )
 
 
-def failed_runs(last: Call, count: int) -> Finding:
+def failed_runs(last: Call, count: int, to_replay: str) -> Finding:
     """Return the finding about `count` runs that have failed without a dead letter.
 
-    `last` is the newest of their failures.
+    `last` is the newest of their failures. If it is final, `to_replay` is the call that repeats it.
     """
     place = address_of(last.network, last.socket)
     text = f"{plural(count, 'run')} failed without a dead letter, the last at {place}"
     call_id = last.id[:12]
+    if to_replay:
+        remedy = f"flowctl replay {to_replay[:12]} starts it again as a new run"
+    else:
+        remedy = f"flowctl errors retry {call_id} continues it or names the remedy"
     return Finding(
         "failed runs",
         Severity.WARNING,
         f"{text} with {last.failure.type}" if last.failure else text,
-        f"flowctl errors retry {call_id} continues it or names the remedy, "
-        f"and flowctl errors rm {call_id} gives it up",
+        f"{remedy}, and flowctl errors rm {call_id} gives it up",
         f": {last.failure.message}" if last.failure else "",
         kind="call",
         name=last.id,

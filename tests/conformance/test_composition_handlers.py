@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+from datetime import datetime
 from typing import Any
 
 import pytest
 
 from flowctl import CallFailed, Failure, LocalFlow, parallel
+from flowctl.features.monitoring.services import checks
 from flowctl.model.calls.runs import RunStatus
 from flowctl.render.calls.waterfall import FAILED, waterfall
 from flowctl.services.calls import cancellations, replays, unhandled_failures
@@ -18,11 +20,13 @@ from tests.scoped_app import (
     PLANS,
     RAN,
     after,
+    announced,
     calls_at,
     entry,
     flow,
     gathered,
     inner,
+    notify,
     on_error,
     recover,
     refuse,
@@ -195,6 +199,26 @@ def test_an_outer_handler_gets_the_failure_of_an_inner_one_which_is_a_dead_lette
     BROKEN.clear()
     retry(flow)
     assert (RAN[3:], status(store, handle)) == (["tidy files: ValueError"], RunStatus.DONE)
+
+
+@pytest.mark.parametrize("broken", [{"files"}, {"a", "files"}])
+@pytest.mark.parametrize("handler", ["files", "returns"])
+@pytest.mark.parametrize("state_url", ["sqlite"], indirect=True)
+def test_an_outer_handler_gets_the_failure_of_one_that_was_retried_meanwhile(
+    flow: LocalFlow, store: Store, broken: set[str], handler: str
+) -> None:
+    BROKEN.update(broken)
+    PLANS["slow"] = lambda: review.s("may delete")
+    PLANS["returns"] = lambda: refuse.s("files")
+    body = parallel(review.s("beside").always(tidy, "slow"), work.s("a").always(tidy, handler))
+    handle = body.catch(recover, "spare").send()
+    BROKEN.clear()
+    retry(flow)
+    assert (dead_letters(flow, "tidy"), dead_letters(flow, "refuse")) == (0, 0)
+    assert calls_at(handle, "recover") == []
+    waiting(flow)["may delete"].approve()
+    assert RAN[-1] == f"recover spare: {'KeyError' if handler == 'files' else 'files'}"
+    assert (status(store, handle), store.dump()["canvas"]) == (RunStatus.DONE, [])
 
 
 @pytest.mark.parametrize("scope", ["call", "run"])
@@ -466,6 +490,50 @@ def test_an_approval_expires_with_the_deadline_around_it(flow: LocalFlow) -> Non
     left = expiries["nested"] - flow._control.clock.now()
     assert (round(left.total_seconds() / 60), expiries["untimed"]) == (60, None)
     assert str(handle.trace()).count("must end by") == 1
+
+
+@pytest.mark.quick("sqlite")
+def test_the_request_of_an_approval_names_the_deadline_around_it(flow: LocalFlow) -> None:
+    PLANS["ask"] = lambda: announced.s("nested")
+    parallel(inner.s("ask").options(deadline="1h"), announced.s("untimed")).send()
+    expiries = {waits.value: waits.expires_at for waits in announced.pending()}
+    requested = {request["value"]: request["expires_at"] for request in flow.results(notify)}
+    assert requested["untimed"] is None
+    assert datetime.fromisoformat(requested["nested"]) == expiries["nested"]
+
+
+@pytest.mark.parametrize("plan", ["late", "undone", "nested", "sent"])
+@skips_time
+def test_the_finding_of_a_final_failure_names_the_replay_that_ends_it(
+    flow: LocalFlow, plan: str
+) -> None:
+    BROKEN.add("a")
+    PLANS["late"] = lambda: review.s("a").options(deadline="1h")
+    PLANS["undone"] = lambda: work.s("a").catch(undo, "a")
+    PLANS["nested"] = lambda: inner.s("undone") | work
+    handle = PLANS["undone"]().send() if plan == "sent" else inner.send(plan)
+    flow.advance("1h")
+    ((finding, _),) = checks.failed_runs(flow._control)
+    assert finding.remedy.startswith(f"flowctl replay {handle.id[:12]} ")
+    BROKEN.clear()
+    replays.replay(flow._control, handle.id[:12])
+    flow.resume()
+    assert checks.failed_runs(flow._control) == []
+
+
+@skips_time
+def test_a_handler_that_has_missed_a_deadline_is_replayed_without_its_run(flow: LocalFlow) -> None:
+    PLANS["files"] = lambda: review.s("may delete").options(deadline="1h")
+    handle = (work.s("a").always(tidy, "files").catch(recover, "spare") | work).send()
+    flow.advance("1h")
+    handler = calls_at(handle, "tidy")[0].id[:12]
+    ((finding, _),) = checks.failed_runs(flow._control)
+    assert finding.remedy.startswith(f"flowctl replay {handler} ")
+    replays.replay(flow._control, handler)
+    flow.resume()
+    waiting(flow)["may delete"].approve()
+    assert RAN[2:] == ["recover spare: deadline", "spare", "tidy files: none"]
+    assert checks.failed_runs(flow._control) == []
 
 
 @pytest.mark.quick("sqlite")

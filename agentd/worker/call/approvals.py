@@ -58,7 +58,7 @@ def _timeout(call: ActiveCall) -> float:
     return call.time_limit(call.route.processor.spec.timeout)
 
 
-def request_of(call: ActiveCall, held: HeldCall) -> ApprovalRequest:
+def request_of(call: ActiveCall, held: HeldCall, deadline: datetime | None) -> ApprovalRequest:
     """Return what is stored and sent if the call has no decision yet; each has a new link."""
     route = call.route
     message = call.message
@@ -69,7 +69,7 @@ def request_of(call: ActiveCall, held: HeldCall) -> ApprovalRequest:
         "id": message.id,
         "value": _json_value(call.input),
         "link": f"{address}{LINK_PATH}{token}" if address else None,
-        "expires_at": held.due_at,
+        "expires_at": min(filter(None, (held.due_at, deadline)), default=None),
     }
     value = Value(msgspec.json.encode(document))
     # A call that is retried requests again, and each request needs a separate ID.

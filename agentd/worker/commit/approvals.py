@@ -32,7 +32,10 @@ class Stored(NamedTuple):
 def store_approvals(control: Control, holds: Sequence[tuple[ActiveCall, HeldCall]]) -> Stored:
     """Hold the calls without a decision, and return the outcomes of the others."""
     traffic = control.store.traffic
-    arrived = traffic.approvals.arrive([request_of(*hold) for hold in holds])
+    deadlines = traffic.deadlines.of_messages(call.message for call, _ in holds)
+    arrived = traffic.approvals.arrive(
+        [request_of(call, held, deadlines.get(call.message.id)) for call, held in holds]
+    )
     shown = traffic.calls.inputs(list(arrived.decided)) if arrived.decided else {}
     decided = []
     for call, _ in holds:

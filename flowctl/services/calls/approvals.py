@@ -27,7 +27,6 @@ from flowctl.model.calls.approvals import (
     link_digest,
 )
 from flowctl.model.calls.held_calls import HeldCall, HeldQuery, HoldReason
-from flowctl.model.calls.pointers import read_pointer
 from flowctl.model.calls.tags import Selector
 from flowctl.model.calls.values import Value
 from flowctl.model.cluster.access import Right, Role, Token
@@ -92,8 +91,7 @@ def _undecided(control: Control, query: HeldQuery, limit: int, offset: int = 0) 
 
 def _approvals(control: Control, held: Sequence[HeldCall]) -> list[Approval]:
     """Return held calls as approvals, which expire at their timeout or at an earlier deadline."""
-    steps = {call.message.id: step for call in held if (step := read_pointer(call.message.canvas))}
-    deadlines = control.store.traffic.deadlines.of_steps(steps) if steps else {}
+    deadlines = control.store.traffic.deadlines.of_messages(call.message for call in held)
     return [_approval(call, deadlines.get(call.message.id)) for call in held]
 
 

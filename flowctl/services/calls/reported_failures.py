@@ -105,13 +105,16 @@ def _refuse_final(control: Control, call: Call) -> None:
         reason = "its deadline has passed" if _has_type(cause, DEADLINE) else "it has cleaned up"
         raise Refused(
             f"call {call.id} of {call.socket} cannot continue, because {reason}",
-            remedy=f"flowctl replay {_first_to_repeat(call)} starts it again as a new run",
+            remedy=f"flowctl replay {first_to_repeat(call)} starts it again as a new run",
         )
 
 
-def _first_to_repeat(call: Call) -> str:
-    """Return the call whose replay repeats this one with all that follows; a step runs alone."""
-    return call.run_id if call.canvas else call.id
+def first_to_repeat(call: Call) -> str:
+    """Return the call whose replay repeats this one with all that follows; a step runs alone.
+
+    A handler is repeated alone: its run may have continued, and would do all its work twice.
+    """
+    return call.run_id if call.canvas and not call.is_handler else call.id
 
 
 def may_be_final(call: Call) -> bool:

@@ -7,13 +7,14 @@ has failed before stays open to a retry, with which the deadline begins again.
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from datetime import datetime
 from math import inf
 
 from peewee import SQL
 
 from flowctl.model.calls.canvas import Canvas, Deadline, moment_of, place_id
+from flowctl.model.calls.messages import Message
 from flowctl.model.calls.pointers import Path, Pointer, path_text, read_path, read_pointer
 from flowctl.model.ids import CallId
 from flowctl.model.states import CallStatus
@@ -51,9 +52,14 @@ class Deadlines(Repository):
             for id_, path, due in self._in_canvases(some)
         }
 
+    def of_messages(self, messages: Iterable[Message]) -> dict[CallId, datetime]:
+        """Return the earliest deadline that would end each of their calls, at any depth."""
+        pointers = {message.id: read_pointer(message.canvas) for message in messages}
+        steps = {id_: step for id_, step in pointers.items() if step and _may_be_ended(step)}
+        return self._of_steps(steps) if steps else {}
+
     @reading
-    def of_steps(self, steps: Mapping[CallId, Pointer]) -> dict[CallId, datetime]:
-        """Return the earliest deadline that would end each of these steps, at any depth."""
+    def _of_steps(self, steps: Mapping[CallId, Pointer]) -> dict[CallId, datetime]:
         earliest: dict[CallId, datetime] = {}
         while steps := {id_: step for id_, step in steps.items() if _may_be_ended(step)}:
             outer: dict[CallId, Pointer | None] = {}

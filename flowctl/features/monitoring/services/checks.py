@@ -30,7 +30,7 @@ from flowctl.model.networks.webhooks import REFUSED
 from flowctl.model.states import CallStatus, DeploymentStatus
 from flowctl.model.summaries import QueueRow
 from flowctl.planning import findings, rollout_reports, socket_state
-from flowctl.services.calls import run_states, unhandled_failures
+from flowctl.services.calls import reported_failures, run_states, unhandled_failures
 from flowctl.services.cluster import ended_agents, extensions, fleet, health, obstacles
 from flowctl.services.control import Control
 from flowctl.services.object_names import scope, unknown_network_error
@@ -371,11 +371,15 @@ def failed_runs(control: Control, network: str = "") -> list[tuple[Finding, int]
     by_network: dict[str, list[Call]] = {}
     for call in unhandled_failures.find(control, network):
         by_network.setdefault(call.network, []).append(call)
-    counts = {name: len({call.run_id for call in calls}) for name, calls in by_network.items()}
-    return [
-        (findings.failed_runs(by_network[name][0], count), count)
-        for name, count in sorted(counts.items())
-    ]
+    return [_failed_runs_of(control, by_network[name]) for name in sorted(by_network)]
+
+
+def _failed_runs_of(control: Control, newest_first: Sequence[Call]) -> tuple[Finding, int]:
+    last = newest_first[0]
+    count = len({call.run_id for call in newest_first})
+    is_final = bool(reported_failures.final_failures(control, [last]))
+    to_replay = reported_failures.first_to_repeat(last) if is_final else ""
+    return findings.failed_runs(last, count, to_replay), count
 
 
 def _library(observation: Observation) -> Iterator[Finding]:
