@@ -45,7 +45,7 @@ class StartWorker(Struct, frozen=True, kw_only=True):
 
 
 class UpdateProject(Struct, frozen=True):
-    """Give a worker the files of a new version of its project; its status file confirms them."""
+    """Give a worker the files and packages of a new version; its status file confirms them."""
 
     key: Key
     version: Version

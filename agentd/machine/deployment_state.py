@@ -297,11 +297,13 @@ def _supervise(
         or ending
         or worker.is_foreign
         or (_is_built(state) and worker.is_superseded)
-        or (_is_built(state) and not (_takes_project(state, worker) or _can_stay(state, worker)))
+        or (
+            _is_built(state) and not (_takes_environment(state, worker) or _can_stay(state, worker))
+        )
     ):
         worker.is_draining = True
         yield DrainWorker(state.key)
-    elif _is_built(state) and _takes_project(state, worker):
+    elif _is_built(state) and _takes_environment(state, worker):
         yield from _update_project(state, worker)
     elif _is_built(state):
         pass  # the worker has not read the new version yet
@@ -316,20 +318,22 @@ def _is_built(state: DeploymentState) -> bool:
     return state.outdated and state.environment_version == state.version
 
 
-def _takes_project(state: DeploymentState, worker: WorkerProcess) -> bool:
-    """Return whether a worker can change to a project's new version: the packages are the same."""
+def _takes_environment(state: DeploymentState, worker: WorkerProcess) -> bool:
+    """Return whether a worker can change to the files and packages of the new version."""
     old = worker.environment
     new = state.environment
     assignment = state.assignment
     if not (old and new and assignment and worker.report):
         return False
-    return (
-        worker.report.project_generation >= 0
-        and bool(assignment.processor.spec.source.snapshot)
-        and worker.version.restarts == assignment.processor.restarts
-        and old.python == new.python
-        and not (old.image or new.image)
-    )
+    is_project = bool(assignment.processor.spec.source.snapshot)
+    is_restart = worker.version.restarts != assignment.processor.restarts
+    if is_restart or old.image or new.image:
+        return False
+    if is_project != (worker.report.project_generation >= 0):
+        return False
+    if worker.report.built_generation < 0:  # a worker of 0.6.0
+        return is_project and old.python == new.python
+    return is_project or not old.is_same_for_worker(new)
 
 
 def _update_project(state: DeploymentState, worker: WorkerProcess) -> Iterator[Command]:
@@ -338,7 +342,8 @@ def _update_project(state: DeploymentState, worker: WorkerProcess) -> Iterator[C
     environment = state.environment
     assert version is not None
     assert environment is not None
-    if worker.report and worker.report.project_generation == version.generation:
+    report = worker.report
+    if report and version.generation in (report.project_generation, report.built_generation):
         worker.version = version
         worker.environment = environment
         worker.commit = environment.commit

@@ -262,6 +262,7 @@ class WorkerProcesses:
             status=str(status),
             commit=command.environment.commit,
             generation=command.version.generation if is_project else -1,
+            built_generation=command.version.generation,
             engine=command.environment.engine,
             image=command.environment.image,
             packages=command.environment.packages,
@@ -279,7 +280,7 @@ class WorkerProcesses:
         return path
 
     def update_project(self, command: UpdateProject) -> None:
-        """Write other project files into a worker's assignment file; on failure, end the worker."""
+        """Write another environment into a worker's assignment file; on failure, end the worker."""
         if command.key not in self._processes:
             return
         name = self._processes[command.key].name
@@ -287,11 +288,14 @@ class WorkerProcesses:
         path = self._path(name, "json")
         generation = command.version.generation
         try:
+            present = read_identity(str(path))
             assignment = msgspec.structs.replace(
-                read_identity(str(path)),
+                present,
+                python=built.python,
                 paths=built.paths,
                 commit=built.commit,
-                generation=generation,
+                generation=generation if present.generation >= 0 else -1,
+                built_generation=generation,
             )
             write_atomically(path, msgspec.json.encode(assignment), is_durable=False)
         except (OSError, Misconfigured) as error:

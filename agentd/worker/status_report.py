@@ -14,6 +14,7 @@ from pathlib import Path
 
 import msgspec
 
+from agentd.execution.identity import Identity
 from agentd.machine.inputs import WorkerReport
 from agentd.worker.call.active_call import ActiveCall
 from agentd.worker.call.status_file import notify_agent
@@ -152,6 +153,7 @@ class StatusReporter:
         """Why the executors cannot start; empty if they can."""
         self.executor_generation = 0
         self.project_generation = -1
+        self.built_generation = -1
         self.outage = ""
         """Why state or broker are unavailable; empty if they are available."""
         self._outages: dict[str, str] = {}
@@ -165,6 +167,11 @@ class StatusReporter:
         """Why further executors cannot start while others serve."""
         self.is_idle = False
         """Whether the worker ends because it had no calls for a while."""
+
+    def set_environment(self, identity: Identity) -> None:
+        """Confirm the environment with which executors start from now on."""
+        self.project_generation = identity.generation
+        self.built_generation = identity.built_generation
 
     def count(self, calls: int, *, failed: int) -> None:
         """Count calls that ended, and how many of them failed."""
@@ -214,6 +221,7 @@ class StatusReporter:
                 restarts=current.restarts,
                 executor_generation=self.executor_generation,
                 project_generation=self.project_generation,
+                built_generation=self.built_generation,
                 calls=self._calls,
                 failed=self._failed,
                 at=current.at,

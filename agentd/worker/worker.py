@@ -84,7 +84,7 @@ class Worker:
         self.shutdown = Shutdown(self._clock, self._tick_now)
         self._reporter = StatusReporter(identity.status)
         if self._wakeup.is_connected:
-            self._reporter.project_generation = identity.generation
+            self._reporter.set_environment(identity)
         self._in_flight: dict[Key, ActiveCall] = {}
         """All calls that were received and are not released yet."""
         self._assignment: Assignment | None = None
@@ -253,7 +253,10 @@ class Worker:
             self._give_back()
         self._admission.backlogs.assign(self._triage.routes)
         self._stable.set_batches(sockets=assignment.sockets)
-        self._set_up_executors(executor_setup.with_built_code(self._setup, assignment))
+        if self._built_environment(assignment):
+            self._set_up_executors(assignment)
+        else:
+            self._set_up_executors(executor_setup.with_built_code(self._setup, assignment))
         self._triage.unloaded |= new_tasks(self._latest_assignment(), assignment)
         self._consume()
         self._return(withdraw_paused(self._admission, self._executors))
@@ -287,7 +290,7 @@ class Worker:
         is_new = before is None or needs_new_executors(before, assignment, self._identity)
         added = new_tasks(before or assignment, assignment)
         generation = assignment.processor.generation
-        if self._take_project(generation) or is_new:
+        if self._take_environment(assignment) or is_new:
             self._reporter.executor_generation = generation
             # Or the error of the former code would count as that of the new.
             self._reporter.set_start_error("")
@@ -310,20 +313,26 @@ class Worker:
         self._committer.wake()
         if self._setup and 0 <= self._identity.generation != self._setup.processor.generation:
             self._set_up_executors(self._setup)
+        elif self._assignment and self._built_environment(self._assignment):
+            self._assign(self._assignment)
 
-    def _take_project(self, generation: int) -> bool:
-        """Change to the project files of a generation, once they are built.
+    def _built_environment(self, assignment: Assignment) -> Identity | None:
+        """Return the identity with an environment that the agent has newly built for it."""
+        present = self._identity
+        generation = assignment.processor.generation
+        if present.environment_generation in (-1, generation):
+            return None
+        return executor_setup.built_identity(present, generation)
 
-        Return whether executors lack them.
-        """
+    def _take_environment(self, assignment: Assignment) -> bool:
+        """Change to a newly built environment; return whether the executors lack it."""
         old = self._identity
-        if old.has_project(generation) or not (
-            new := executor_setup.built_identity(old, generation)
-        ):
+        if not (new := self._built_environment(assignment)):
             return False
         self._identity = new
-        self._reporter.project_generation = generation
-        is_outdated = new.paths != old.paths or self._reporter.executor_generation != generation
+        self._reporter.set_environment(new)
+        is_outdated = (new.python, new.paths) != (old.python, old.paths)
+        is_outdated |= self._reporter.executor_generation != assignment.processor.generation
         return is_outdated or bool(self._triage.unloaded)
 
     def _drop(self, ended: Sequence[str], position: int, is_all: bool) -> None:

@@ -202,6 +202,15 @@ def test_code_comes_from_git_with_its_requirements(cluster: Cluster, tmp_path: P
         assert net.command("call", "a.version") == '[1,"tinypkg"]\n'
         net.command("restart", "a", "--wait", "--timeout", "120s")
         assert net.command("call", "a.version") == "2\n"
+        (worker,) = net.control.store.fleet.workers("gitted")
+        (repository / "shop.py").write_text("def renamed(_=None): return 2\n")
+        commit(repository, "v3")
+        source["commit"] = git(repository, "rev-parse", "HEAD")
+        recipe["a"]["sockets"] = {"version": "renamed"}
+        net.apply(recipe)
+        assert net.command("call", "a.version") == "2\n"
+        (stayed,) = net.control.store.fleet.workers("gitted")
+        assert (stayed.pid, stayed.commit) == (worker.pid, source.pop("commit"))
         broken = {"a": {**recipe["a"], "source": {**source, "ref": "nowhere"}}}
         refused = cluster.invoke(
             "apply", str(net.write(broken)), "-y", "--wait", "--timeout", "120s"

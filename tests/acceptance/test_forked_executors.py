@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import os
 import signal
+import sys
 from pathlib import Path
 from typing import Any
 
@@ -79,6 +80,25 @@ def test_forks_follow_deploys_and_end_with_their_worker(cluster: Cluster, tmp_pa
     os.kill(worker.pid, signal.SIGKILL)
     until(lambda: not any(procfs.stat(process.pid) for process in family), "their end")
     assert which(cluster)["worker"] != worker.pid
+
+
+def test_another_environment_serves_beside_a_long_call(cluster: Cluster, tmp_path: Path) -> None:
+    apply(cluster, tmp_path)
+    before = which(cluster)
+    gate = tmp_path / "gate"
+    sent = cluster.invoke("-n", "forks", "-q", "send", "p.which", json.dumps(str(gate)))
+    until(gate.with_suffix(".reached").exists, "the long call")
+
+    (tmp_path / "other").symlink_to(sys.prefix)
+    python = str(tmp_path / "other/bin/python")
+    apply(cluster, tmp_path, python=python)
+    after = which(cluster)
+    assert (after["python"], after["worker"]) == (python, before["worker"])
+
+    gate.touch()
+    ended = cluster.invoke("-n", "forks", "result", sent.stdout.strip(), "--wait")
+    assert json.loads(ended.stdout)["import"] == before["import"]
+    until(lambda: not procfs.exists(before["import"]), "the end of the old server")
 
 
 def test_a_canary_has_a_separate_server(cluster: Cluster, tmp_path: Path) -> None:

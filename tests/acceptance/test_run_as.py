@@ -120,8 +120,9 @@ def test_the_user_reads_and_writes_large_values(cluster: Cluster) -> None:
     assert cluster.flowctl("call", "price.double", "-", "--bytes", stdin=text) == text * 2
 
 
-def test_cancelling_ends_all_processes_of_the_user(cluster: Cluster) -> None:
-    apply(cluster, "--wait", run_as="nobody")
+@pytest.mark.parametrize("forks", [False, True], ids=["imported", "forked"])
+def test_cancelling_ends_all_processes_of_the_user(cluster: Cluster, forks: bool) -> None:
+    apply(cluster, "--wait", run_as="nobody", fork_executors=forks)
     sent = cluster.flowctl("send", "price.sleep", "1").strip()
 
     def sleepers() -> list[psutil.Process]:

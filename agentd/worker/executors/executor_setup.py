@@ -116,7 +116,7 @@ def _fork_mode(spec: ProcessorSpec) -> str:
 def needs_new_executors(before: Assignment, after: Assignment, identity: Identity) -> bool:
     """Return whether a change needs new executors in the same environment.
 
-    If the environment changes, the agent replaces the worker as soon as the new one is built.
+    If the environment changes, they are replaced when the agent has built the new one.
     """
     was = before.processor
     now = after.processor
@@ -128,7 +128,7 @@ def needs_new_executors(before: Assignment, after: Assignment, identity: Identit
     if was.generation != now.generation and _build_inputs(was.spec) == _build_inputs(now.spec):
         return True
     if was.generation != now.generation and before.canary:
-        return False  # a promotion: the canary serves until the worker is replaced
+        return False  # a promotion: the canary serves until the agent has built it for this side
     if was.generation == now.generation and was.spec.env != now.spec.env:
         return True  # GPUs are hidden from now on, or no longer: see `hidden_gpus`
     # The names in running code keep the scopes of their keys.
@@ -140,7 +140,7 @@ def with_built_code(running: Assignment | None, desired: Assignment) -> Assignme
 
     They keep a git checkout, with its functions, if another is desired.
 
-    The agent replaces the worker once it has built the other one, which may never succeed.
+    They change to the other one once the agent has built it, which may never succeed.
     """
     if running is None or running.canary or desired.canary:
         return desired
@@ -155,13 +155,13 @@ def with_built_code(running: Assignment | None, desired: Assignment) -> Assignme
 
 
 def built_identity(present: Identity, generation: int) -> Identity | None:
-    """Return the identity with a generation's project files; None until the agent built them."""
+    """Return the identity with a generation's environment; None until the agent has built it."""
     try:
         new = read_identity(str(Path(present.status).with_suffix(".json")))
     except Misconfigured as error:
         logging.getLogger(__name__).warning("%s", error)
         return None
-    return new if new.generation == generation else None
+    return new if new.environment_generation == generation else None
 
 
 def _build_inputs(spec: ProcessorSpec) -> tuple[object, ...]:

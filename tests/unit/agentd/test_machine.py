@@ -77,7 +77,7 @@ def test_a_new_generation_is_built_before_the_old_worker_ends() -> None:
     assert play.machine.restarts == 0
 
 
-def test_worker_of_a_project_stays_unless_its_packages_change() -> None:
+def test_previous_worker_of_a_project_stays_unless_its_packages_change() -> None:
     play, source = Playbook(), Source(kind=SourceKind.PROJECT, project="/shop", snapshot="a" * 64)
     edited = replace(SITE, paths=("/edited",), commit="edited")
 
@@ -100,6 +100,35 @@ def test_worker_of_a_project_stays_unless_its_packages_change() -> None:
     assert (play.statuses[PARSE], play.seen[-1].beat.commit) == (DeploymentStatus.RUNNING, "edited")
     play.lists(version(4))
     assert play.builds(PARSE, replace(edited, python="/other"))[0] == f"drain {PARSE}"
+
+
+@pytest.mark.parametrize("snapshot", ["", "a" * 64], ids=["other source", "project"])
+def test_worker_stays_if_its_packages_change_but_not_for_a_container(snapshot: str) -> None:
+    play, key = Playbook(), Key("shop", PARSE)
+    other = replace(SITE, python="/other")
+
+    def version(generation: int) -> Assignment:
+        found = make_assignment(generation=generation)
+        spec = found.processor.spec
+        spec = replace(spec, source=replace(spec.source, snapshot=snapshot))
+        return replace(found, processor=replace(found.processor, spec=spec))
+
+    def confirm(generation: int) -> None:
+        project = generation if snapshot else -1
+        play.writes(
+            PARSE, WorkerStatus.RUNNING, project_generation=project, built_generation=generation
+        )
+
+    play.runs(version(1))
+    confirm(1)
+    play.lists(version(2))
+    offer = play.machine.handle(Built(key, Version(2, 0), other), play.now)
+    assert offer[0] == UpdateProject(key, Version(2, 0), other)
+    assert play.machine.deployments[key].outdated
+    confirm(2)
+    assert not play.machine.deployments[key].outdated
+    play.lists(version(3))
+    assert play.builds(PARSE, replace(other, image="sha256:1"))[0] == f"drain {PARSE}"
 
 
 def test_a_change_during_a_build_is_built_after_it() -> None:
