@@ -212,6 +212,6 @@ class Handle(ABC, Generic[T_co]):
         """Do the same as `cancel`, without blocking the event loop."""
 
 
-def _not_provided(name: str) -> NotImplementedError:
+def _not_provided(name: str) -> RuntimeError:
     """Return the error of a method that is not abstract, because older subclasses lack it."""
-    return NotImplementedError(f"`{name}` needs flowctl 0.7.0 or later in this environment")
+    return RuntimeError(f"`{name}` needs flowctl 0.7.0 or later in this environment")
