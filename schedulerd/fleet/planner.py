@@ -50,7 +50,7 @@ class Planner:
     def __init__(self, control: Control, policy: Policy, term: int, *, observe: bool) -> None:
         self._control = control
         self._fleet_cache = FleetCache(control)
-        self._settled: dict[int, PlannerRun] = {}
+        self._final_run: dict[int, PlannerRun] = {}
         """The last run by the reading of its fleet, if it left nothing to do."""
         self._term = term
         self._observe = observe
@@ -70,10 +70,10 @@ class Planner:
         """
         fleet, reading = self._fleet_cache.read()
         marked = self._watch.mark(fleet.agents)
-        if not marked and reading in self._settled:
+        if not marked and reading in self._final_run:
             self.extensions.record()
-            return self._settled[reading]
-        self._settled = {}
+            return self._final_run[reading]
+        self._final_run = {}
         if marked + fleet_health.finish_retired(self._control, fleet):
             fleet, reading = self._fleet_cache.read()
         return self._reconcile(fleet, reading)
@@ -102,7 +102,7 @@ class Planner:
         )
         # The strategy of an extension may decide otherwise about the same fleet.
         if not (placement.steps or self._mover.moves or strategies):
-            self._settled = {reading: structs.replace(run, restless=False)}
+            self._final_run = {reading: structs.replace(run, restless=False)}
         return run
 
     def _report_moves(self, moving: MovingPlan) -> None:

@@ -289,8 +289,8 @@ def test_a_place_is_kept_under_a_new_name(shop: LocalFlow, task: Any, renamed: s
     socket = store.flows.socket(f"{processor}.{task.name}", network)
 
     def taken() -> int:
-        wanted = [([socket.queue], 9)]
-        return len(store.traffic.partitions.take({socket.queue: socket.spec}, "w", wanted).calls)
+        rooms = [([socket.queue], 9)]
+        return len(store.traffic.partitions.take({socket.queue: socket.spec}, "w", rooms).calls)
 
     store.traffic.partitions.apply_changes([socket.queue])
     assert taken() == 0

@@ -81,10 +81,10 @@ class ForkServers:
         """Return what users should know about a pool of `size` executors."""
         if self._obstacles:
             return ForkReport(obstacles=self._obstacles)
-        memory = self._import_bytes * (size - 1)
-        seconds = self._import_seconds * (size - 1)
-        if memory >= LARGE_BYTES or seconds >= LARGE_SECONDS:
-            return ForkReport(saved_bytes=memory, saved_seconds=round(seconds, 1))
+        saved_bytes = self._import_bytes * (size - 1)
+        saved_seconds = self._import_seconds * (size - 1)
+        if saved_bytes >= LARGE_BYTES or saved_seconds >= LARGE_SECONDS:
+            return ForkReport(saved_bytes=saved_bytes, saved_seconds=round(saved_seconds, 1))
         return None
 
     def fork(self, number: int, now: float) -> Executor:
