@@ -197,10 +197,20 @@ def test_a_removed_message_is_cancelled(control: Control, for_good: bool, delay:
     assert f"purged: a user removed it from {WORK}" in RunProgress(control, first).check().sentence
 
 
-def test_a_purged_message_does_not_return_from_the_outbox_of_a_dead_sender(
-    control: Control,
-) -> None:
+def test_a_purge_does_not_end_a_call_of_which_a_worker_holds_another_copy(control: Control) -> None:
     set_up(control, network())
+    copies = [Outgoing(queue=WORK, message=stores.message(id_, keyed=True)) for id_ in ("c1", "c2")]
+    control.broker.publish(copies)
+    control.store.traffic.owners.lease("w1", [CallId("c1")], 60.0)
+    queues.purge(control, WORK)
+    assert [call.id for call in control.store.traffic.calls.find(["c1", "c2"])] == ["c2"]
+
+
+@pytest.mark.parametrize("track", [Track.ALL, Track.NONE])
+def test_a_purged_message_does_not_return_from_the_outbox_of_a_dead_sender(
+    control: Control, track: Track
+) -> None:
+    set_up(control, network(track=track))
     published = Outgoing(queue=WORK, message=stores.message("c1"))
     unpublished = Outgoing(queue=WORK, message=stores.message("c2"))
     control.store.traffic.recorder.commit([stores.finished_commit("s", published, unpublished)])

@@ -64,12 +64,13 @@ class UnrunCalls(Repository):
     @writing
     def end_unrun(self, calls: Sequence[UnrunCall]) -> Consequences:
         """Record these ends; messages of calls that have ended or run are ignored as duplicates."""
-        by_id = {unrun.message.id: unrun for unrun in calls}
+        by_id = {unrun.message.id: unrun for unrun in self._without_purged_copies(calls)}
         # Also those of the calls that `track` excludes, which get no record.
         queued = [unrun.message for unrun in by_id.values() if may_have_row(unrun.message)]
         close_calls(self.database, [(message.run_id, message.id) for message in queued])
         ended, earlier = self._sort(by_id)
-        self._forget_purged([by_id[id_] for id_ in ended])
+        untracked = [unrun for unrun in by_id.values() if not unrun.is_awaited]
+        self._forget_purged([*(by_id[id_] for id_ in ended), *untracked])
         joined = find_answered(self.database, sorted(Joins(self.database).find_fired(ended)))
         now = self.database.clock.now()
         outcomes = [outcome(by_id[id_], now, joined.get(id_) or ()) for id_ in ended]
@@ -129,6 +130,18 @@ class UnrunCalls(Repository):
         canvases = Canvases(self.database)
         canvases.end_stalled(canvas)
         count_finished(self.database, (), canvases.finished.elements())
+
+    def _without_purged_copies(self, calls: Sequence[UnrunCall]) -> Sequence[UnrunCall]:
+        """Omit the purged repeats of calls that a worker has leased, and so is going to run."""
+        repeats = {
+            unrun.message.id
+            for unrun in calls
+            if unrun.failure.type == PURGED and (unrun.message.keyed or unrun.message.again)
+        }
+        if not repeats:
+            return calls
+        leased = repeats & {id_ for (id_,) in self.database.rows(leased_ids(self.database))}
+        return [unrun for unrun in calls if unrun.message.id not in leased]
 
     def _forget_purged(self, calls: Sequence[UnrunCall]) -> None:
         """Delete purged messages from the outbox: if their sender has died, they would return."""
