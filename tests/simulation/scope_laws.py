@@ -29,6 +29,9 @@ from tests.simulation.trial import Observed, Trial
 if TYPE_CHECKING:
     from tests.simulation.course import Runtime
 
+_BETWEEN_MEMBERS = 1e-5
+"""Seconds; each reading advances the simulated clock by a microsecond."""
+
 
 class ScopeLaws:
     def __init__(self, runtime: Runtime, trial: Trial, disturbances: Disturbances) -> None:
@@ -233,9 +236,10 @@ class ScopeLaws:
 
 def _start(attempt: Attempt, attempts: list[Attempt]) -> float:
     """Return when the function of an attempt was called; the ledger has the members of a batch in turn."""
+    own = [other for other in attempts if other.socket == attempt.socket]
     start = attempt.start
     for _ in range(attempt.batch - 1):
-        before = (a.start for a in attempts if (a.socket, a.end) == (attempt.socket, start))
+        before = (a.start for a in own if 0 <= start - a.end < _BETWEEN_MEMBERS)
         start = next(before, start)
     return start
 
