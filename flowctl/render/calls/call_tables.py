@@ -96,7 +96,7 @@ def _describe_whole_run(gone: Cancelled) -> str:
             known and f" ({known})"
         )
     text = f"run {gone.run_id} cancelled{known and f': {known}'}"
-    return text if gone.cleans_up else f"{text}; no further call will start"
+    return text if gone.cleans_up else f"{text}; no call is left to start"
 
 
 def _describe_tagged(gone: Cancelled) -> str:

@@ -42,7 +42,7 @@ def test_cancel_reports_that_nothing_will_start(command: Command) -> None:
     document = command.ok("cancel", first, "-o", "json").json
     assert (document["name"], document["unconfirmed"]) == (first, [])
     run = command.ok("cancel", "--run", first).err
-    assert run == f"run {first} cancelled; no further call will start\n"
+    assert run == f"run {first} cancelled; no call is left to start\n"
 
 
 def test_the_other_names_are_cancelled_if_one_is_refused(command: Command) -> None:

@@ -33,7 +33,7 @@ def test_a_run_is_found_by_its_id_and_by_those_of_its_calls(control: Control) ->
     for name in ("first", "abc1", "abc2"):
         gone = cancellations.cancel_run(control, name)
         assert (gone.run_id, gone.calls) == ("first", 1)
-    assert describe_cancellation(gone) == "run first cancelled: 1 call; no further call will start"
+    assert describe_cancellation(gone) == "run first cancelled: 1 call; no call is left to start"
 
 
 def test_unknown_call_may_still_be_queued(control: Control) -> None:
