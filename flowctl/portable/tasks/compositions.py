@@ -245,7 +245,8 @@ class Composable(ABC, Generic[P, R]):
             )
         step = composable(self)
         result, app = step.outline
-        tree = in_parallel((step.s(value).as_part() for value in values), on_failure=on_failure)
+        items = (_call_for_item(step, index, value) for index, value in enumerate(values))
+        tree = in_parallel((item.as_part() for item in items), on_failure=on_failure)
         return Composition(tree, list_of(_in_list(result, on_failure)), app)
 
     def catch(
@@ -378,6 +379,13 @@ class _SameInput(Chain[..., Any] if TYPE_CHECKING else Chain):  # type: ignore[m
     def _collect(self, calls: Sequence[Composition[Any]]) -> Composition[Any]:
         tree = in_parallel((call.as_part() for call in calls), on_failure=self._on_failure)
         return Composition(tree, *self.outline)
+
+
+def _call_for_item(step: Composable[Any, Any], index: int, value: Any) -> Composition[Any]:
+    try:
+        return step.s(value)
+    except TypeError as error:
+        raise TypeError(f"map(): the item at index {index}: {error}") from error
 
 
 def _handler_call(

@@ -476,14 +476,23 @@ def retriable(
         (stranded, "of waiting gathers or joins, whose dead letters are gone,"),
     )
     notes = [f"{plural(len(group), 'call')} {kind} skipped" for group, kind in kinds if group]
-    if reports:
-        skipped = f"{plural(len(reports), 'call')} of gathers, joins or canvases that cannot run"
-        notes.append(f"{skipped} skipped: flowctl errors retry {reports[0].id[:12]} names a remedy")
+    notes += _describe_skipped_reports(control, reports)
     chosen, lost = _by_missing_input(control, chosen) if needs_input else (chosen, [])
     if lost:
         remedy = f"flowctl errors retry {lost[0].id[:12]} --input JSON"
         notes.append(f"{plural(len(lost), 'call')} without a recorded input skipped: {remedy}")
     return chosen, notes
+
+
+def _describe_skipped_reports(control: Control, reports: Sequence[Call]) -> Iterator[str]:
+    others, final = reported_failures.by_final_failure(control, reports)
+    if final:
+        skipped = f"{plural(len(final), 'composition')} skipped after clean-up or a deadline"
+        first = reported_failures.first_to_repeat(final[0])
+        yield f"{skipped}: flowctl replay {first[:12]} starts one again"
+    if others:
+        skipped = f"{plural(len(others), 'call')} of gathers, joins or canvases that cannot run"
+        yield f"{skipped} skipped: flowctl errors retry {others[0].id[:12]} names a remedy"
 
 
 def by_cancelled_run(control: Control, calls: Sequence[Call]) -> tuple[list[Call], list[Call]]:

@@ -135,6 +135,15 @@ def final_failures(control: Control, calls: Sequence[Call]) -> list[Call]:
     return [call for call in candidates if call.id in compositions]
 
 
+def by_final_failure(control: Control, calls: Sequence[Call]) -> tuple[list[Call], list[Call]]:
+    """Split reports into the others, and those that a retry refuses for a final failure."""
+    cause_of = {call.id: call.failed_step or call.id for call in calls}
+    causes = control.store.traffic.calls.find(sorted(set(cause_of.values())))
+    final = {cause.id for cause in final_failures(control, causes)}
+    others = [call for call in calls if cause_of[call.id] not in final]
+    return others, [call for call in calls if cause_of[call.id] in final]
+
+
 def refuse_left_steps(control: Control, call: Call) -> None:
     """Refuse to repeat a failed canvas that continues once the message of its step is delivered.
 

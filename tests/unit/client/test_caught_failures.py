@@ -189,6 +189,9 @@ def test_a_final_failure_is_reported_once_and_ends_with_a_replay(
     assert unhandled_failures.find(control) == [failed]
     with pytest.raises(CallFailed, match=type_):
         handle.run_result(rescue)
+    remedy = f"flowctl replay {handle.id[:12]} starts one again"
+    note = f"1 composition skipped after clean-up or a deadline: {remedy}"
+    assert replays.retriable(control, [failed]) == ([], [note])
     for call in (failed, handle.call):
         with pytest.raises(Refused, match="cannot continue") as refusal:
             replays.retry(control, [call], named=True)
@@ -255,6 +258,12 @@ def test_a_cancellation_reports_the_clean_up_and_the_run_waits_for_it(
     with pytest.raises(CallFailed, match="cancelled"):
         handle.result()
     assert (state(flow, handle).status, ran) == (RunStatus.CANCELLED, ["undo"])
+
+
+def test_map_names_the_index_of_a_mistyped_item() -> None:
+    names: list[Any] = ["car", "hotel", 7]
+    with pytest.raises(TypeError, match=r"index 2: book\(\): name: expected str, got int 7"):
+        book.map(names)
 
 
 def test_a_cancellation_without_handlers_reports_no_clean_up(flow: LocalFlow) -> None:
