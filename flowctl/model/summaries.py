@@ -373,6 +373,13 @@ class RunRow(Struct, frozen=True):
             waits=state.reason,
         )
 
+    def lasting_until(self, now: datetime) -> RunRow:
+        """Return this row with the time since its start, if its state says that it is open."""
+        if not self.waits or self.began_at is None:
+            return self
+        elapsed = (now - self.began_at).total_seconds()
+        return structs.replace(self, seconds=max(elapsed, self.seconds or 0.0))
+
 
 class GateRow(Struct, frozen=True):
     """A gate with the number of waiting messages."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Iterator, Sequence
 from itertools import islice
 
@@ -19,11 +20,12 @@ from flowctl.render.networks import flow_tables as flow_views
 from flowctl.services.calls import calls, queued, run_states, run_summaries
 from flowctl.services.control import Control
 from flowctl.services.object_names import scope
+from flowctl.services.queues import stored_calls
 from flowctl.services.records import call_pages, events, tags
 from flowctl.services.records.call_pages import ROWS
 from flowctl.services.waits import waits
 from flowctl.text.approval_links import hide_links_in_body
-from flowctl.text.formatting import first_of
+from flowctl.text.formatting import first_of, plural
 
 _SEARCHED_CALLS = 20_000
 """The number of calls that are searched for the newest runs."""
@@ -71,11 +73,30 @@ def _list_runs(control: Control, selection: Selection) -> Table:
         far=_SEARCHED_CALLS,
         having=_run_filter(selection),
     )
-    return _runs_table(control, list(islice(runs, selection.rows)))
+    table = _runs_table(control, list(islice(runs, selection.rows)))
+    return replace(table, footer=_describe_unlisted(control, selection))
+
+
+def _describe_unlisted(control: Control, selection: Selection) -> str:
+    """Return a note on the runs that the listing lacks, since they have no record; or nothing."""
+    if selection.calls.version or selection.calls.ran_by:  # only records have these
+        return ""
+    network = scope(control, selection.network)
+    if selector := selection.calls.tags:
+        matches = tags.matches(control, selector, ROWS, in_queues=False)
+        run_ids = [match.run_id for match in matches if network in ("", match.network)]
+        count = run_states.count_unrecorded(control, run_ids)
+        note = f"{plural(count, 'run')} without a record: flowctl find {shlex.join(selector)}"
+    else:
+        count = stored_calls.count_held_runs(control, network)
+        note = f"{plural(count, 'run')} whose first call is held: flowctl ls waits"
+    return f"not listed: {note}" if count else ""
 
 
 def _runs_table(control: Control, rows: Sequence[RunRow]) -> Table:
-    return traffic_views.runs(run_states.with_states(control, rows), control.clock.now())
+    now = control.clock.now()
+    present = [row.lasting_until(now) for row in run_states.with_states(control, rows)]
+    return traffic_views.runs(present, now)
 
 
 def _run_filter(selection: Selection) -> CallFilter:
@@ -89,7 +110,7 @@ def _describe_run(control: Control, name: str) -> Sheet:
     now = control.clock.now()
     run_calls = queued.run(control, name)
     state = run_states.of_call(control, run_calls[0])
-    row = traffic_views.summarize_run(run_calls).with_state(state)
+    row = traffic_views.summarize_run(run_calls).with_state(state).lasting_until(now)
     tagged = tags.of_run(control, row.id)
     reasons = first_of(traffic_views.omissions(run_calls))
     properties = flow_views.properties(traffic_views.RUNS, row, now)

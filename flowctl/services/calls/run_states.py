@@ -3,16 +3,21 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from contextlib import suppress
 from typing import NamedTuple
 
-from flowctl.model.addresses import QueueName, queue_of
+from msgspec import structs
+
+from flowctl.errors import StateDenied
+from flowctl.model.addresses import NO_QUEUE, QueueName, is_trash, queue_of
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.runs import OpenCalls, RunState, RunStatus
-from flowctl.model.ids import RunId
+from flowctl.model.ids import CallId, RunId
 from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.model.summaries import RunRow
 from flowctl.services.calls import calls
 from flowctl.services.control import Control
+from flowctl.services.queues import stored_calls
 
 _UNFINISHED = [status for status in CallStatus if status is not CallStatus.FINISHED]
 
@@ -45,9 +50,21 @@ def of_call(control: Control, call: Call) -> RunState:
     if call.status in TERMINAL:
         has_failed = call.status is CallStatus.FAILED
         return RunState(id=call.run_id, failed=int(has_failed), cancelled=int(not has_failed))
-    queue = queue_of(call.network, call.socket)
-    first = OpenCalls(status=RunStatus.QUEUED, queue=queue, count=1, call=call.id)
-    return RunState(id=call.run_id, waits=(first,))
+    state = before_first_record(control, call.id, queue_of(call.network, call.socket))
+    return structs.replace(state, id=call.run_id)
+
+
+def before_first_record(control: Control, call_id: CallId, queue: QueueName = NO_QUEUE) -> RunState:
+    """Return the state of a run whose first call is queued, delayed or held, without a record."""
+    status = RunStatus.QUEUED
+    with suppress(StateDenied):  # an account that may only call
+        timer = stored_calls.timer_of(control, call_id)
+        if timer and not is_trash(timer.queue):
+            status = RunStatus.DELAYED
+        elif stored_calls.held_queue(control, call_id):
+            status = RunStatus.HELD
+    first = OpenCalls(status=status, queue=queue, count=1, call=call_id)
+    return RunState(id=RunId(call_id), waits=(first,))
 
 
 def with_continuations(control: Control, state: RunState) -> list[Run]:
@@ -66,6 +83,11 @@ def with_states(control: Control, rows: Sequence[RunRow]) -> list[RunRow]:
     """Return the rows of a listing with the states of their runs."""
     states = control.store.traffic.runs.states(row.id for row in rows)
     return [row.with_state(states.get(RunId(row.id))) for row in rows]
+
+
+def count_unrecorded(control: Control, run_ids: Sequence[RunId]) -> int:
+    """Return how many of these runs have no record."""
+    return len(set(run_ids) - control.store.traffic.runs.states(run_ids).keys())
 
 
 def holding_schedule(control: Control, socket: QueueName, newest: int = 0) -> list[RunState]:

@@ -6,13 +6,11 @@ from collections.abc import Mapping
 from contextlib import suppress
 
 from flowctl.errors import StateDenied
-from flowctl.model.addresses import NO_QUEUE, is_trash
-from flowctl.model.calls.runs import OpenCalls, RunState, RunStatus
+from flowctl.model.calls.runs import RunState, RunStatus
 from flowctl.model.ids import CallId, RunId
 from flowctl.portable.tasks.run_summaries import Parts, RunSummary
 from flowctl.services.calls import calls, run_states
 from flowctl.services.control import Control
-from flowctl.services.queues import stored_calls
 
 
 def read(control: Control, call_id: str) -> RunSummary:
@@ -29,7 +27,7 @@ def without_record(control: Control, call_id: str) -> RunSummary:
     """Return the summary of a run whose first call was sent, and has no record yet."""
     if calls.is_dropped(control, [CallId(call_id)]):
         return _summarize(RunState(id=RunId(call_id), cancelled=1), {})
-    return _summarize(_before_first_record(control, CallId(call_id)), {})
+    return _summarize(run_states.before_first_record(control, CallId(call_id)), {})
 
 
 def unknown(call_id: str) -> RunSummary:
@@ -51,18 +49,6 @@ def describe_parts(by_socket: Mapping[str, Parts]) -> str:
     'tasks.document 33 of 36 (1 failed), tasks.page 90 of 97'
     """
     return ", ".join(f"{socket} {counted}" for socket, counted in by_socket.items())
-
-
-def _before_first_record(control: Control, call_id: CallId) -> RunState:
-    status = RunStatus.QUEUED
-    with suppress(StateDenied):  # an account that may only call
-        timer = stored_calls.timer_of(control, call_id)
-        if timer and not is_trash(timer.queue):
-            status = RunStatus.DELAYED
-        elif stored_calls.held_queue(control, call_id):
-            status = RunStatus.HELD
-    first = OpenCalls(status=status, queue=NO_QUEUE, count=1, call=call_id)
-    return RunState(id=RunId(call_id), waits=(first,))
 
 
 def _summarize(state: RunState, by_socket: dict[str, Parts]) -> RunSummary:
