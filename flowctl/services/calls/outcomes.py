@@ -214,6 +214,8 @@ class MissingCall:
         if not call.is_unrun:
             self._times_found += 1
             return None
+        if call.status is CallStatus.CANCELLED and calls.is_dropped(control, self._ids):
+            return None  # it may have run; `cancelled_outcome` allows time for its record
         return Answer(id=call.id, socket=call.socket, status=call.status, failure=call.failure)
 
     def _is_searchable(self, control: Control) -> bool:

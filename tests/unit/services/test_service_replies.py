@@ -159,6 +159,19 @@ def test_waiter_on_a_queued_call_is_notified_of_its_cancellation(control: Contro
     )
 
 
+def test_a_search_does_not_report_a_cancellation_that_may_have_come_too_late(
+    control: Control, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("flowctl.services.calls.outcomes.SEARCH_INTERVAL", 0.0)
+    monkeypatch.setattr("flowctl.services.calls.outcomes.CANCELLED_WITHIN", 3600.0)
+    (sent,) = Requester(control).send(SOCKET, [calls.json_payload("1")]).ids
+    pending = PendingCall([sent])
+    cancellations.request(control, sent)
+    assert pending.poll(control) is None
+    record(control, sent)
+    assert pending.wait(control, 0).status is CallStatus.FINISHED
+
+
 def test_call_sent_elsewhere_is_not_reported_as_queued(
     control: Control,
 ) -> None:
