@@ -300,14 +300,16 @@ class Interpreter:
     def _decide_debounce(self, node: Node) -> None:
         partitions: dict[Any, list[Call]] = defaultdict(list)
         by = node.keys.get("debounce", {}).get("by")
-        for call in self._debounced.pop(node.name, ()):
+        debounced = self._debounced.pop(node.name, [])
+        are_together = self._arrive_together(node) and self._can_hold(node, len(debounced))
+        for call in debounced:
             part = values.field_of(call.arguments["x"], by) if by else ""
             partitions[call if part is None else part].append(call)
         for calls in partitions.values():
             if len(calls) == 1:
                 self._call(calls[0])
             else:
-                most = 1 if self._arrive_together(node) else len(calls)
+                most = 1 if are_together else len(calls)
                 self._choose(node, [call.arguments for call in calls], 1, most)
 
     def _arrive_together(self, node: Node) -> bool:
@@ -317,6 +319,11 @@ class Interpreter:
             for other in self._flow.nodes.values()
             if other is not node
         )
+
+    def _can_hold(self, node: Node, count: int) -> bool:
+        """Return whether no `max_length` can keep one of so many calls in its queue; see limits.md."""
+        queues = (plug.keys.get("queue", {}) for plug in self._flow.entering(node.name))
+        return all(count <= queue.get("max_length", count) for queue in queues)
 
     def _choose(self, node: Node, inputs: list[Arguments], least: int, most: int) -> None:
         is_plain = node.kind == "task" and not (node.failures or node.composes)
