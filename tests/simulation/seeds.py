@@ -80,7 +80,7 @@ TESTED = (
     Seeds("repaired-histories", _repaired_history, (23, 1006, 1007)),
     Seeds("repaired-disturbances", SERIES["disturbances"], (111, 139)),
     Seeds("repaired-guards", SERIES["guards"], (576, 3052)),
-    Seeds("repaired-workers", SERIES["workers"], (0, 1047)),
+    Seeds("repaired-workers", SERIES["workers"], (0, 44, 1047)),
     Seeds("repaired-disturbed-workers", SERIES["disturbed-workers"], (1010, 3044)),
     Seeds("rare-flows", draw_plugs, (8471, 10092, 12909, 17709, 19319)),
     Seeds("rare-histories", _rare_history, (480, 577, 646, 1470, 1718, 2604, 2991)),

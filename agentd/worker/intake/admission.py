@@ -49,11 +49,13 @@ from flowctl.model.calls.values import Value
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.networks.flow import DEFAULT_MAX_ROUNDS, Argument, Task
 from flowctl.model.networks.limits import Rate
+from flowctl.planning.partitions import CATCH_UP, SECOND
 from flowctl.portable.formats.references import MARK, SIGN
 from flowctl.text.formatting import plural
 
 _CYCLE = Failure(type="cycle", message=f"it passed more than {MAX_HOPS} plugs")
 _TAKEN_FOR = current().claim_lease / 2
+_LATE_AFTER = CATCH_UP / SECOND
 _tags = attrgetter("message.tags")
 _SOON = 1e-6
 _FETCHED_AHEAD = 8
@@ -201,10 +203,30 @@ def limit_rate(call: ActiveCall, admission: Admission) -> Decision | None:
     """Hold calls until the rates of their socket and of the processor allow the next one."""
     if admission.socket_rates:
         socket_rate = admission.socket_rates.get(call.route.socket.name)
-        if socket_rate and socket_rate.wait(admission.now):
+        if socket_rate and socket_rate.refuses(admission.now):
             return Action.STAND_ASIDE
     rate = admission.rate
-    return Action.WAIT if rate.per_second and rate.wait(admission.now) else None
+    return Action.WAIT if rate.per_second and rate.refuses(admission.now) else None
+
+
+def give_back_delayed(call: ActiveCall, admission: Admission) -> Decision | None:
+    """Give back a held call that a rate has delayed, so that its limit counts the real start.
+
+    The `rate` of a limit counts a call when it is taken. The tokens that it has waited for are
+    still there when it, or another held call, is taken next.
+    """
+    if call.place is None or not _has_rate_in_limit(call):
+        return None
+    if admission.now - call.delivered <= _LATE_AFTER:
+        return None
+    rates = admission.rate, admission.socket_rates.get(call.route.socket.name)
+    has_waited = any(rate and rate.refused_at >= call.delivered for rate in rates)
+    return Action.GIVE_BACK if has_waited else None
+
+
+def _has_rate_in_limit(call: ActiveCall) -> bool:
+    limit = call.route.socket.spec.limit
+    return bool(limit and limit.rate)
 
 
 def give_back_stale(call: ActiveCall, admission: Admission) -> Decision | None:
@@ -289,6 +311,7 @@ START_RULES: list[Rule] = [
     give_back_paused,
     give_back_unloaded,
     limit_rate,
+    give_back_delayed,
     give_back_stale,
     give_back_former_batch,
     wait_for_priority,
@@ -460,8 +483,7 @@ class Admission:
                     decisions.add(call, decision)
                     break
             else:
-                call.move(_WAITING)
-                self.waiting.append(call)
+                self._line_up(call)
         if self.rate_limited or self.backlogs.is_used or self.canary:
             self._arrange(calls, decisions)
         self._start_waiting(self.waiting, self.executors, decisions)
@@ -529,7 +551,17 @@ class Admission:
         elif call.state is CallState.LOOKING_UP and (outcome := pass_on_result(call, self)):
             decisions.add(call, outcome)
         elif call.state in (CallState.JOINING, CallState.LOOKING_UP):
-            call.move(_WAITING)
+            self._line_up(call)
+
+    def _line_up(self, call: ActiveCall) -> None:
+        """Let a call wait for its start: first if it replaces one that `give_back_delayed` refused.
+
+        Behind the calls of other sockets, the processor's rate would delay it again, for ever.
+        """
+        call.move(_WAITING)
+        if call.place and _has_rate_in_limit(call) and self.rate.release():
+            self.put_back([call])
+        else:
             self.waiting.append(call)
 
     def _start_waiting(
@@ -578,12 +610,16 @@ class Admission:
         """Keep a call that waits for the rate of its socket, or else count it.
 
         One that is given back or has expired leaves its token to the next call. Otherwise a held
-        call that waits longer than `_TAKEN_FOR` for each token would never start.
+        call that waits longer than `_TAKEN_FOR` for each token would never start. After
+        `give_back_delayed`, the processor's token is reserved, since any socket could use it.
         """
         socket = call.route.socket.name
         if decision is Action.STAND_ASIDE:
             self.rate_limited.setdefault(socket, []).append(call)
-        elif decision is not Action.GIVE_BACK and decision is not EXPIRED:
+        elif decision is Action.GIVE_BACK:
+            if give_back_delayed(call, self):
+                self.rate.reserve()
+        elif decision is not EXPIRED:
             if socket in self.socket_rates:
                 self.socket_rates[socket].take()
             if self.rate.per_second:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import sys
+from math import inf
 
 from flowctl.model.networks.limits import Rate, RateScope
 
@@ -20,6 +21,10 @@ class TokenBucket:
         # At least two, or the fraction left at each start would be lost and the rate not reached.
         self._burst = max(2.0, self.per_second / 10)
         self._tokens = 1.0
+        self._reserved = 0
+        """Further tokens, which no call can use until they are released."""
+        self.refused_at = -inf
+        """When it last kept a call from starting."""
         self._at: float | None = None
         self._window = 0
 
@@ -29,6 +34,13 @@ class TokenBucket:
             return 0.0
         self._fill(now)
         return max(0.0, (1.0 - self._tokens) / self.per_second)
+
+    def refuses(self, now: float) -> bool:
+        """Return whether the call that is about to start must wait."""
+        if not self.wait(now):
+            return False
+        self.refused_at = now
+        return True
 
     def window(self, running: int, seconds: float) -> int:
         """Return how many calls to hold in order not to run out within `seconds`.
@@ -47,7 +59,21 @@ class TokenBucket:
         """Use the token of one call."""
         self._tokens -= 1.0
 
+    def reserve(self) -> None:
+        """Set a token aside, if there is one; half of a burst always remains for other calls."""
+        if self.per_second and self._tokens >= 1.0 and self._reserved + 1 <= self._burst / 2:
+            self._tokens -= 1.0
+            self._reserved += 1
+
+    def release(self) -> bool:
+        """Let the next call use a reserved token; return whether there was one."""
+        if not self._reserved:
+            return False
+        self._reserved -= 1
+        self._tokens += 1.0
+        return True
+
     def _fill(self, now: float) -> None:
         gone = 0.0 if self._at is None else now - self._at
-        self._tokens = min(self._burst, self._tokens + gone * self.per_second)
+        self._tokens = min(self._burst - self._reserved, self._tokens + gone * self.per_second)
         self._at = now

@@ -19,7 +19,7 @@ from flowctl.model.calls.pointers import Pointer
 from flowctl.model.calls.tickets import ABSENT
 from flowctl.model.ids import alone
 from flowctl.model.networks.flow import Argument, Task
-from flowctl.model.networks.limits import Batch, Rate
+from flowctl.model.networks.limits import Batch, PartitionLimit, Rate
 from tests.agent_transcript import make_assignment
 from tests.flows import NOW, item, plug, route, socket
 
@@ -235,6 +235,49 @@ def test_a_held_call_that_is_given_back_does_not_count_for_the_rate(
     assert admission.admit((), 61.0).stale == [late]
     admission.admit([taken("c2", at=61.0), taken("c3", at=61.0)], 61.0)
     assert executors.started == ["c1", "c2"]
+
+
+def taken_at_a_rate(call_id: str, at: float) -> ActiveCall:
+    """Return a held call that the rate of its limit has counted."""
+    call = taken(call_id, at)
+    call.route = replace(call.route, socket=socket(limit=PartitionLimit(rate=Rate(calls=1))))
+    return call
+
+
+@pytest.mark.parametrize("owner", ["processor", "socket"])
+def test_a_call_that_a_rate_has_delayed_passes_the_rate_of_its_limit_again(
+    admission: Admission, executors: Executors, owner: str
+) -> None:
+    limit_to_one_a_minute(admission, owner)
+    admission.admit([taken_at_a_rate("c1", at=0.0)], 0.0)
+    delayed = taken_at_a_rate("c2", at=59.0)
+    admission.admit([delayed], 59.0)
+    assert (admission.admit((), 60.1).stale, executors.started) == ([delayed], ["c1"])
+    admission.admit([taken_at_a_rate("c2", at=60.2)], 60.2)
+    assert executors.started == ["c1", "c2"]
+
+
+def test_a_delayed_call_keeps_its_turn_among_other_calls_of_the_processor(
+    admission: Admission, executors: Executors
+) -> None:
+    limit_to_one_a_minute(admission, "processor")
+    admission.admit([new("c1")], 0.0)
+    admission.admit([taken_at_a_rate("c2", at=59.0), new("c3"), new("c4")], 59.0)
+    admission.admit((), 60.1)
+    admission.admit([taken_at_a_rate("c2", at=60.2)], 60.2)
+    assert executors.started == ["c1", "c2"]
+    admission.admit((), 120.1)
+    assert executors.started == ["c1", "c2", "c3"]
+
+
+def test_a_held_call_that_has_waited_only_for_an_executor_starts(
+    admission: Admission, executors: Executors
+) -> None:
+    limit_to_one_a_minute(admission, "processor")
+    executors.room = 0
+    admission.admit([taken_at_a_rate("c1", at=0.0)], 0.0)
+    executors.room = 1
+    assert (admission.admit((), 5.0).stale, executors.started) == ([], ["c1"])
 
 
 @pytest.mark.parametrize("owner", ["processor", "socket"])

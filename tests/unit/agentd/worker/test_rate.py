@@ -46,3 +46,16 @@ def test_limiter_prefetches_calls_that_may_start_soon() -> None:
     fast = TokenBucket(Rate(calls=100, per=1))
     assert fast.window(0, 0.5) == 51
     assert TokenBucket(None).window(0, 0.5) > 1_000_000
+
+
+def test_a_reserved_token_neither_stops_other_calls_nor_enlarges_a_burst() -> None:
+    bucket = TokenBucket(Rate(calls=1))
+    assert bucket.wait(0.0) == 0.0
+    bucket.reserve()
+    assert (bucket.wait(0.0), bucket.wait(100.0)) == (1.0, 0.0)
+    bucket.reserve()
+    bucket.take()
+    assert bucket.wait(100.0) == 1.0
+    assert (bucket.release(), bucket.release(), bucket.wait(100.0)) == (True, False, 0.0)
+    bucket.take()
+    assert bucket.wait(100.0) == 1.0
