@@ -38,13 +38,13 @@ from flowctl.model.networks.limits import (
     PartitionLimit,
     QueueLimits,
     Rate,
+    Replacement,
     Retry,
     Scale,
 )
 from flowctl.model.networks.locks import Lock
 from flowctl.model.networks.nodes import TYPE_HELP, Inline, ProcessorType
 from flowctl.model.networks.pages import Page
-from flowctl.model.networks.replacement import Replacement
 from flowctl.model.networks.reservations import Reservation, executors_for
 from flowctl.model.networks.schedule import Schedule
 from flowctl.model.networks.schedule import schedule_text as schedule_text

@@ -1,4 +1,4 @@
-"""Limits of processors and queues: retries, autoscaling, rates and lengths.
+"""Limits of processors, executors and queues: retries, autoscaling, rates and lengths.
 
 Durations are in seconds. `declarations` explains the annotations.
 """
@@ -123,6 +123,21 @@ class Batch(Struct, frozen=True, kw_only=True):
     wait: Annotated[float, RecipeKey("Longest time that a value waits for others, up to 5m.")] = (
         0.01
     )
+
+
+class Replacement(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """The limits after which an executor takes no further call; 0 is none."""
+
+    calls: Annotated[
+        int, RecipeKey("Number of calls that an executor runs.", default="no limit")
+    ] = 0
+    memory: Annotated[
+        int, RecipeKey("Peak of resident memory that an executor may reach.", "size", "no limit")
+    ] = 0
+
+    def __bool__(self) -> bool:
+        """Return whether there is a limit."""
+        return bool(self.calls or self.memory)
 
 
 class QueueLimits(Struct, frozen=True, kw_only=True):

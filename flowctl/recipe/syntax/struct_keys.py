@@ -27,10 +27,10 @@ from flowctl.model.networks.limits import (
     PartitionLimit,
     QueueLimits,
     Rate,
+    Replacement,
     Retry,
     Scale,
 )
-from flowctl.model.networks.replacement import Replacement
 from flowctl.model.networks.reservations import Reservation
 from flowctl.model.networks.secret import SecretReference
 from flowctl.model.networks.waits import Delay, Join

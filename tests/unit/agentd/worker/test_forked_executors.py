@@ -23,7 +23,7 @@ from agentd.worker.executors.executor import Executor
 from agentd.worker.executors.executor_setup import make_executor
 from agentd.worker.executors.pool import REPEATS_SHOWN
 from flowctl.model.networks.flow import Source, SourceKind
-from flowctl.model.networks.replacement import Replacement
+from flowctl.model.networks.limits import Replacement
 from flowctl.system import procfs
 from tests import executor_harness
 from tests.agent_transcript import make_assignment
