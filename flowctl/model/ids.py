@@ -80,6 +80,11 @@ def with_dropped_steps(call_id: str) -> str:
     return f"closed/{call_id}"
 
 
+def with_returning_steps(run_id: str) -> str:
+    """Return a key that cancels nothing; it notes that omitted steps of a run may still arrive."""
+    return f"returning/{run_id}"
+
+
 def spared(call_id: str) -> str:
     """Return a key for a cancelled call whose running attempt may finish.
 

@@ -320,23 +320,33 @@ def test_the_undo_of_a_purge_does_not_reopen_a_closed_composition(flow: LocalFlo
 
 
 @skips_time
-@pytest.mark.parametrize(("is_cancelled", "ran"), [(True, []), (False, ["late"])])
-def test_the_undo_of_a_purge_runs_no_omitted_step_of_a_cancelled_composition(
-    flow: LocalFlow, is_cancelled: bool, ran: list[str]
+@pytest.mark.parametrize("is_undone_first", [False, True])
+@pytest.mark.parametrize("closing", ["cancellation", "deadline", "rejection", "none"])
+def test_the_undo_of_a_purge_runs_no_omitted_step_of_a_closed_composition(
+    flow: LocalFlow, closing: str, is_undone_first: bool
 ) -> None:
+    deadline = "1h" if closing == "deadline" else "9h"
     PLANS["deep"] = lambda: work.options(delay="2h").s("late")
     PLANS["list"] = lambda: inner.map(["deep"], on_failure="omit")
-    PLANS["top"] = lambda: parallel(inner.s("list"), review.s("a"))
+    branches = inner.s("list"), review.s("a"), review.s("b")
+    PLANS["top"] = lambda: parallel(*branches).options(deadline=deadline)
     handle = entry.send("top")
     user = flow._control.for_user("cli", "flowctl")
     queues.purge(user, "scopes.tasks.work")
     (purge,) = change_log.history(flow._control, limit=1)
     flow.resume()
-    if is_cancelled:
+    if is_undone_first:
+        undoing.undo(user, purge.id)
+    if closing == "cancellation":
         cancellations.request(flow._control, handle.id)
-    undoing.undo(user, purge.id)
+    if closing == "rejection":
+        flow.approvals(review)[0].reject()
+    flow.advance("1h")
+    if not is_undone_first:
+        undoing.undo(user, purge.id)
     flow.advance("3h")
-    assert ran == RAN
+    expected = ["late"] if closing == "none" else []
+    assert expected == RAN
 
 
 @skips_time

@@ -83,6 +83,7 @@ SUBJECTS = {
         "flowctl/state/calls/dropped_steps.py",
         "flowctl/state/calls/open_canvases.py",
         "flowctl/state/calls/open_steps.py",
+        "flowctl/state/calls/returning_steps.py",
     ),
     "retries": (
         "agentd/worker/call/retries.py",

@@ -9,6 +9,7 @@ A cancellation is a *key* in the table `dropped`, and its *position* is the numb
 - `steps/ID` and `part/PATH/ID` (`steps_of`) cancel the steps of a canvas or of a part of it, except
   its handlers (`canvas_closing.py`).
 - `closed/ID` (`with_dropped_steps`) keeps a later send from using that ID (`reused_keys.py`).
+- `returning/ID` (`with_returning_steps`) only marks a run (`returning_steps.py`).
 - `call/ID` (`alone`) cancels one call.
 - `spared/ID` lets its running attempt finish, unless `not-spared/ID` exists too.
 - With a prefix such as `shop:` (`in_network`), a key applies only to that network.
@@ -42,9 +43,9 @@ from flowctl.model.networks.collectors import Collectors
 from flowctl.model.states import ACTIVE, TERMINAL, CallStatus
 from flowctl.state.calls import previous_release
 from flowctl.state.calls.call_rows import write_omissions
-from flowctl.state.calls.canvas_closing import Closing, close_for_handlers, drop_omitted_steps
+from flowctl.state.calls.canvas_closing import Closing, close_for_handlers
 from flowctl.state.calls.canvas_rows import CANCELLED, CanvasRows, patterns_of
-from flowctl.state.calls.dropped import cancelled_names, drop
+from flowctl.state.calls.dropped import cancelled_names, drop, dropped_times, stored_keys
 from flowctl.state.calls.gathers import forget_progress
 from flowctl.state.calls.join_values import load_values, take
 from flowctl.state.calls.outbox import put
@@ -55,7 +56,6 @@ from flowctl.state.db.database import Database, Repository, reading, writing
 from flowctl.state.db.fields import micros
 from flowctl.state.db.place_locks import lock_places
 from flowctl.state.db.rows import bump_revision, delete, select, update, write_events
-from flowctl.state.db.tables import NetworkRow
 from flowctl.state.db.traffic_tables import (
     IS_OPEN_CALL,
     IS_UNRUN,
@@ -68,7 +68,6 @@ from flowctl.state.networks.call_ends import record_cancelled
 from flowctl.state.networks.collectors import read_collectors
 from flowctl.state.networks.removal import reopen_left_values
 
-_DROPPED = "SELECT id, at FROM dropped WHERE id = {0}"
 _CLEANS_UP = '%"cleans_up":true%'
 """Matches a stored `Message` with that flag; `**` is peewee's ILIKE."""
 _WAITING_VALUES = f"""SELECT id, network FROM call WHERE run_id = {{0}} AND {IS_OPEN_CALL}
@@ -177,7 +176,6 @@ class Cancels(Repository):
         if canvas is None:
             return False
         Closing(rows, CANCELLED).cancel(canvas)
-        drop_omitted_steps(self.database, canvas.tree)
         if previous_release.has_daemons(self.database):
             previous_release.end_cancelled(rows, canvas.tree)
         return True
@@ -297,10 +295,6 @@ class Cancels(Repository):
         rows = select(self.database, [CanvasRow.id], where, order=order, locked=True)
         return [CallId(id_) for (id_,) in rows]
 
-    def _networks(self) -> list[str]:
-        """Return all networks that the present user may read."""
-        return [name for (name,) in select(self.database, [NetworkRow.name])]
-
     def _close(self, where: Sequence[Any]) -> None:
         """Close calls that wait for something which will not happen."""
         record_cancelled(self.database, [*where, CallRow.status == CallStatus.WAITING], BY_USER)
@@ -331,22 +325,15 @@ class Cancels(Repository):
 
         If `before` is given, only earlier cancellations count.
         """
-        keys = self._stored_keys(ids, network)
-        rows = look_up(self.database, _DROPPED, [(key,) for key in keys])
-        return {keys[key] for key, at in rows if before is None or at < micros(before)}
+        times = dropped_times(self.database, ids, network)
+        return {id_ for id_, at in times if before is None or at < micros(before)}
 
     @reading
     def first_position(self, ids: Sequence[str]) -> int:
         """Return the position of the first cancellation of one of a few ids; 0 without any."""
-        is_named = DroppedRow.id.in_(list(self._stored_keys(ids, "")))
+        is_named = DroppedRow.id.in_(list(stored_keys(self.database, ids)))
         rows = select(self.database, [DroppedRow.seq], is_named)
         return min((position for (position,) in rows), default=0)
-
-    def _stored_keys(self, ids: Sequence[str], network: str) -> dict[str, str]:
-        """Return ids by the keys under which they are cancelled in a network, or in any."""
-        networks = [network] if network else self._networks()
-        keys = {in_network(name, id_): id_ for id_ in ids for name in networks}
-        return keys | {id_: id_ for id_ in ids}
 
     @writing
     def forget_dropped(self, before: datetime) -> int:

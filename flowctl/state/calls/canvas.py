@@ -45,7 +45,7 @@ from flowctl.planning.canvas import (
     pointer_of,
 )
 from flowctl.planning.canvas_transaction import Arrival, CanvasChanges, Place, StepEnd
-from flowctl.state.calls import previous_release
+from flowctl.state.calls import previous_release, returning_steps
 from flowctl.state.calls.call_rows import PROGRESS, error_of, write_calls
 from flowctl.state.calls.canvas_closing import ENDED_BY_BRANCH, REASONS, Closing
 from flowctl.state.calls.canvas_deadlines import due_at
@@ -282,6 +282,9 @@ class Canvases:
     def _accepts_failure(self, canvas: LockedCanvas, step: StepEnd) -> bool:
         """Return whether a failure counts now; the message of a caught one can no longer run."""
         pointer = step.pointer
+        is_omitted = pointer.keep and not pointer.is_caught
+        if is_omitted and canvas.tree.nest and _has_type(step, PURGED, REMOVED, *BROKER_REASONS):
+            returning_steps.note(self._database, canvas.tree.run_id)
         part = part_of(canvas.tree.program, pointer.path)
         if part and self.rows.has_ended(pointer.canvas, part):
             return False

@@ -13,8 +13,6 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 
-from peewee import SQL
-
 from flowctl.model.calls.call_events import BY_USER
 from flowctl.model.calls.canvas import Canvas, place_id
 from flowctl.model.calls.messages import Failure
@@ -22,7 +20,7 @@ from flowctl.model.calls.pointers import Path, Pointer, path_text, read_pointer
 from flowctl.model.ids import CallId, alone, steps_of, with_dropped_steps
 from flowctl.model.states import CallStatus
 from flowctl.planning.canvas import part_of
-from flowctl.state.calls import previous_release
+from flowctl.state.calls import previous_release, returning_steps
 from flowctl.state.calls.canvas_rows import (
     AFTER_DEADLINE,
     CANCELLED,
@@ -34,9 +32,8 @@ from flowctl.state.calls.canvas_rows import (
 from flowctl.state.calls.dropped import drop
 from flowctl.state.calls.kept_places import free_unless_needed
 from flowctl.state.db.canvas_tables import CanvasRow
-from flowctl.state.db.database import Database
 from flowctl.state.db.rows import bump_revision, select
-from flowctl.state.db.traffic_tables import IS_UNFINISHED, IS_UNRUN, CallRow
+from flowctl.state.db.traffic_tables import CallRow
 from flowctl.state.networks.call_ends import record_cancelled
 
 ENDED_BY_BRANCH = Failure(
@@ -151,6 +148,8 @@ class Closing:
         for tree, part in self._parts:
             keys += map(with_dropped_steps, (tree.run_id, tree.nest or tree.id))
             keys.append(steps_of(tree.id, path_text(part)))
+        runs = {tree.run_id for tree, _ in self._parts}
+        keys += map(steps_of, returning_steps.canvases_within(self._rows.database, runs, keys))
         keys += previous_release.former_keys(self._rows, self._parts)
         bump_revision(self._rows.database)
         drop(self._rows.database, [*dict.fromkeys(keys)])
@@ -175,31 +174,6 @@ def close_for_handlers(rows: CanvasRows, ids: Sequence[CallId]) -> set[CallId]:
     for canvas in rows.lock(outermost).values():
         Closing(rows, CANCELLED).cancel(canvas)
     return {tree.id for tree in kept}
-
-
-def drop_omitted_steps(database: Database, tree: Canvas) -> None:
-    """Keep the undo of a purge from running steps of the inner canvases that have ended.
-
-    `Closing` finds only the open ones. Increment the revision first.
-    """
-    is_unrun = CallRow.run_id == tree.run_id, SQL(IS_UNFINISHED), SQL(IS_UNRUN)
-    pointers = (read_pointer(text) for (text,) in select(database, [CallRow.canvas], *is_unrun))
-    owners = {step.canvas for step in pointers if step and step.keep and not step.cleans_up}
-    inside = [owner for owner in sorted(owners) if tree.id in _outer_canvases(database, owner)]
-    if inside:
-        drop(database, [steps_of(owner) for owner in inside])
-
-
-def _outer_canvases(database: Database, id_: CallId) -> set[CallId]:
-    """Return the canvases around one by the records of their calls, which outlast their rows."""
-    outer: set[CallId] = set()
-    while rows := select(database, [CallRow.canvas], CallRow.id == id_):
-        pointer = read_pointer(rows[0][0])
-        if pointer is None or pointer.canvas in outer:
-            break
-        id_ = pointer.canvas
-        outer.add(id_)
-    return outer
 
 
 def _inner_canvases(rows: CanvasRows, id_: CallId, part: Path) -> dict[CallId, Path]:

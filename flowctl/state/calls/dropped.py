@@ -9,9 +9,13 @@ from typing import NamedTuple
 from flowctl.model.calls.cancellation_keys import keys_of
 from flowctl.model.calls.messages import Message
 from flowctl.model.ids import alone, canvas_of_key, in_network
-from flowctl.state.db.bulk_sql import insert_new
+from flowctl.state.db.bulk_sql import insert_new, look_up
 from flowctl.state.db.database import Database
 from flowctl.state.db.fields import micros
+from flowctl.state.db.rows import select
+from flowctl.state.db.tables import NetworkRow
+
+_DROPPED = "SELECT id, at FROM dropped WHERE id = {0}"
 
 
 def drop(database: Database, keys: Sequence[str]) -> None:
@@ -26,6 +30,22 @@ def drop(database: Database, keys: Sequence[str]) -> None:
     written = [in_network(network, key) for key in keys for network in networks] or keys
     now = micros(database.clock.now())
     insert_new(database, "dropped", ("id", "at"), [(key, now) for key in written])
+
+
+def dropped_times(
+    database: Database, keys: Sequence[str], network: str = ""
+) -> list[tuple[str, int]]:
+    """Return those of these keys that exist in a network, or in any, with their microseconds."""
+    stored = stored_keys(database, keys, network)
+    rows = look_up(database, _DROPPED, [(key,) for key in stored])
+    return [(stored[key], at) for key, at in rows]
+
+
+def stored_keys(database: Database, keys: Sequence[str], network: str = "") -> dict[str, str]:
+    """Return keys by the forms in which they are stored for a network, or for any readable one."""
+    networks = [network] if network else [name for (name,) in select(database, [NetworkRow.name])]
+    prefixed = {in_network(name, key): key for key in keys for name in networks}
+    return prefixed | {key: key for key in keys}
 
 
 class CancelledNames(NamedTuple):
