@@ -443,20 +443,22 @@ def find(control: Control, name: str) -> Call:
 
 
 def is_dropped(control: Control, ids: Sequence[CallId], *, grace: float = 0.0) -> bool:
-    """Return whether unrecorded calls were cancelled at least `grace` seconds ago.
+    """Return whether unrecorded calls were cancelled, and no worker can start them any more.
 
-    They lie in their queues until a worker gets there, and then are on record as cancelled.
+    They stay in their queues until a worker records them as cancelled. The cancellation must be at
+    least `grace` seconds old.
     """
+    traffic = control.store.traffic
+    keys = [*ids, *map(alone, ids)]
     before = control.clock.now() - timedelta(seconds=grace) if grace else None
-    return bool(control.store.traffic.cancels.are_dropped([*ids, *map(alone, ids)], before))
-
-
-def may_still_start(control: Control, ids: Sequence[CallId]) -> bool:
-    """Return whether a worker has not confirmed the cancellation of unrecorded calls yet."""
+    if not traffic.cancels.are_dropped(keys, before):
+        return False
     with suppress(StateDenied):  # an account that may only call
-        position = control.store.traffic.cancels.first_position([*ids, *map(alone, ids)])
-        return bool(control.store.worker_reports.unconfirmed_workers(position))
-    return False
+        if control.store.worker_reports.unconfirmed_workers(traffic.cancels.first_position(keys)):
+            return False
+    # A worker confirms after it has recorded the calls that it had started.
+    record = _record_of(control, ids[-1])
+    return record is None or record.status is CallStatus.CANCELLED or not record.started_at
 
 
 def page(control: Control, call_filter: CallFilter) -> tuple[list[Call], int]:

@@ -129,11 +129,9 @@ class MissingCall:
         """Return the outcome if the calls were cancelled.
 
         Unless `at_once` is set, that must be so long ago that they would be recorded if they had
-        run, and all workers must have confirmed it.
+        run. An account that may only call cannot read whether the workers have confirmed it.
         """
         if not calls.is_dropped(control, self._ids, grace=0.0 if at_once else CANCELLED_WITHIN):
-            return None
-        if not at_once and calls.may_still_start(control, self._ids):
             return None
         return Answer(
             id=self._ids[-1],

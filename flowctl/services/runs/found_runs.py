@@ -310,8 +310,7 @@ def place_without_record(control: Control, match: Match) -> RunPlace:
     if timer and not is_trash(timer.queue):  # its `at` is its due time, and the timer has followed
         queue = timer.queue
     network, socket = split_queue(queue)
-    is_dropped = calls.is_dropped(control, [run]) and not calls.may_still_start(control, [run])
-    if is_dropped or (timer and is_trash(timer.queue)):
+    if calls.is_dropped(control, [run]) or (timer and is_trash(timer.queue)):
         return RunPlace(RunStatus.CANCELLED, network, socket, run, "before it started")
     if timer or match.at > control.clock.now():  # the calls of a broadcast have other IDs
         until = f"until {clock_time(timer.due_at if timer else match.at, 'seconds')}"

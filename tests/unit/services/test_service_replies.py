@@ -17,8 +17,8 @@ from flowctl.model.calls.values import Value
 from flowctl.model.cluster.reports import Confirmation
 from flowctl.model.ids import CallId, new_id
 from flowctl.model.states import CallStatus
-from flowctl.services.calls import calls, cancellations
-from flowctl.services.calls.outcomes import on_record, outcomes
+from flowctl.services.calls import calls, cancellations, run_summaries
+from flowctl.services.calls.outcomes import MissingCall, on_record, outcomes
 from flowctl.services.calls.replies import PendingCall, Requester, send_replies
 from flowctl.services.control import Control
 from flowctl.services.runs import run_cancellations
@@ -184,10 +184,19 @@ def test_a_queued_call_is_cancelled_only_when_all_workers_have_confirmed_it(
     pending = PendingCall([sent])
     cancellations.request(control, sent)
     assert pending.poll(control) is None
+    assert MissingCall([sent]).cancelled_outcome(control, at_once=True) is None
+    assert run_summaries.without_record(control, sent).status == "queued"
     position = control.store.traffic.cancels.last_cancellation()
     control.store.worker_reports.confirm(replace(worker, position=position), 60.0)
     cancellations.request(control, new_id())
     assert pending.poll(control).status is CallStatus.CANCELLED
+    assert run_summaries.without_record(control, sent).status == "cancelled"
+
+
+def test_a_call_that_ran_before_its_worker_confirmed_is_not_dropped(control: Control) -> None:
+    sent = cancellations.request(control, new_id())
+    record(control, sent)
+    assert not calls.is_dropped(control, [sent])
 
 
 def test_call_sent_elsewhere_is_not_reported_as_queued(
