@@ -18,6 +18,8 @@ from tests.simulation.laws import Claims, Violation, unmet
 from tests.simulation.records import Records
 from tests.simulation.trial import Trial
 
+_EXPIRED_AT_BROKER = "expired: it waited in"
+
 
 class EventLaws:
     def __init__(self, trial: Trial, _expected: Expected, records: Records) -> None:
@@ -97,7 +99,10 @@ class EventLaws:
         statuses = Counter(end["status"] for end in self._documents(call, "postrun"))
         yield "retried", actions["retried"] == statuses["retrying"]
         if not node.called:
-            yield "failed", actions["failed"] == statuses["failed"]
+            # A message that expires at the broker fails its call without an attempt.
+            events = self._records.events.get(call.id, ())
+            expiries = sum(event.note.startswith(_EXPIRED_AT_BROKER) for event in events)
+            yield "failed", actions["failed"] == statuses["failed"] + expiries
         drops = bool(self._flow.leaving(node.name, "send")) and not node.commits
         failures = sum(not attempt.succeeded for attempt in attempts)
         yield "dropped sends", actions[DROPPED_SENDS] == (failures if drops else 0)

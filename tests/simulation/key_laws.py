@@ -159,7 +159,8 @@ class KeyLaws:
             return
         (plug,) = entering
         queue, delay = plug.keys.get("queue", {}), plug.keys.get("delay", {})
-        if length := queue.get("max_length"):
+        # The rounds of a loop are held too, but do not come over the plug.
+        if (length := queue.get("max_length")) and not node.loop:
             # One more may have left the queue. A worker stores up to `length` calls at once.
             most = length + 1 if self._is_local else 2 * length
             if (held := self._trial.most_held[node.name]) > most:

@@ -55,7 +55,7 @@ class Sequels:
         """The replay of a first call repeats its run as a new one, with its tags."""
         flow, control = self._flow, self._control
         run, send = self._random.choice(list(self._trial.sends_by_run().items()))
-        is_whole = all(map(self._is_done, self._trial.runs)) and not self._trial.is_repaired
+        is_whole = not self._trial.is_repaired and all(map(self._is_done, self._trial.runs))
         if not is_whole or flow.nodes[send.target].kind == "program":
             return
         if len(self._trial.runs) > 1 and influence.shared_by_runs(flow):
