@@ -71,6 +71,9 @@ class CancellationWatch:
     def record(self) -> None:
         """Record a new position, or the same again before its record expires."""
         now = self._control.clock.monotonic()
+        if self._confirmed is None:
+            # It reads these before its first message; with 0, their calls would seem queued again.
+            self.confirm(self._control.store.traffic.cancels.last_cancellation())
         confirmation = self.confirmation
         if self._confirmed is not None:
             position, at = self._confirmed

@@ -6,7 +6,7 @@ import pytest
 
 from flowctl.model.cluster.placement import Create
 from flowctl.model.cluster.reports import Confirmation, WorkerBeat
-from flowctl.model.ids import CallId
+from flowctl.model.ids import CallId, alone
 from flowctl.model.states import AgentStatus, WorkerStatus
 from flowctl.state.store import Store
 from tests.stores import apply, beat, shop
@@ -88,6 +88,10 @@ def test_a_silent_worker_is_awaited_until_its_agent_is_lost(store: Store, cancel
     report(store, pid=9)
     assert store.worker_reports.unconfirmed_workers(cancelled) == []
     confirm(store, cancelled, seconds=-1.0)  # it has stopped to respond
+    assert store.traffic.cancels.are_confirmed([alone("c1")]) == {alone("c1")}
+    store.traffic.cancels.cancel(CallId("c2"))
+    cancelled = store.traffic.cancels.last_cancellation()
+    assert store.traffic.cancels.are_confirmed([alone("c2")]) == set()
     assert store.worker_reports.unconfirmed_workers(cancelled) == [WORKER]
     store.fleet.mark_agents(["host"], AgentStatus.LOST, term=None)
     assert store.worker_reports.unconfirmed_workers(cancelled) == []

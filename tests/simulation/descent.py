@@ -1,4 +1,4 @@
-"""Calls, messages and forks of the interpreter: "Calls, runs and positions" and "Joins" of docs/reference/flows.md."""
+"""Calls, messages and forks of the interpreter: "Plugs and positions" and "Joins" of docs/reference/flows.md."""
 
 from __future__ import annotations
 

@@ -85,7 +85,10 @@ TESTED = (
     Seeds("repaired-guards", SERIES["guards"], (576, 3052), _REPAIRED_GUARDS),
     Seeds("repaired-workers", SERIES["workers"], (0, 44, 1047), (200047,)),
     Seeds(
-        "repaired-disturbed-workers", SERIES["disturbed-workers"], (433, 612, 1010, 3044), (200065,)
+        "repaired-disturbed-workers",
+        SERIES["disturbed-workers"],
+        (433, 612, 1010, 1228, 3044),
+        (200065,),
     ),
     Seeds("rare-flows", draw_plugs, (8471, 10092, 12909, 17709, 19319)),
     Seeds("rare-histories", _rare_history, (480, 577, 646, 1470, 1718, 2604, 2991)),

@@ -448,14 +448,12 @@ def is_dropped(control: Control, ids: Sequence[CallId], *, grace: float = 0.0) -
     They stay in their queues until a worker records them as cancelled. The cancellation must be at
     least `grace` seconds old.
     """
-    traffic = control.store.traffic
+    cancels = control.store.traffic.cancels
     keys = [*ids, *map(alone, ids)]
-    before = control.clock.now() - timedelta(seconds=grace) if grace else None
-    if not traffic.cancels.are_dropped(keys, before):
+    if grace and not cancels.are_dropped(keys, control.clock.now() - timedelta(seconds=grace)):
         return False
-    with suppress(StateDenied):  # an account that may only call
-        if control.store.worker_reports.unconfirmed_workers(traffic.cancels.first_position(keys)):
-            return False
+    if not cancels.are_confirmed(keys):
+        return False
     # A worker confirms after it has recorded the calls that it had started.
     record = _record_of(control, ids[-1])
     return record is None or record.status is CallStatus.CANCELLED or not record.started_at

@@ -27,7 +27,7 @@ from typing import Any
 from msgspec.structs import replace
 from peewee import SQL
 
-from flowctl.errors import Refused
+from flowctl.errors import Refused, StateDenied
 from flowctl.model.addresses import QueueName, network_of, split_queue
 from flowctl.model.calls.call_columns import call_of
 from flowctl.model.calls.call_events import BY_USER
@@ -45,7 +45,7 @@ from flowctl.state.calls import previous_release
 from flowctl.state.calls.call_rows import write_omissions
 from flowctl.state.calls.canvas_closing import Closing, close_for_handlers
 from flowctl.state.calls.canvas_rows import CANCELLED, CanvasRows, patterns_of
-from flowctl.state.calls.dropped import cancelled_names, drop, dropped_times, stored_keys
+from flowctl.state.calls.dropped import cancelled_names, confirmed_keys, drop, find_keys
 from flowctl.state.calls.gathers import forget_progress
 from flowctl.state.calls.join_values import load_values, take
 from flowctl.state.calls.outbox import put
@@ -325,15 +325,22 @@ class Cancels(Repository):
 
         If `before` is given, only earlier cancellations count.
         """
-        times = dropped_times(self.database, ids, network)
-        return {id_ for id_, at in times if before is None or at < micros(before)}
+        rows = find_keys(self.database, ids, network)
+        return {row.key for row in rows if before is None or row.at < micros(before)}
+
+    def are_confirmed(self, ids: Sequence[str], *, network: str = "") -> set[str]:
+        """Return those of these ids that were cancelled, and whose calls no worker can start.
+
+        Only these may be reported as cancelled without a record.
+        """
+        try:
+            return self._confirmed(ids, network)
+        except StateDenied:  # an account that may only call reads no confirmations
+            return self.are_dropped(ids, network=network)
 
     @reading
-    def first_position(self, ids: Sequence[str]) -> int:
-        """Return the position of the first cancellation of one of a few ids; 0 without any."""
-        is_named = DroppedRow.id.in_(list(stored_keys(self.database, ids)))
-        rows = select(self.database, [DroppedRow.seq], is_named)
-        return min((position for (position,) in rows), default=0)
+    def _confirmed(self, ids: Sequence[str], network: str) -> set[str]:
+        return confirmed_keys(self.database, ids, network)
 
     @writing
     def forget_dropped(self, before: datetime) -> int:

@@ -14,8 +14,9 @@ from flowctl.state.db.database import Database
 from flowctl.state.db.fields import micros
 from flowctl.state.db.rows import select
 from flowctl.state.db.tables import NetworkRow
+from flowctl.state.fleet.worker_reports import WorkerReports
 
-_DROPPED = "SELECT id, at FROM dropped WHERE id = {0}"
+_DROPPED = "SELECT id, seq, at FROM dropped WHERE id = {0}"
 
 
 def drop(database: Database, keys: Sequence[str]) -> None:
@@ -32,20 +33,32 @@ def drop(database: Database, keys: Sequence[str]) -> None:
     insert_new(database, "dropped", ("id", "at"), [(key, now) for key in written])
 
 
-def dropped_times(
-    database: Database, keys: Sequence[str], network: str = ""
-) -> list[tuple[str, int]]:
-    """Return those of these keys that exist in a network, or in any, with their microseconds."""
-    stored = stored_keys(database, keys, network)
-    rows = look_up(database, _DROPPED, [(key,) for key in stored])
-    return [(stored[key], at) for key, at in rows]
+class DroppedKey(NamedTuple):
+    """A row of the table `dropped`."""
+
+    key: str
+    """Without the prefix of its network."""
+    position: int
+    at: int
+    """In microseconds."""
 
 
-def stored_keys(database: Database, keys: Sequence[str], network: str = "") -> dict[str, str]:
-    """Return keys by the forms in which they are stored for a network, or for any readable one."""
+def find_keys(database: Database, keys: Sequence[str], network: str = "") -> list[DroppedKey]:
+    """Return those of these keys that apply to a network, or to any that the user may read."""
     networks = [network] if network else [name for (name,) in select(database, [NetworkRow.name])]
-    prefixed = {in_network(name, key): key for key in keys for name in networks}
-    return prefixed | {key: key for key in keys}
+    stored = {in_network(name, key): key for key in keys for name in networks}
+    stored |= {key: key for key in keys}
+    rows = look_up(database, _DROPPED, [(key,) for key in stored])
+    return [DroppedKey(stored[key], position, at) for key, position, at in rows]
+
+
+def confirmed_keys(database: Database, keys: Sequence[str], network: str = "") -> set[str]:
+    """Return those of `find_keys` that all workers know, so that none starts their calls."""
+    rows = find_keys(database, keys, network)
+    if not rows:
+        return set()
+    confirmed = WorkerReports(database).confirmed_position()
+    return {row.key for row in rows if row.position <= confirmed}
 
 
 class CancelledNames(NamedTuple):

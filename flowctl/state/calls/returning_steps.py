@@ -13,7 +13,7 @@ from peewee import SQL
 from flowctl.model.calls.cancellation_keys import keys_of_parts
 from flowctl.model.calls.pointers import Pointer, read_pointer
 from flowctl.model.ids import CallId, RunId, with_returning_steps
-from flowctl.state.calls.dropped import drop, dropped_times
+from flowctl.state.calls.dropped import drop, find_keys
 from flowctl.state.db.bulk_sql import look_up
 from flowctl.state.db.database import Database
 from flowctl.state.db.rows import bump_revision, select
@@ -40,7 +40,7 @@ def canvases_within(
 
 
 def _has_any(database: Database, run_id: RunId) -> bool:
-    return bool(dropped_times(database, [with_returning_steps(run_id)]))
+    return bool(find_keys(database, [with_returning_steps(run_id)]))
 
 
 def _canvases_of(database: Database, run_id: RunId) -> list[CallId]:

@@ -25,9 +25,10 @@ from flowctl.model.calls.messages import OMITTED, REMOVED, Outgoing
 from flowctl.model.calls.plug_messages import SKIPPED
 from flowctl.model.calls.pointers import is_in_caught_part
 from flowctl.model.calls.runs import OF_OPEN_RECORD, OpenCalls, RunState, RunStatus, SentCall
-from flowctl.model.ids import CallId, RunId, in_network
+from flowctl.model.ids import CallId, RunId
 from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.state.calls import run_rows
+from flowctl.state.calls.dropped import confirmed_keys
 from flowctl.state.calls.kept_places import failed_before
 from flowctl.state.calls.previous_release import PreviousRuns
 from flowctl.state.db.bulk_sql import Row, delete_keys, look_up
@@ -78,7 +79,6 @@ AND substr(error, 1, {len(SKIPPED.type) + 1}) <> '{SKIPPED.type}:'"""
 _RETRIES = "SELECT replays, run_id FROM call WHERE replays = {0} AND replays <> ''"
 _EVENTS = f"""SELECT object, action, at FROM event WHERE object = {{0}} AND (action = '{AWAITED}'
 OR action = 'sent again' AND substr(note, 1, {len(AS_NEW_CALL)}) = '{AS_NEW_CALL}')"""
-_DROPPED = "SELECT id FROM dropped WHERE id = {0}"
 _VISIBLE = f"""SELECT run_id, id, network, socket,
 CASE WHEN status = 'waiting' AND started_at IS NOT NULL THEN 'running' ELSE status END,
 outputs, {FAILS_WITH_STEP},
@@ -333,11 +333,15 @@ class _StateReader:
             numbers["cancelled"] += 1
 
     def _find_cancelled(self, places: Collection[tuple[str, str]]) -> set[tuple[str, str]]:
-        """Return those pairs of a run and a network in which the run was cancelled."""
-        keys = {place: {place[0], in_network(place[1], place[0])} for place in places}
-        looks = [(key,) for key in sorted(set[str]().union(*keys.values()))]
-        dropped = {key for (key,) in look_up(self._database, _DROPPED, looks)}
-        return {place for place in places if keys[place] & dropped}
+        """Return those pairs of a run and a network whose workers drop the calls of the run."""
+        runs = defaultdict[str, list[str]](list)
+        for run_id, network in places:
+            runs[network].append(run_id)
+        return {
+            (run_id, network)
+            for network, run_ids in runs.items()
+            for run_id in confirmed_keys(self._database, run_ids, network)
+        }
 
     def state_of(self, run_id: RunId) -> RunState:
         numbers = self.numbers[run_id]

@@ -12,6 +12,7 @@ import zlib
 from collections import defaultdict
 from collections.abc import Collection, Iterable
 from datetime import timedelta
+from math import inf
 from typing import Any
 
 from flowctl.model.addresses import processor_of
@@ -82,7 +83,16 @@ class WorkerReports(Repository):
 
     @reading
     def unconfirmed_workers(self, position: int) -> list[str]:
-        """Return the workers that have not confirmed the cancellations up to a position.
+        """Return the workers that have not confirmed the cancellations up to a position."""
+        return sorted(worker for worker, confirmed in self._positions() if confirmed < position)
+
+    @reading
+    def confirmed_position(self) -> float:
+        """Return the last cancellation that all workers have confirmed; infinite without any."""
+        return min((confirmed for _, confirmed in self._positions()), default=inf)
+
+    def _positions(self) -> list[tuple[str, int]]:
+        """Return the workers that may start calls, with their last confirmed cancellations.
 
         One that has never confirmed any is left out: it reads all of them before its first message.
         """
@@ -90,24 +100,24 @@ class WorkerReports(Repository):
 
         live, expired = self._confirmations()
         allowed_networks = Accounts(self.database).limits()  # empty means all
-        late = [
-            worker
+        responding = [
+            (worker, confirmed)
             for (network, _), (worker, _, confirmed) in live.items()
-            if confirmed < position and (not allowed_networks or network in allowed_networks)
+            if not allowed_networks or network in allowed_networks
         ]
-        late += [
-            worker
+        silent = [
+            (worker, expired[worker, pid])
             for worker, pid, network, deployment in self._serving_workers()
             if (network, deployment) not in live and (worker, pid) in expired
         ]
-        return sorted(late)
+        return [*responding, *silent]
 
     @reading
     def processes(self) -> set[str]:
         """Return the worker processes that may hold messages."""
         live, expired = self._confirmations()
         serving = {(worker, pid) for worker, pid, _, _ in self._serving_workers()}
-        processes = {(worker, pid) for worker, pid, _ in live.values()} | (serving & expired)
+        processes = {(worker, pid) for worker, pid, _ in live.values()} | (serving & expired.keys())
         return {process_name(worker, pid) for worker, pid in processes}
 
     @reading
@@ -155,18 +165,18 @@ class WorkerReports(Repository):
 
     def _confirmations(
         self,
-    ) -> tuple[dict[tuple[str, str], tuple[str, int, int]], set[tuple[str, int]]]:
+    ) -> tuple[dict[tuple[str, str], tuple[str, int, int]], dict[tuple[str, int], int]]:
         """Return the live confirmations, and the processes that stopped renewing theirs.
 
         The live ones are (worker, process ID, position) by (network, deployment), and the expired
-        ones (worker, process ID).
+        ones are positions by (worker, process ID).
         """
         table = WorkerReportRow
         now = server_time(self.database)
         fields = (table.network, table.deployment, table.worker, table.pid, table.last_cancellation)
         live = select(self.database, fields, _HAS_CONFIRMED, table.expires_at > now)
-        expired = select(self.database, fields[2:4], _HAS_CONFIRMED, table.expires_at <= now)
-        return {row[:2]: row[2:] for row in live}, set(expired)
+        expired = select(self.database, fields[2:], _HAS_CONFIRMED, table.expires_at <= now)
+        return {row[:2]: row[2:] for row in live}, {row[:2]: row[2] for row in expired}
 
     def _serving_workers(self) -> list[tuple[Any, ...]]:
         """Return name, process, network and deployment of the workers that may start calls."""

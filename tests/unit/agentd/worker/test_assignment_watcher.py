@@ -218,6 +218,20 @@ def test_worker_confirms_cancellations_after_ending_its_held_calls(
     assert control.store.worker_reports.unconfirmed_workers(first + 1) == ["w1"]
 
 
+def test_a_worker_that_starts_does_not_reopen_earlier_cancellations(
+    control: Control, tmp_path: Path
+) -> None:
+    identity = Identity(
+        worker="w1", deployment="parse.deploy1", network="shop", agent="h1",
+        python="", status=str(tmp_path / "w.status"),
+    )  # fmt: skip
+    cancels = control.store.traffic.cancels
+    cancels.cancel_run("earlier")
+    AssignmentWatcher(control, identity, print, print, print).tick()
+    cancels.cancel_run("later")
+    assert cancels.are_confirmed(["earlier", "later"]) == {"earlier"}
+
+
 def test_a_worker_forgets_cancellations_that_were_deleted(control: Control, tmp_path: Path) -> None:
     identity = Identity(
         worker="w1", deployment="parse.deploy1", network="shop", agent="h1",
