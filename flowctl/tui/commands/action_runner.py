@@ -6,6 +6,8 @@ The report includes the equivalent command.
 marked rows that the filter hides: they are not changed, and the confirmation counts them, as it
 does the *skipped* ones, to which the action does not apply. A *staged* concurrency was chosen with
 + and -, and waits for Enter.
+
+A change of the selection removes its marks, except those of the targets for which it has failed.
 """
 
 from __future__ import annotations
@@ -34,6 +36,8 @@ from flowctl.tui.widgets.prompt import Question
 
 Order = tuple[Action, Target, str]
 """An action, its target and its argument."""
+Outcomes = Sequence[str | FlowError]
+"""The report or the error of each order."""
 
 
 class ActionRunner:
@@ -335,13 +339,39 @@ class ActionRunner:
         action, target, argument = orders[0]
         effect = action.effect
         assert effect is not None
+        unmark = self._unmarking(orders)
         if len(orders) > 1:
-            self._do_several(effect, orders)
+            self._do_several(effect, orders, unmark)
             return
-        act = partial(_act, effect, target, argument)
+
+        def act(control: Control) -> str:
+            report = effect.act(control, target, argument)
+            unmark([report])
+            return report
+
         self._carry_out(act, effect.command(target, argument), whole=effect.whole)
 
-    def _do_several(self, effect: Effect, orders: Sequence[Order]) -> None:
+    def _unmarking(self, orders: Sequence[Order]) -> Callable[[Outcomes], None]:
+        """Return a function for any thread that unmarks the present selection after its change."""
+        view = self._screen.view
+        selected = view.targets()
+        changed = [target for _, target, _ in orders]
+
+        def unmark(outcomes: Outcomes) -> None:
+            pairs = zip(changed, outcomes, strict=True)
+            failed = {target for target, outcome in pairs if isinstance(outcome, FlowError)}
+            is_of_selection = not set(changed).isdisjoint([*selected, *map(scaled_by, selected)])
+            if is_of_selection and view.is_attached:
+                view.unmark([target for target in selected if target not in failed])
+
+        def unmark_later(outcomes: Outcomes) -> None:
+            self._screen.call_later(unmark, outcomes)
+
+        return unmark_later
+
+    def _do_several(
+        self, effect: Effect, orders: Sequence[Order], unmark: Callable[[Outcomes], None]
+    ) -> None:
         """Show only the progress and a total, since each report makes the view read again."""
         screen = self._screen
         commands = [effect.command(target, argument) for _, target, argument in orders]
@@ -358,6 +388,7 @@ class ActionRunner:
             except FlowError as error:
                 screen.report(confirmation.failure(error, whole=False), Tone.BAD)
                 return
+            unmark(outcomes)
             notices = [
                 Notice(
                     screen.now(), *_report_of(outcome, whole=effect.whole), screen.in_shell(command)
@@ -374,13 +405,9 @@ class ActionRunner:
         self._screen.report(sentence(error), Tone.BAD)
 
 
-def _act(effect: Effect, target: Target, argument: str, control: Control) -> str:
-    return effect.act(control, target, argument)
-
-
 def _act_on_all(
     control: Control, effect: Effect, orders: Sequence[Order], advance: Callable[[], None]
-) -> Sequence[str | FlowError]:
+) -> Outcomes:
     if effect.act_on_all:
         return effect.act_on_all(control, [target for _, target, _ in orders], advance)
     outcomes = []

@@ -63,6 +63,8 @@ class PluginRunner:
         return confirmation.refusal(plugin.action, self._screen.action_state(meant, ()))
 
     def _do(self, plugin: Plugin, targets: Sequence[Target | None]) -> None:
+        if plugin.dangerous:
+            self._screen.view.unmark([target for target in targets if target])
         for target in targets:
             if plugin.command:
                 self._screen.run_command(plugin.line(target))

@@ -8,7 +8,7 @@ a filter that the database applies instead (`selector_terms.py`).
 from __future__ import annotations
 
 import dataclasses
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Any, ClassVar
 
 from msgspec.structs import replace
@@ -147,6 +147,14 @@ class ListView(View):
     def hidden_targets(self) -> list[Target]:
         """Return marked objects that the filter hides."""
         return [self.row_target(row) for row in self.grid.hidden_marks()]
+
+    def unmark(self, targets: Sequence[Target]) -> None:
+        """Remove the marks of these objects."""
+        named = set(targets)
+        marked = self.grid.marks.values()
+        if rows := [row for row in marked if self.row_target(row) in named]:
+            self.grid.unmark(rows)
+            self.paint_frame()
 
     def left_out(self) -> str:
         """Return `unlisted` if all rows are marked."""

@@ -8,7 +8,7 @@ Methods named `do_…` are the handlers of keys; `actions.py` defines their scop
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from datetime import datetime
 from typing import Any, ClassVar, cast
 
@@ -129,6 +129,9 @@ class View(Widget, inherit_bindings=False):
     def hidden_targets(self) -> list[Target]:
         """Return marked objects that the filter hides."""
         return []
+
+    def unmark(self, targets: Sequence[Target]) -> None:
+        """Remove the marks of these objects."""
 
     def left_out(self) -> str:
         """Return what a mark of all rows has missed; empty if nothing, or if not all are marked."""

@@ -182,9 +182,10 @@ class Grid(Scrollable):
         last = max(start, self.at)
         self.mark(self.rows[first : last + 1])
 
-    def unmark(self) -> None:
-        """Unmark all rows."""
-        self.marks = {}
+    def unmark(self, rows: list[Row] | None = None) -> None:
+        """Unmark these rows, or all."""
+        for row in list(self.marks.values()) if rows is None else rows:
+            del self.marks[row.key]
         self.draw()
 
     def selected_rows(self) -> list[Row]:

@@ -281,8 +281,12 @@ class NetworkEditor:
                 spec = _DELETE[target.kind](target.name)(spec)
             return spec
 
-        description = f"delete {first_of([target.name for target in targets])}"
-        self.attempt(lambda: self.edit(self.network, description, change))
+        def delete() -> None:
+            names = first_of([target.name for target in targets])
+            self.edit(self.network, f"delete {names}", change)
+            self.view.marked = frozenset()
+
+        self.attempt(delete)
 
     def do_save_draft(self) -> None:
         """Save the draft in a recipe file, or as a diff of one."""
