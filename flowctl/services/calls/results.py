@@ -11,6 +11,7 @@ from flowctl.model.addresses import processor_of
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Answer, Call
 from flowctl.model.ids import CallId
+from flowctl.model.states import CallStatus
 from flowctl.services.calls import calls
 from flowctl.services.calls.outcomes import on_record
 from flowctl.services.calls.replies import PendingCall, PendingNetwork
@@ -53,7 +54,7 @@ def recorded_outcome(control: Control, call: Call) -> Answer:
         NotFound: it has no result, because it has not ended or results are not recorded.
     """
     if (network := _pending_network(control, call)) is None:
-        return on_record(control, call)
+        return on_record(control, _receiver(control, call))
     if answer := network.poll(control):
         return answer
     raise NotFound(
@@ -62,6 +63,13 @@ def recorded_outcome(control: Control, call: Call) -> Answer:
         message=f"call {call.id} has no result yet: {network.state}",
         remedy=f"flowctl result {call.id} --wait",
     )
+
+
+def _receiver(control: Control, call: Call) -> Call:
+    """Return the call that has run with an argument from a sender; for other calls, themselves."""
+    if call.status is CallStatus.JOINED and call.argument and not call.parent:
+        return calls.progress(control, [call.id])[0] or call
+    return call
 
 
 def _pending_network(control: Control, call: Call) -> PendingNetwork | None:
