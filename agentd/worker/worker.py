@@ -30,7 +30,7 @@ from agentd.worker.commit.long_calls import (
     CLAIMED_AFTER,
     SHOWN_AFTER,
     LongCalls,
-    celery_inputs,
+    running_inputs,
     unseen_calls,
 )
 from agentd.worker.commit.requests import CallRequest
@@ -595,7 +595,7 @@ class Worker:
         shown = [] if self._committer.is_behind else [call for call in running if call.is_recorded]
         emitted = [event for call in shown for event in call.emitted.give()]
         if begun or claims or emitted:
-            self._committer.begin(begun, claims, emitted, celery_inputs(running, begun))
+            self._committer.begin(begun, claims, emitted, running_inputs(running, begun))
 
     def _lease_waiting(self, now: float) -> None:
         """Show other workers the calls that have been here for long: they may receive copies."""

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from flowctl import App, LocalFlow, parallel
-from flowctl.model.calls.call_events import STARTED
+from flowctl.model.calls.call_events import AFTER_LOST_START, INTERRUPTED, ORPHANED, STARTED
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Event
 from flowctl.model.calls.commits import Finished
@@ -116,15 +116,26 @@ def test_the_first_line_names_what_took_the_time(flow: LocalFlow) -> None:
 
 
 @skips_time
-def test_a_start_that_lost_its_worker_is_not_called_a_wait(flow: LocalFlow, store: Store) -> None:
+@pytest.mark.parametrize(
+    ("action", "note", "share"),
+    [
+        (STARTED, AFTER_LOST_START, "≈ 1h retry"),
+        (INTERRUPTED, "", "≈ 1h retry"),
+        (ORPHANED, "", "≈ 1h retry"),
+        (STARTED, "after several deliveries", "░ 1h queue or delay"),
+    ],
+)
+def test_only_a_start_that_lost_its_worker_is_an_attempt(
+    flow: LocalFlow, store: Store, action: str, note: str, share: str
+) -> None:
     PLANS["slow"] = lambda: work.options(delay="1h").s("slow")
     handle = entry.send("slow")
     flow.advance("1h")
     (call,) = calls_at(handle, "work")
-    started = Event(id=0, at=call.started_at, kind="call", object=call.id, action=STARTED, note="")
+    started = Event(id=0, at=call.started_at, kind="call", object=call.id, action=action, note=note)
     store.events.add([started])
     run = RunReader(handle.id).read(flow._control, Unfolding())
-    assert terminal_lines(run, Unfolding(), 99)[1].text.startswith("◆ 1h: ≈ 1h retry at work")
+    assert terminal_lines(run, Unfolding(), 99)[1].text.startswith(f"◆ 1h: {share} at work")
 
 
 @both_ways

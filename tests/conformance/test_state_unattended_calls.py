@@ -71,6 +71,18 @@ def test_calls_without_a_worker_heartbeat_are_reset(store: Store) -> None:
     assert store.traffic.owners.reset_unattended() == 1
     assert still_running(store, "dead", "leased", "busy", "new") == ["leased", "busy", "new"]
     assert store.traffic.owners.reset_unattended() == 0
+    assert store.events.interrupted(["dead", "leased", "busy", "new"]) == {"dead"}
+
+
+@pytest.mark.quick("sqlite")
+def test_a_lost_start_stays_on_record_after_the_next_one(store: Store) -> None:
+    names = ["ended", "silent", "same"]
+    begin(store, *names)
+    store.fleet.forget_worker("ended")
+    running = {"status": CallStatus.RUNNING, "finished_at": None}
+    store.traffic.recorder.begin([call(name, worker="same", **running) for name in names])
+    assert store.events.interrupted(names) == {"ended", "silent"}
+    assert not store.events.lost_starts(names)
 
 
 def test_sqlite_finds_running_calls_without_reading_all_calls(tmp_path) -> None:

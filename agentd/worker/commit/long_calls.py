@@ -19,6 +19,7 @@ from flowctl.clock import Clock
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.commits import Claim
 from flowctl.model.calls.inputs import StoredInput, keep
+from flowctl.model.calls.values import MAX_LISTED_INPUT
 from flowctl.model.ids import CallId
 from flowctl.model.networks.flow import Track
 from flowctl.portable.celery.names import BEAT_TASK
@@ -40,18 +41,22 @@ def unseen_calls(calls: Iterable[ActiveCall]) -> list[ActiveCall]:
     ]
 
 
-def celery_inputs(
+def running_inputs(
     running: Iterable[ActiveCall], begun: Iterable[Call]
 ) -> dict[CallId, StoredInput]:
-    """Return the inputs to store with these records; `inspect().active()` lists them."""
+    """Return the inputs to store with these records.
+
+    A long one is written only with its outcome, except for Celery: `inspect().active()` lists it.
+    """
     ids = {record.id for record in begun}
-    return {
-        call.message.id: keep(call.shown_input())
-        for call in running
-        if call.message.id in ids
-        and call.route.processor.spec.source.celery
-        and call.route.processor.spec.track is Track.ALL
-    }
+    inputs = {}
+    for call in running:
+        spec = call.route.processor.spec
+        if call.message.id not in ids or spec.track is not Track.ALL:
+            continue
+        if spec.source.celery or len(call.input.body) <= MAX_LISTED_INPUT:
+            inputs[call.message.id] = keep(call.shown_input())
+    return inputs
 
 
 def _shown_after(call: ActiveCall) -> float:

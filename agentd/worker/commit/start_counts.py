@@ -13,7 +13,7 @@ from collections import Counter
 from datetime import datetime
 
 from agentd.worker.call.active_call import ActiveCall
-from flowctl.model.calls.call_events import STARTED
+from flowctl.model.calls.call_events import AFTER_LOST_START, STARTED
 from flowctl.model.calls.calls import Event
 from flowctl.model.calls.messages import Failure
 
@@ -23,13 +23,14 @@ MAX_STARTS = 20
 
 def start_event(item: ActiveCall, now: datetime) -> Event:
     """Return the event that counts the start of a suspect call."""
+    cause = AFTER_LOST_START if item.is_recorded else "after several deliveries"
     return Event(
         id=0,
         at=now,
         kind="call",
         object=item.message.id,
         action=STARTED,
-        note=f"by {item.route.worker}, after an unfinished attempt",
+        note=f"by {item.route.worker}, {cause}",
         network=item.route.network,
         run_id=item.message.run_id,
     )

@@ -82,8 +82,8 @@ class RunRecords:
     """The outermost patterns of the compositions with queued steps, by their calls."""
     holds: Mapping[tuple[str, str], RunStatus] = field(default_factory=dict)
     """By network and socket: `APPROVAL` for approvals, and `HELD` for sockets with limits."""
-    restarted: Set[str] = frozenset()
-    """The calls that were started again after their worker had died."""
+    interrupted: Set[str] = frozenset()
+    """The calls that have lost their worker during an attempt."""
 
 
 @dataclass(eq=False, kw_only=True)

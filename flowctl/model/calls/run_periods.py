@@ -169,7 +169,7 @@ def _past_wait(call: Call, length: timedelta, records: RunRecords) -> Activity:
         return Activity.PERSON
     if call.status is CallStatus.JOINED:
         return Activity.JOIN
-    if call.attempt > 1 or call.replays or call.id in records.restarted:
+    if call.attempt > 1 or call.replays or call.id in records.interrupted:
         return Activity.RETRY
     if hold is RunStatus.HELD:
         return Activity.LIMIT_OR_QUEUE

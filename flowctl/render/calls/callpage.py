@@ -186,7 +186,9 @@ def _related_calls(title: str, calls: Sequence[Call]) -> Iterator[Line]:
 def brief_lines(details: CallDetails, task: str, wait: str, width: int) -> list[Line]:
     """Return a call for the room below a timeline: what matters most is in the first lines."""
     call = details.call
-    rows = [line(*_title_line(call, task).spans, (f"  {call.id[:12]}", Tone.DIM))]
+    has_host = call.agent and call.status is CallStatus.RUNNING
+    host = f"  on {printable(call.agent)}" if has_host else ""
+    rows = [line(*_title_line(call, task).spans, host, (f"  {call.id[:12]}", Tone.DIM))]
     if details.given is not None:
         rows += _labelled("input", _compact(details.given), width)
     if call.failure:

@@ -129,6 +129,10 @@ class RunWords:
         call = node.call
         if call is None or node.kind is not NodeKind.CALL:
             return
+        if call.status is CallStatus.RUNNING and call.agent:
+            yield Span(f" on {printable(call.agent)}", Tone.DIM)
+        if call.id in self._run.tree.records.interrupted:
+            yield Span(", after a lost worker", Tone.WARN)
         if call.attempt > 1:
             yield Span(f", attempt {call.attempt:,}", Tone.WARN)
         in_loop = any(above.kind is NodeKind.LOOP for above in node.ancestors())

@@ -284,8 +284,8 @@ def replay(control: Control, name: str, edited: Payload | None = None) -> Repeat
     if _is_pattern(old):
         return _replay_composition(control, old, edited)
     reported_failures.refuse_relay(old)
-    if old.status is CallStatus.RUNNING and edited is None:
-        raise Refused(f"call {old.id} is running", remedy="wait until it has ended")
+    if old.status in (CallStatus.RUNNING, CallStatus.RECEIVED) and edited is None:
+        raise Refused(f"call {old.id} is {old.status}", remedy="wait until it has ended")
     socket = control.store.flows.socket(place, network)
     edited = edited and replaced_inputs.prepare(control, [old], edited)
     message = new_message(

@@ -1,7 +1,7 @@
 """What the records of a run lack: the calls that are queued, and the inputs of open steps.
 
-A call has no record until a worker takes it, and its input is recorded when it ends. The canvas of
-a step has its position and its arguments all the time.
+A call has no record until it ends or has run for a second. The canvas of a step has its position
+and its arguments all the time.
 """
 
 from __future__ import annotations

@@ -46,15 +46,18 @@ def keeping_time(size: int) -> float:
     return size * _KEPT_PER_CALL if size > WHOLE else 0.0
 
 
-def _restarted(control: Control, recorded: Sequence[Call]) -> set[str]:
-    """Return the calls that were started again after their worker had died."""
-    late = [
-        call.id
-        for call in recorded
-        if call.sent_at and call.started_at and call.started_at - call.sent_at >= LEAST_DELAY
-    ]
+def _may_be_interrupted(call: Call) -> bool:
+    if call.started_at is None:
+        return False
+    is_late = call.sent_at is None or call.started_at - call.sent_at >= LEAST_DELAY
+    return is_late or call.status is CallStatus.RECEIVED
+
+
+def _interrupted(control: Control, recorded: Sequence[Call]) -> set[str]:
+    """Return the calls that have lost their worker during an attempt."""
+    call_ids = [call.id for call in recorded if _may_be_interrupted(call)]
     with suppress(StateDenied):  # an account that may only call
-        return control.store.events.restarted(late) if late else set()
+        return control.store.events.interrupted(call_ids) if call_ids else set()
     return set()
 
 
@@ -226,7 +229,7 @@ class RunLoader:
             part_totals={socket: counted.total for socket, counted in parts.items()},
             patterns=self.queued_steps.patterns(control, (call.parent for call in queued)),
             holds=self._definitions.holds,
-            restarted=_restarted(control, recorded),
+            interrupted=_interrupted(control, recorded),
         )
 
     def _with_others(self, control: Control, known: list[Call]) -> list[Call]:

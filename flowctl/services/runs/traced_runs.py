@@ -87,7 +87,7 @@ class RunReader:
             targets = Folding(run.tree, unfolding, run.matches, run.start).targets
             selected = targets[0].key if targets else ""
         node = run.tree.nodes.get(selected, run.tree.root)
-        return replace(run, details=self._details(control, node))
+        return replace(run, details=run.details or self._details(control, node))
 
     def _read_run(self, control: Control, unfolding: Unfolding) -> TracedRun:
         try:
@@ -206,6 +206,8 @@ def _before_first_record(control: Control, name: str) -> TracedRun:
         calls=1,
         tags=tags.of_run(control, state.id),
         waits={call.id: first.waits} if first.waits else {},
+        task_names=TaskDefinitions(control).names,
+        details=CallDetails(call, first.given),
     )
 
 

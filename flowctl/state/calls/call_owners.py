@@ -18,13 +18,15 @@ from typing import Any
 
 from peewee import SQL
 
+from flowctl.model.calls.call_events import INTERRUPTED
+from flowctl.model.calls.calls import Event
 from flowctl.model.calls.commits import Claim
 from flowctl.model.ids import CallId
 from flowctl.model.states import ALIVE, CallStatus
 from flowctl.state.db.bulk_sql import chunks, insert_new, insert_rows
 from flowctl.state.db.database import Database, Repository, idempotent_writing, reading
 from flowctl.state.db.fields import encode, micros
-from flowctl.state.db.rows import delete, load, select, server_time, update
+from flowctl.state.db.rows import delete, load, select, server_time, update, write_events
 from flowctl.state.db.tables import AgentRow, WorkerRow
 from flowctl.state.db.traffic_tables import IS_UNFINISHED, CallOwnerRow, CallRow
 
@@ -168,4 +170,29 @@ def _abandon_claims(database: Database, *where: Any) -> None:
 
 def _reset_running(database: Database, *where: Any) -> int:
     """Record that calls do not run any more, and return their number; their messages wait again."""
+    if not note_interruptions(database, *where):
+        return 0
     return update(database, CallRow, [_IS_RUNNING, *where], status=CallStatus.RECEIVED)
+
+
+def note_interruptions(database: Database, *where: Any) -> int:
+    """Write an event for running calls that have lost their worker, and return their number.
+
+    The next start replaces their records.
+    """
+    fields = [CallRow.id, CallRow.run_id, CallRow.network, CallRow.worker]
+    events = [
+        Event(
+            id=0,
+            at=database.clock.now(),
+            kind="call",
+            object=call_id,
+            action=INTERRUPTED,
+            note=f"its worker {worker} ended or was lost during the call",
+            network=network,
+            run_id=run_id,
+        )
+        for call_id, run_id, network, worker in select(database, fields, _IS_RUNNING, *where)
+    ]
+    write_events(database, events)
+    return len(events)

@@ -76,11 +76,12 @@ FIRST = _replace(COLUMNS, CALL_IS_UNRUN)
 """A record replaces only that of a call that ended without a worker."""
 PROGRESS = _replace(COLUMNS, _IS_OPEN)
 """A record replaces that of an open call."""
+PROGRESS_WITH_INPUT = _replace(WITH_INPUT, _IS_OPEN)
 _IS_DROPPED_AGAIN = (
     "call.canvas <> '' AND substr(call.error, 1, 10) = 'cancelled:' "
     "AND excluded.status = 'cancelled'"
 )
-OUTCOME = f"{_replace(WITH_INPUT, _IS_OPEN)} AND {_IS_CURRENT} AND NOT ({_IS_DROPPED_AGAIN})"
+OUTCOME = f"{PROGRESS_WITH_INPUT} AND {_IS_CURRENT} AND NOT ({_IS_DROPPED_AGAIN})"
 """An outcome replaces the record of an open call; a late retry does not replace a later attempt.
 
 A cancelled step has ended once, even if a worker drops its message later.

@@ -31,11 +31,12 @@ from flowctl.model.calls.pointers import read_pointer
 from flowctl.model.ids import CallId
 from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.planning import canvas_links
-from flowctl.state.calls.call_owners import end_claims
+from flowctl.state.calls.call_owners import end_claims, note_interruptions
 from flowctl.state.calls.call_rows import (
     COLUMNS,
     OUTCOME,
     OUTCOME_WITHOUT_INPUT,
+    PROGRESS_WITH_INPUT,
     WITH_INPUT,
     call_row,
     times_of,
@@ -52,7 +53,7 @@ from flowctl.state.db.bulk_sql import Row, chunks, delete_keys, insert_new, non_
 from flowctl.state.db.database import Database, Repository, idempotent_writing, reading
 from flowctl.state.db.deferred_writes import DeferredWrites
 from flowctl.state.db.fields import encode
-from flowctl.state.db.rows import select, update, write_events
+from flowctl.state.db.rows import select, write_events
 from flowctl.state.db.traffic_tables import (
     CLAIMS,
     DEPENDENT_TABLES,
@@ -116,14 +117,20 @@ class Recorder(Repository):
         by_id = {call.id: call for call in calls}
         # Their worker died, and they run again: the start of these attempts has an event.
         is_running = [CallRow.id.in_(list(by_id)), CallRow.status == CallStatus.RUNNING]
-        resumed = set(select(self.database, [CallRow.id, CallRow.attempt], *is_running))
+        earlier = select(self.database, [CallRow.id, CallRow.attempt, CallRow.worker], *is_running)
+        resumed = {(id_, attempt) for id_, attempt, _ in earlier}
+        if taken_over := [id_ for id_, _, worker in earlier if worker != by_id[id_].worker]:
+            note_interruptions(self.database, CallRow.id.in_(taken_over))
         written = [by_id[CallId(id_)] for id_ in sorted(write_calls(self.database, by_id.values()))]
         starts = [Finished(call=call) for call in written if (call.id, call.attempt) not in resumed]
         rows = {start.call.id: call_row(self.database, start.call) for start in starts}
         write_events(self.database, _events(self.database, starts, rows, _no_canvas))
-        for call_id, given in (inputs or {}).items():
-            is_own = [CallRow.id == call_id, CallRow.status == CallStatus.RUNNING]
-            update(self.database, CallRow, is_own, input=given.text, input_type=given.type)
+        with_inputs = [
+            call_row(self.database, call, given.text, given.type)
+            for call in written
+            if inputs and (given := inputs.get(call.id))
+        ]
+        upsert(self.database, "call", WITH_INPUT, with_inputs, PROGRESS_WITH_INPUT)
 
     @reading
     def known_calls(self, ids: Sequence[str]) -> dict[CallId, Known]:

@@ -15,7 +15,14 @@ from typing import Any
 
 from peewee import SQL
 
-from flowctl.model.calls.call_events import ORPHANED, OUTCOMES, STARTED, Mark
+from flowctl.model.calls.call_events import (
+    AFTER_LOST_START,
+    INTERRUPTED,
+    ORPHANED,
+    OUTCOMES,
+    STARTED,
+    Mark,
+)
 from flowctl.model.calls.calls import Event
 from flowctl.model.cluster.alerts import CHANGE
 from flowctl.state.db.bulk_sql import chunks
@@ -109,18 +116,19 @@ class Events(Repository):
         return counts
 
     @reading
-    def restarted(self, call_ids: Sequence[str]) -> set[str]:
-        """Return those of some calls that were started again after an unfinished attempt."""
-        return {
-            call_id
-            for chunk in chunks(call_ids)
-            for (call_id,) in select(
-                self.database,
-                [EventRow.object],
-                EventRow.object.in_(chunk),
-                EventRow.action == STARTED,
-            )
-        }
+    def interrupted(self, call_ids: Sequence[str]) -> set[str]:
+        """Return those of some calls that have lost their worker during an attempt."""
+        fields = [EventRow.object, EventRow.action, EventRow.note]
+        is_about_start = EventRow.action.in_([STARTED, ORPHANED, INTERRUPTED])
+        started = set[str]()
+        lost = set[str]()
+        for chunk in chunks(call_ids):
+            rows = select(self.database, fields, EventRow.object.in_(chunk), is_about_start)
+            for call_id, action, note in rows:
+                if action != STARTED or note.endswith(AFTER_LOST_START) or call_id in started:
+                    lost.add(call_id)
+                started.add(call_id)
+        return lost
 
     @reading
     def stream(
