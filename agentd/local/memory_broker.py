@@ -13,7 +13,7 @@ from typing import NamedTuple
 from msgspec import structs
 
 from agentd.local.simulated_clock import SimulatedClock
-from flowctl.broker.base import Depth, QueuePosition, QueueSpec
+from flowctl.broker.base import Depth, Envelope, QueuePosition, QueueSpec
 from flowctl.broker.properties import encode_all, to_properties
 from flowctl.errors import NotFound, PublishFailed
 from flowctl.model.addresses import QueueName
@@ -145,6 +145,12 @@ class MemoryBroker:
     def peek(self, queue: QueueName, *, limit: int = 50, offset: int = 0) -> list[Message]:
         """Return messages in the order of delivery."""
         return [queued.message for queued in islice(self._items(queue), offset, offset + limit)]
+
+    def newest(self, queue: QueueName, limit: int) -> list[Envelope] | None:
+        """Return the last messages."""
+        last = islice(reversed(self._filled.get(queue, ())), limit)
+        messages = (queued.message for queued in last)
+        return [Envelope(sent.run_id, sent.parent, sent.sent_at) for sent in messages]
 
     def browse(self, queue: QueueName) -> Iterator[list[Message]]:
         """Yield all messages of a queue."""

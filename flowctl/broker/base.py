@@ -13,6 +13,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from concurrent.futures import Future
+from datetime import datetime
 from typing import Protocol
 
 from msgspec import Struct
@@ -21,6 +22,7 @@ from flowctl.errors import BrokerDenied
 from flowctl.model.addresses import NO_QUEUE, QueueName, is_dead
 from flowctl.model.calls.messages import Message, Outgoing
 from flowctl.model.calls.received_messages import ReceivedMessages
+from flowctl.model.ids import RunId
 from flowctl.model.networks.limits import QueueLimits
 
 BRIDGED = 10.0
@@ -114,6 +116,15 @@ class QueuePosition(Struct, frozen=True, kw_only=True):
     message: Message
     ahead: int | None = None
     """Ready messages before it; None if it is delayed or delivered to a consumer."""
+    delivered: bool = False
+
+
+class Envelope(Struct, frozen=True):
+    """The origin of a message that was not acknowledged; it has no payload."""
+
+    run_id: RunId
+    parent: str
+    sent_at: datetime | None
     delivered: bool = False
 
 
@@ -288,6 +299,13 @@ class Broker(Protocol):
 
         Raises:
             NotFound: there is no such queue.
+        """
+        ...
+
+    def newest(self, queue: QueueName, limit: int) -> list[Envelope] | None:
+        """Return the last `limit` ready messages, and as many delivered ones; unordered.
+
+        A missing queue has none. Returns None with RabbitMQ, where reading disturbs consumers.
         """
         ...
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Any
 
-from flowctl.broker.base import Broker, Depth, QueuePosition
+from flowctl.broker.base import Broker, Depth, Envelope, QueuePosition
 from flowctl.errors import NotFound
 from flowctl.model.addresses import QueueName, network_of
 from flowctl.model.calls.messages import Message
@@ -40,6 +40,10 @@ class ScopedBroker:
     def peek(self, queue: QueueName, *, limit: int = 50, offset: int = 0) -> list[Message]:
         """Return ready messages, oldest first."""
         return self._broker.peek(self._require_visible(queue), limit=limit, offset=offset)
+
+    def newest(self, queue: QueueName, limit: int) -> list[Envelope] | None:
+        """Return the last ready and delivered messages."""
+        return self._broker.newest(queue, limit) if self._visible([queue]) else []
 
     def browse(self, queue: QueueName) -> Iterator[list[Message]]:
         """Yield all ready messages, oldest first."""

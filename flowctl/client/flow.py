@@ -226,7 +226,8 @@ class Flow:
             calls=call_selectors.selecting(control, within, tags),
         )
         page = run_list.newest(control, which, limit)
-        _warn([run_list.CUT] if page.is_cut else [])
+        notes = (run_list.CUT if page.is_cut else "", "" if page.has_more else page.queued)
+        _warn([note for note in notes if note])
         return page.runs
 
     def find_calls(

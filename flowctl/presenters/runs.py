@@ -13,7 +13,7 @@ from flowctl.presenters.selection import Page, Selection
 from flowctl.render.basics.table import Table, tables
 from flowctl.render.calls import run_lists
 from flowctl.services.control import Control
-from flowctl.services.runs import queued_runs, run_list
+from flowctl.services.runs import run_list
 
 
 def run_filter(selection: Selection) -> RunFilter:
@@ -44,7 +44,7 @@ def _list_runs(control: Control, selection: Selection) -> Table:
     notes = (
         cut if page.has_more else "",
         f"{run_list.CUT}; add a filter, or list all with -o json" if page.is_cut else "",
-        queued_runs.describe(control, which),
+        page.queued,
     )
     footer = "\n".join(filter(None, notes))
     return run_lists.runs(page.runs, control.clock.now(), footer=footer)

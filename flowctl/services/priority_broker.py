@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, Any
 
 from msgspec import structs
 
-from flowctl.broker.base import Broker, Depth, QueuePosition, QueueSpec
+from flowctl.broker.base import Broker, Depth, Envelope, QueuePosition, QueueSpec
 from flowctl.clock import Clock
 from flowctl.errors import BrokerDenied, FlowError, NotFound
 from flowctl.model.addresses import (
@@ -212,6 +212,15 @@ class PriorityBroker:
         if not messages or len(messages) < limit:
             messages += self.physical.peek(last, limit=limit - len(messages), offset=offset)
         return list(map(_with_whole_origin, messages))
+
+    def newest(self, queue: QueueName, limit: int) -> list[Envelope] | None:
+        """Return the last messages of each part."""
+        envelopes: list[Envelope] = []
+        for part in self._all_parts([queue]):
+            if (of_part := self.physical.newest(part, limit)) is None:
+                return None
+            envelopes += of_part
+        return envelopes
 
     def browse(self, queue: QueueName) -> Iterator[list[Message]]:
         """Yield all ready messages in the order of `peek`."""

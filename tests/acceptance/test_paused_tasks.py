@@ -9,6 +9,10 @@ from pathlib import Path
 import pytest
 
 from flowctl import Flow
+from flowctl.model.calls.run_folding import Unfolding
+from flowctl.render.calls.waterfall import terminal_lines
+from flowctl.services.control import open_control
+from flowctl.services.runs.traced_runs import RunReader
 from tests.cluster import TIMEOUT, Cluster, until
 from tests.cluster_fixtures import BACKENDS, start_cluster
 
@@ -81,6 +85,25 @@ def test_calls_that_the_worker_has_wait_and_then_run_in_order(
     # RabbitMQ shuffles many returned messages; under a limit, none returns.
     keeps_order = task == "limited" or cluster.settings.broker.startswith("embedded:")
     assert (numbers(ledger) if keeps_order else sorted(numbers(ledger))) == list(range(COUNT))
+
+
+def test_a_run_is_listed_while_it_waits_and_shows_its_input_while_it_runs(
+    cluster: Cluster, flow: Flow, tmp_path: Path
+) -> None:
+    barrier = tmp_path / "barrier"
+    barrier.touch()
+    value = {"n": 4711, "path": str(tmp_path / "ledger"), "while": str(barrier)}
+    cluster.flowctl("pause", "tasks.plain", "--wait")
+    sent = cluster.flowctl("send", "tasks.plain", json.dumps(value), "--tag", "order=7").strip()
+    assert [run.id for run in flow.list_runs(waits="worker")] == [sent]
+    cluster.flowctl("resume", "tasks.plain")
+    until(lambda: flow.list_runs({"order": 7}, status="running"), "the call is on record")
+    with open_control(cluster.settings) as control:
+        run = RunReader(sent).read(control, Unfolding())
+    barrier.unlink()
+    text = "\n".join(line.text for line in terminal_lines(run, Unfolding(), 200))
+    assert '{"n": 4711' in text
+    assert f"running on {run.details.call.agent}" in text
 
 
 def test_a_step_of_a_canvas_waits_and_all_views_name_the_pause(

@@ -63,7 +63,8 @@ def test_runs_are_approved_and_retried_from_their_lists(ran: Home) -> None:
         ran.control.store.traffic.approvals.arrive([approvals.request(LATER, run_id=FIRST)])
         await screen.press("y")
         await screen.until(lambda: len(decisions([FIRST, SECOND])) == 2, "the decisions")
-        await screen.press("U", "tab")
+        await screen.until_shows("all 2 done")
+        await screen.press("tab")
         await screen.until_shows('its input {"item": "mug"}')
         await screen.press("Q")
         await screen.until_shows("1 failed call, b1")
@@ -209,5 +210,26 @@ def test_a_word_finds_the_runs_of_its_task_beyond_the_newest(
 ) -> None:
     monkeypatch.setattr(run_list, "ROWS", 1)
     for task in ("parse.do", "review.order"):
-        page, _ = run_list._find(ran.control, RunFilter(), task, [task])
+        page = run_list._find(ran.control, RunFilter(), task, [task])
         assert [run.socket for run in page.runs] == [task]
+
+
+def test_a_change_leaves_only_its_failures_marked(ran: Home) -> None:
+    async def play(screen: Screen) -> None:
+        def marked() -> list[str]:
+            return [row.name for row in screen.main_screen.view.grid.marks.values()]
+
+        await screen.type("$")
+        await screen.until_shows("3 runs")
+        await screen.type("*A")
+        await screen.until_shows("approve 2 runs in shop")
+        assert len(marked()) == 3
+        decide(ran.control, SECOND, Verdict.REJECTED)
+        await screen.press("y")
+        await screen.until(lambda: marked() == [SECOND], "one mark")
+        await screen.type("K")
+        await screen.until_shows("1 open call")
+        await screen.press("y")
+        await screen.until(lambda: not marked(), "no mark")
+
+    ran.play(play, size=(80, 24))

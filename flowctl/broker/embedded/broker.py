@@ -24,6 +24,7 @@ from flowctl.broker.base import (
     Broken,
     Delivery,
     Depth,
+    Envelope,
     QueuePosition,
     QueueSpec,
     Subscription,
@@ -40,6 +41,7 @@ from flowctl.broker.embedded.reader import (
     locate,
     read_after,
     read_depth,
+    read_newest,
     read_queues,
     read_ready,
 )
@@ -175,6 +177,11 @@ class EmbeddedBroker:
         """Return ready messages, oldest first."""
         self._try_to_catch_up()
         return self._reader.run(lambda connection: read_ready(connection, queue, limit, offset))
+
+    def newest(self, queue: QueueName, limit: int) -> list[Envelope] | None:
+        """Return the last ready and delivered messages."""
+        self._try_to_catch_up()
+        return self._reader.run(lambda connection: read_newest(connection, queue, limit))
 
     def browse(self, queue: QueueName) -> Iterator[list[Message]]:
         """Yield all ready messages, oldest first, some at once."""

@@ -8,7 +8,7 @@ from typing import TypeVar
 
 import msgspec
 
-from flowctl.broker.base import Depth, QueuePosition
+from flowctl.broker.base import Depth, Envelope, QueuePosition
 from flowctl.broker.embedded.file import DELAYED, READY, FileUser, inode, show, translate_errors
 from flowctl.errors import NotFound
 from flowctl.model.addresses import QueueName
@@ -92,6 +92,23 @@ def read_after(
         (queue_row[0], *(place or ()), limit, offset),
     )
     return [((seq, number), show(properties, body)) for seq, number, properties, body in rows]
+
+
+def read_newest(connection: sqlite3.Connection, queue: QueueName, limit: int) -> list[Envelope]:
+    """Return the last ready and the last delivered messages, without reading their bodies."""
+    envelopes: dict[int, Envelope] = {}
+    for comparison in ("=", ">"):  # in the order in which a message moves
+        rows = connection.execute(
+            "SELECT m.id, m.owner, c.properties FROM message m JOIN content c ON c.id = m.id"
+            f" WHERE m.owner {comparison} {READY}"
+            " AND m.queue = (SELECT id FROM queue WHERE name = ?)"
+            " ORDER BY m.seq DESC, m.id DESC LIMIT ?",
+            (queue, limit),
+        )
+        for number, owner, properties in rows:
+            sent = show(properties, b"")
+            envelopes[number] = Envelope(sent.run_id, sent.parent, sent.sent_at, owner != READY)
+    return list(envelopes.values())
 
 
 def export(

@@ -18,7 +18,7 @@ from typing import Any, TypeVar
 
 from msgspec.structs import replace
 
-from flowctl.broker.base import Broken, Delivery, Depth, QueuePosition, QueueSpec
+from flowctl.broker.base import Broken, Delivery, Depth, Envelope, QueuePosition, QueueSpec
 from flowctl.broker.rabbit import admin, export, probe, search
 from flowctl.broker.rabbit.address import is_by_network, is_by_socket, parameters_of
 from flowctl.broker.rabbit.admin_link import AdminLink
@@ -245,6 +245,10 @@ class RabbitBroker:
         if not self._ordered.may_read(queue):
             return []
         return self._run(admin.peek(queue, limit, offset), LONG_ANSWER)
+
+    def newest(self, queue: QueueName, limit: int) -> list[Envelope] | None:
+        """Return None: the messages would be hidden from consumers, and then redelivered."""
+        return None
 
     def browse(self, queue: QueueName) -> Iterator[list[Message]]:
         """Yield all ready messages, read at once: RabbitMQ has no position to continue from."""

@@ -70,6 +70,14 @@ class RunFilter(Struct, frozen=True, kw_only=True):
     to its first one.
     """
 
+    def includes_start(self, began_at: datetime | None) -> bool:
+        """Return whether a run began in the selected period; None is an unknown time."""
+        since = self.calls.since
+        until = self.calls.until
+        if began_at is None:
+            return not (since or until)
+        return not (since and began_at < since) and not (until and began_at >= until)
+
 
 class RunWait(Struct, frozen=True, kw_only=True):
     """The calls of a run that wait for one thing at one task."""

@@ -16,7 +16,7 @@ from contextlib import contextmanager, suppress
 
 from msgspec import structs
 
-from flowctl.broker.base import Depth, QueuePosition
+from flowctl.broker.base import Depth, Envelope, QueuePosition
 from flowctl.errors import NotFound, PublishFailed, StateDenied
 from flowctl.model.addresses import QueueName, is_dead, is_trash, network_of, queue_of
 from flowctl.model.calls.messages import Message, Outgoing
@@ -92,6 +92,11 @@ def peek(control: Control, queue: QueueName, *, limit: int = 50, offset: int = 0
             break
         offset = max(0, offset - place.count(queue)) if offset and not of_place else 0
     return messages
+
+
+def newest(control: Control, queue: QueueName, limit: int) -> list[Envelope] | None:
+    """Return the last messages at the broker; None if it cannot read them without side effects."""
+    return control.broker.newest(queue, limit)
 
 
 def browse(control: Control, queue: QueueName) -> Iterator[list[Message]]:

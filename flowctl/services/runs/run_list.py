@@ -3,8 +3,8 @@
 The database finds *candidates* by the most selective part of the filter: the version, the tags, the
 status (`state/calls/run_search.py`), or else the newest calls. The state of each then decides.
 
-A run is *unstarted* while its first call has no record. It is known only if that call is held,
-delayed or scheduled, or by a tag: otherwise nothing but the broker has it.
+A run is *unstarted* while its first call has no record. The database has that call if it is held,
+delayed or scheduled; `queued_runs.py` finds those at the broker.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ from flowctl.services.control import Control
 from flowctl.services.networks import sockets
 from flowctl.services.object_names import scope
 from flowctl.services.records import call_pages, tags
-from flowctl.services.runs import run_waits, unstarted_runs
+from flowctl.services.runs import queued_runs, run_waits, unstarted_runs
 
 T = TypeVar("T")
 
@@ -44,6 +44,8 @@ SEARCHED_CALLS = 20_000
 """The newest calls that are searched for one page."""
 SEARCHED_RUNS = 5_000
 """The candidates that are checked for one page."""
+SEARCHED_MESSAGES = 500
+"""The newest messages of each queue that are searched for one page."""
 CUT = "older runs were not searched"
 _JUMPS = 4
 """The long runs that the search for one page skips."""
@@ -62,6 +64,8 @@ class RunPage(NamedTuple):
     """Whether the search has ended at its limits, so that older runs may be missing."""
     has_more: bool = False
     """Whether further runs match."""
+    queued: str = ""
+    """A note about the queued runs that are not listed."""
 
 
 def newest(control: Control, which: RunFilter, rows: int) -> RunPage:
@@ -69,7 +73,9 @@ def newest(control: Control, which: RunFilter, rows: int) -> RunPage:
     search = _Search(control, which, rows + 1)
     runs = list(islice(chain.from_iterable(search.pages()), rows + 1))
     has_more = len(runs) > rows
-    return RunPage(_with_details(control, runs[:rows]), search.is_cut and not has_more, has_more)
+    listed = _with_details(control, runs[:rows])
+    queued = search.queued.describe({run.id for run in listed})
+    return RunPage(listed, search.is_cut and not has_more, has_more, queued)
 
 
 def pages(control: Control, which: RunFilter) -> Iterator[list[ListedRun]]:
@@ -123,6 +129,7 @@ class _Search:
         self._matches: dict[str, Match] = {}
         self._first_states: dict[str, RunState | None] = {}
         """Those of the unstarted candidates."""
+        self.queued = queued_runs.QueuedRuns(control, structs.replace(which, calls=self._within))
         self.is_cut = False
 
     def pages(self) -> Iterator[list[ListedRun]]:
@@ -145,6 +152,19 @@ class _Search:
             self._matches = {match.run_id: match for match in matches}
             if not has_other_index or len(matches) <= limit:
                 return self._rows_of([match.run_id for match in matches])
+        # Queues are read before records, so that a run which starts meanwhile is not missed.
+        queued = self._queued_rows()
+        others = (run for run in self._stored_rows(statuses) if run.id not in self.queued.named)
+        return _merged(queued, others)
+
+    def _queued_rows(self) -> Iterator[RunRow]:
+        needs_old_runs = not self._rows or self._within.until
+        self.queued.read(self._most if needs_old_runs else max(SEARCHED_MESSAGES, self._rows))
+        named = self.queued.named
+        oldest_first = sorted(named, key=lambda run_id: (named[run_id].since or _LONG_AGO, run_id))
+        return self._rows_of(oldest_first[::-1])
+
+    def _stored_rows(self, statuses: set[RunStatus]) -> Iterator[RunRow]:
         if statuses:
             with suppress(StateDenied):  # an account that may only call
                 return self._rows_of(self._by_status(statuses))
@@ -214,7 +234,11 @@ class _Search:
             yield from (rows[run_id] for run_id in batch if run_id in rows)
 
     def _unstarted_rows(self, run_ids: Sequence[RunId]) -> Iterator[RunRow]:
-        for run_id, run in unstarted_runs.read(self._control, run_ids, self._matches).items():
+        queued = self.queued.named
+        runs = {run_id: queued[run_id] for run_id in run_ids if run_id in queued}
+        if others := [run_id for run_id in run_ids if run_id not in queued]:
+            runs |= unstarted_runs.read(self._control, others, self._matches)
+        for run_id, run in runs.items():
             self._first_states[run_id] = run.state
             network, socket = self._waits.target(run.queue)
             yield RunRow(run_id, network, socket, 0, 0, 0, run.since, None)
@@ -246,9 +270,7 @@ class _Search:
     def _begins_within(self, run: RunRow) -> bool:
         within = self._within
         began_at = run.began_at
-        if within.since and not (began_at and began_at >= within.since):
-            return False
-        if within.until and not (began_at and began_at < within.until):
+        if not self._which.includes_start(began_at):
             return False
         if not within.socket:
             return True

@@ -15,24 +15,30 @@ from typing import Any
 
 from peewee import SQL, Case, fn
 
-from flowctl.model.addresses import QueueName, SocketName, queue_of, queue_prefix
-from flowctl.model.calls.call_events import AWAITED
+from flowctl.model.addresses import QueueName, SocketName, queue_of, queue_prefix, split_queue
+from flowctl.model.calls.call_events import AWAITED, BY_USER
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.held_calls import HoldReason
 from flowctl.model.calls.runs import OpenCalls, RunStatus
+from flowctl.model.calls.tags import Match, Selector
 from flowctl.model.ids import CallId, RunId
-from flowctl.model.states import CallStatus
+from flowctl.model.states import AgentStatus, CallStatus
 from flowctl.state.calls.call_conditions import HAS_OWN_FAILURE, conditions_of
 from flowctl.state.calls.runs import refine
 from flowctl.state.db.bulk_sql import chunks, look_up
 from flowctl.state.db.database import Database, Repository, reading, snapshot
 from flowctl.state.db.fields import micros, moment
+from flowctl.state.db.rows import count, select
+from flowctl.state.db.tables import AgentRow
 from flowctl.state.db.traffic_tables import (
+    IS_OPEN_CALL,
     IS_UNFINISHED,
+    IS_UNRUN,
     CallRow,
     EventRow,
     HeldCallRow,
     QueuedCallRow,
+    RunTagRow,
     TimerRow,
 )
 from flowctl.state.networks import name_changes
@@ -53,6 +59,7 @@ _HELD_FOR: dict[RunStatus, tuple[str, ...]] = {
     RunStatus.APPROVAL: (HoldReason.APPROVAL,),
     RunStatus.HELD: (HoldReason.LIMIT, HoldReason.FAIR, HoldReason.DEBOUNCE),
 }
+_SILENT = (AgentStatus.SUSPECT, AgentStatus.LOST)
 _UNDECIDED = f"""SELECT run_id, id FROM call
 WHERE run_id = {{0}} AND {IS_UNFINISHED} AND status = 'waiting'
 AND EXISTS (SELECT 1 FROM held_call WHERE call_id = call.id AND reason <> 'ended'
@@ -71,6 +78,11 @@ _FIRST_CALLS = (
 """A later one is more exact."""
 _LATEST_OF_SOCKET = """SELECT run_id, at FROM call
 WHERE network = {0} AND socket = {1} AND socket <> '' ORDER BY at DESC LIMIT {2}"""
+_IS_KNOWN = """SELECT {0} AS run_id
+WHERE (SELECT MIN(run_id) FROM call WHERE run_id >= {0} AND run_id <= {0}) IS NOT NULL
+OR (SELECT MIN(call_id) FROM queued_call WHERE run_id = {0}) IS NOT NULL
+OR EXISTS (SELECT 1 FROM held_call WHERE call_id = {0} AND reason <> 'ended')
+OR EXISTS (SELECT 1 FROM timer WHERE message_id = {0})"""
 
 
 class RunSearch(Repository):
@@ -125,24 +137,66 @@ class RunSearch(Repository):
         return list(firsts.values())
 
     @reading
-    def count_queued(self, queues: Sequence[QueueName]) -> Counter[QueueName]:
-        """Return for these queues the calls of known runs that are neither held nor delayed."""
-        row = QueuedCallRow
-        others = (
-            (CallRow.id, CallRow.status.not_in([CallStatus.QUEUED, CallStatus.RECEIVED])),
-            (HeldCallRow.call_id, SQL("reason <> 'ended'")),
-            (TimerRow.message_id, SQL("in_trash + 0 = 0")),
-        )
-        is_queued = [
-            ~fn.EXISTS(call_id.model.select(SQL("1")).where(call_id == row.call_id, condition))
-            for call_id, condition in others
+    def known(self, run_ids: Collection[RunId]) -> set[RunId]:
+        """Return those of these runs that have a record, or a sent, held or delayed call."""
+        looks = [(run_id,) for run_id in sorted(run_ids)]
+        return {run_id for (run_id,) in look_up(self.database, _IS_KNOWN, looks)}
+
+    @reading
+    def tagged_sends(
+        self, queue: QueueName, selector: Selector, limit: int, searched: int
+    ) -> list[Match]:
+        """Return the newest due calls without a record that were sent to a socket with tags.
+
+        Without a `selector`, only the newest `searched` tags of all sockets are read.
+        """
+        database = self.database
+        tag = RunTagRow
+        history = name_changes.history(database)
+        names = {queue, *(span.name for span in history.spans(queue))}
+        where = [tag.at <= database.clock.now(), *runs_tagged(database, selector, tag.run_id)]
+        if not selector:
+            last = tag.select(tag.at).where(*where).order_by(tag.at.desc()).offset(searched)
+            where += [tag.at >= at for (at,) in database.rows(last.limit(1))]
+        # With EXISTS, Postgres may read all calls.
+        record = CallRow.select(SQL("1")).where(CallRow.id == tag.run_id)
+        where.append(tag.network.concat(".").concat(tag.socket).in_(sorted(names)))
+        where.append(fn.COALESCE(record, 0) == 0)
+        query = tag.select(tag.run_id, tag.network, tag.socket, tag.at, tag.call_id).distinct()
+        rows = database.rows(query.where(*where).order_by(tag.at.desc()).limit(limit))
+        return [
+            Match(run_id, network, socket, at)
+            for run_id, network, socket, at, _ in rows
+            if history.present(queue_of(network, socket), at) == queue
         ]
-        counts = Counter[QueueName]()
-        for chunk in chunks(queues):
-            query = row.select(row.queue, fn.COUNT(SQL("*")))
-            query = query.where(row.queue.in_(chunk), *is_queued).group_by(row.queue)
-            counts.update(dict(self.database.rows(query)))
-        return counts
+
+    @snapshot
+    def count_queued(self, queues: Sequence[QueueName]) -> Counter[QueueName]:
+        """Return for these queues of sockets how many ready messages belong to known runs."""
+        sent = QueuedCallRow
+        has_record = fn.EXISTS(CallRow.select(SQL("1")).where(CallRow.id == sent.call_id))
+        sources = (
+            (sent.call_id, sent.queue, ~has_record),
+            (CallRow.id, CallRow.network.concat(".").concat(CallRow.socket), _waits_for_worker()),
+        )
+        counts = Counter({queue: self._count_cancelled(queue) for queue in queues})
+        for call_id, queue, is_waiting in sources:
+            for chunk in chunks(queues):
+                query = call_id.model.select(queue.alias("name"), fn.COUNT(SQL("*")))
+                query = query.where(queue.in_(chunk), is_waiting, *_is_at_broker(call_id))
+                counts.update(dict(self.database.rows(query.group_by(SQL("1")))))
+        return +counts
+
+    def _count_cancelled(self, queue: QueueName) -> int:
+        """Count the calls that were cancelled in a queue since a worker last received from it."""
+        network, socket = split_queue(queue)
+        where = [CallRow.network == network, CallRow.socket == socket, SQL("socket <> ''")]
+        is_received = CallRow.worker != ""
+        latest = [CallRow.at.desc()]
+        last = select(self.database, [CallRow.at], *where, is_received, order=latest, limit=1)
+        where += [CallRow.at > at for (at,) in last]
+        is_cancelled = SQL(IS_UNRUN) & CallRow.error.startswith(f"{BY_USER.type}:")
+        return count(self.database, CallRow, *where, CallRow.plug == "", is_cancelled)
 
     @reading
     def latest_of_sockets(self, sockets: Sequence[tuple[str, str]], calls: int) -> list[RunId]:
@@ -237,6 +291,27 @@ class _Candidates:
             return []
         differs = first.select(SQL("1")).where(first.id == run_id, ~reduce(and_, where))
         return [~fn.EXISTS(differs)]
+
+
+def _waits_for_worker() -> Any:
+    """Return the condition that a recorded call needs a worker to receive it from its socket."""
+    # The broker returns the messages of a lost host before their records are reset.
+    silent = AgentRow.select(AgentRow.name).where(AgentRow.status.in_(_SILENT))
+    has_lost_host = (CallRow.status == CallStatus.RUNNING) & CallRow.agent.in_(silent)
+    is_sent = CallRow.status.in_([CallStatus.QUEUED, CallStatus.RECEIVED, CallStatus.RETRYING])
+    return (is_sent | has_lost_host) & SQL(IS_OPEN_CALL) & (CallRow.plug == "")
+
+
+def _is_at_broker(call_id: Any) -> list[Any]:
+    """Return the conditions that the message of a call is neither held nor delayed."""
+    places = (
+        (HeldCallRow.call_id, SQL("reason <> 'ended'")),
+        (TimerRow.message_id, SQL("in_trash + 0 = 0")),
+    )
+    return [
+        ~fn.EXISTS(stored.model.select(SQL("1")).where(stored == call_id, is_waiting))
+        for stored, is_waiting in places
+    ]
 
 
 def _in_network(queue: Any, network: str) -> list[Any]:

@@ -45,7 +45,7 @@ from flowctl.services.calls import handled_failures, replays
 from flowctl.services.control import Control
 from flowctl.services.networks import task_names
 from flowctl.services.operations import Danger
-from flowctl.services.runs import queued_runs, run_calls, run_cancellations, run_list
+from flowctl.services.runs import run_calls, run_cancellations, run_list
 from flowctl.text.formatting import one_line, plural, printable
 from flowctl.tui.core.actions import Action, Effect, Group, change, command, on
 from flowctl.tui.core.background_reads import Read
@@ -245,8 +245,8 @@ def _run_filter(terms: Sequence[tuple[str, str]], calls: CallFilter, now: dateti
 
 def _find(
     control: Control, which: RunFilter, word: str, tasks: Collection[str]
-) -> tuple[run_list.RunPage, RunFilter]:
-    """Return the runs that have a word as their tag or task, or else all; and their filter."""
+) -> run_list.RunPage:
+    """Return the runs that have a word as their tag or task, or else all."""
     narrower = [structs.replace(which.calls, tags=(*which.calls.tags, word))] if word else []
     if word in tasks and not which.calls.socket:
         narrower.append(structs.replace(which.calls, socket=word))
@@ -254,8 +254,8 @@ def _find(
         narrowed = structs.replace(which, calls=calls)
         with suppress(InvalidInput):  # several apps have such a task
             if (page := run_list.newest(control, narrowed, ROWS)).runs:
-                return page, narrowed
-    return run_list.newest(control, which, ROWS), which
+                return page
+    return run_list.newest(control, which, ROWS)
 
 
 def _by_start(runs: Sequence[ListedRun]) -> list[ListedRun]:
@@ -304,7 +304,7 @@ class Runs(ListView):
     key = "$"
     also = ("traces",)
     words = "Runs: status, tags, progress, and what each waits for"
-    none = "no runs on record; one appears when a worker has received its first call"
+    none = "no runs on record; `flowctl send TASK` starts one"
     kind = "run"
     takes_selectors = True
     first_hints = ("run.approve", "run.retry", "look.open", "runs.preset", "prompt.filter")
@@ -379,12 +379,10 @@ class Runs(ListView):
             names = task_names.short_names(control, base.network)
             try:
                 which = _run_filter(terms, selectors.applied(control, base), now)
-                page, which = _find(control, which, word, names.values())
+                page = _find(control, which, word, names.values())
                 note = run_list.CUT if page.is_cut else ""
-                queued = queued_runs.describe(control, which)
             except (InvalidInput, NotFound) as error:  # the user may still be typing
                 page = run_list.RunPage([], is_cut=False)
-                queued = ""
                 note = f"{error.message}; {error.remedy}".removesuffix("; ")
             runs = _by_start(page.runs)
             table = run_lists.runs(runs, now, width=width)
@@ -397,7 +395,7 @@ class Runs(ListView):
                 now,
                 note,
                 page.has_more,
-                queued,
+                page.queued,
             )
 
         return read

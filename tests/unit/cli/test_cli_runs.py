@@ -63,8 +63,13 @@ def test_runs_are_counted_beyond_the_list_and_decided_by_tag(tmp_path: Path) -> 
         first = [stores.outgoing(name, "shop.review.order", run_id=name) for name in "ab"]
         queues.ensure(control, ["shop.review.order"])
         control.broker.publish([step, *first])
-    queued = "about 2 queued runs not listed: flowctl queue peek shop.review.order\n"
-    assert command.ok("ls", "runs", "--status", "open").err == queued
+    assert set(command.ok("ls", "runs", "--status", "open", "-o", "name").out.split()) == {
+        *ids,
+        *"ab",
+    }
+    assert not command.ok("ls", "runs", "--status", "open").err
+    queued = "1 queued run not listed: flowctl queue peek shop.review.order\n"
+    assert command.ok("ls", "runs", "--status", "queued", "-r", "1").err.endswith(queued)
     cut = command.ok("ls", "runs", "--waits", "approval", "-r", "2").err
     assert cut == "only the 2 most recently active are listed; -r shows more\n"
     assert not command.ok("ls", "runs", "--waits", "approval", "-r", "3").err
@@ -74,3 +79,15 @@ def test_runs_are_counted_beyond_the_list_and_decided_by_tag(tmp_path: Path) -> 
     partly = command("reject", "--run", RUN, ids[2])
     assert partly.code == exit_codes.PARTIAL
     assert not command.ok("ls", "approvals", "-o", "name").out
+
+
+def test_the_id_of_each_argument_has_the_result_of_their_call(tmp_path: Path) -> None:
+    command = Command(tmp_path / "home")
+    command.ok("apply", "-", "-y", stdin=RECIPE)
+    first = stores.finished_commit(
+        RUN, run_id=RUN, argument="a", status=CallStatus.JOINED, result=None
+    )
+    second = stores.finished_commit("2" * 32, run_id=RUN, argument="b", result=b"3")
+    with open_control(load({"FLOWCTL_HOME": str(tmp_path / "home")}), name="test") as control:
+        control.store.traffic.recorder.commit([first, second])
+    assert command.ok("result", RUN).out == command.ok("result", second.call.id).out == "3\n"

@@ -7,27 +7,31 @@ from flowctl.model.calls.run_queries import OPEN, RunFilter
 from flowctl.model.calls.runs import RunStatus
 from flowctl.model.listed_runs import ListedRun
 from flowctl.services.control import Control
-from flowctl.services.runs import queued_runs, run_list
+from flowctl.services.runs import run_list
 
 ROWS = 20
 _LEAST_FAILED = 3
 """Failed runs that come first, however many are open."""
 
 
-def read(control: Control, network: str = "") -> list[ListedRun]:
-    """Return a few failed runs, then the open ones, then further failed ones; the newest first."""
+def read(control: Control, network: str = "") -> tuple[list[ListedRun], str]:
+    """Return a few failed runs, then the open ones, then further failed ones; the newest first.
 
-    def newest(*statuses: RunStatus) -> list[ListedRun]:
+    The text is the note about the queued runs that are not among them.
+    """
+
+    def newest(rows: int, *statuses: RunStatus) -> run_list.RunPage:
         which = RunFilter(statuses=statuses, calls=CallFilter(network=network))
-        runs = run_list.newest(control, which, ROWS).runs
-        # By their start, so that they keep their order while they run.
-        return sorted(runs, key=lambda run: (run.began_at is None, run.began_at), reverse=True)
+        return run_list.newest(control, which, rows)
 
-    failed = newest(RunStatus.FAILED)
-    runs = [*failed[:_LEAST_FAILED], *newest(*OPEN), *failed[_LEAST_FAILED:]]
-    return [*{run.id: run for run in runs}.values()][:ROWS]  # one may have changed meanwhile
+    failed = _by_start(newest(ROWS, RunStatus.FAILED).runs)
+    leading = failed[:_LEAST_FAILED]
+    unended = newest(ROWS - len(leading), *OPEN)
+    runs = [*leading, *_by_start(unended.runs), *failed[_LEAST_FAILED:]]
+    distinct = {run.id: run for run in runs}  # one may have changed meanwhile
+    return [*distinct.values()][:ROWS], unended.queued
 
 
-def describe_queued(control: Control, network: str = "") -> str:
-    """Return a note about the open runs that `read` cannot find; empty if there are none."""
-    return queued_runs.describe(control, RunFilter(calls=CallFilter(network=network)))
+def _by_start(runs: list[ListedRun]) -> list[ListedRun]:
+    """Return runs with the latest start first, so that they keep their order while they run."""
+    return sorted(runs, key=lambda run: (run.began_at is None, run.began_at), reverse=True)

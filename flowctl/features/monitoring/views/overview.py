@@ -137,10 +137,7 @@ class OverviewView(Dashboard):
 
     def _read_runs(self) -> Read:
         network = self.main_screen.network
-        return lambda control: (
-            notable_runs.read(control, network),
-            notable_runs.describe_queued(control, network),
-        )
+        return lambda control: notable_runs.read(control, network)
 
     def show(self, value: Any, *, stale: bool) -> None:
         """Show the panels."""
