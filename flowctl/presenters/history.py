@@ -11,7 +11,7 @@ from flowctl.presenters.selection import Page, Selection
 from flowctl.render.basics.table import Sheet, Table, cut_footer, tables
 from flowctl.render.networks import history as history_views
 from flowctl.render.networks import versions as version_views
-from flowctl.services import change_log
+from flowctl.services import change_log, object_names
 from flowctl.services.control import Control
 from flowctl.services.networks import versions
 
@@ -39,8 +39,9 @@ def _list_versions(control: Control, selection: Selection) -> Table:
 def _describe_version(control: Control, name: str) -> Sheet:
     version = versions.find(control, name)
     now = control.clock.now()
+    words = object_names.words(control, version.entry.network)
     return version_views.version_sheet(
-        version.name, version.entry, version.changes, version.later, now
+        version.name, version.entry, version.changes, version.later, now, words
     )
 
 

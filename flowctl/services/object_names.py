@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from typing import TYPE_CHECKING, NamedTuple
 
 from flowctl.config.settings import LINE
-from flowctl.errors import InvalidInput, NotFound
+from flowctl.errors import FlowError, InvalidInput, NotFound
 from flowctl.model.addresses import has_network, split_name
 from flowctl.model.networks.naming import nearest
 from flowctl.services.control import Control
@@ -30,7 +31,7 @@ def split(control: Control, text: str) -> NameInNetwork:
     """
     network, name = split_name(text)
     if not name or (has_network(text) and not network) or "/" in network:
-        raise InvalidInput(f'"{text}" is not a name', remedy="write NAME or NETWORK/NAME")
+        raise InvalidInput(f'"{text}" is not a name', remedy="write NAME or APP/NAME")
     return NameInNetwork(network or control.settings.network, name)
 
 
@@ -50,6 +51,14 @@ def missing_network(control: Control, name: str, near: str) -> NotFound:
     """Return the error for a network that does not exist."""
     noun = words(control).network
     return NotFound("network", name, near=near, noun=noun, remedy=f"flowctl ls {noun}s")
+
+
+def reworded(control: Control, error: NotFound) -> NotFound:
+    """Return the store's error for a missing network in the user's words; any other unchanged."""
+    if error.kind == "network" and not error.remedy:
+        with suppress(FlowError):  # an error of this read must not hide the first one
+            return missing_network(control, error.name, error.near)
+    return error
 
 
 def the_network(control: Control, network: str = "") -> str:

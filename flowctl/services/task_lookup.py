@@ -17,9 +17,9 @@ from flowctl.model.addresses import (
 )
 from flowctl.model.networks.flow import NetworkSpec, Socket
 from flowctl.model.networks.naming import nearest
-from flowctl.model.networks.words import OF_RECIPES
+from flowctl.model.networks.words import OF_APPS, OF_RECIPES
 from flowctl.services.control import Control
-from flowctl.services.object_names import words
+from flowctl.services.object_names import missing_network, words
 from flowctl.text.formatting import first_of, with_article
 
 
@@ -87,6 +87,8 @@ def missing_task(control: Control, network: str, name: str, error: NotFound) -> 
     if not (sockets or network or has_socket(name)):
         remedy = "apply your app first: flowctl apply MODULE:APP"
         return NotFound("socket", name, noun="task", remedy=remedy)
+    if network and not sockets and words(control) == OF_APPS:
+        return _in_unknown_app(control, network, name)
     if error.kind != "socket" or words(control, network) == OF_RECIPES:
         return error
     if inside := [socket for socket in sockets if name in (socket.processor, socket.network)]:
@@ -97,9 +99,17 @@ def missing_task(control: Control, network: str, name: str, error: NotFound) -> 
     return NotFound("socket", name, near=near, noun="task", remedy="flowctl ls tasks")
 
 
+def _in_unknown_app(control: Control, network: str, name: str) -> NotFound:
+    known = {socket.network for socket in control.store.sockets.matching()}
+    cause = missing_network(control, network, nearest(network, known))
+    message = f'task "{name}" not found: {cause.message}'
+    return NotFound("socket", name, message=message, remedy=cause.remedy)
+
+
 def missing_processor(control: Control, network: str, name: str, error: NotFound) -> NotFound:
     """Return the error for a processor that does not exist; the name may be a task or a network."""
-    for socket in control.store.sockets.matching(network=network):
+    sockets = control.store.sockets.matching(network=network)
+    for socket in sockets:
         if name in (socket.name, socket.spec.name):
             noun = words(control, socket.network).socket
             remedy = f'{name} is a {noun}; name its processor, "{socket.processor}"'
@@ -108,4 +118,8 @@ def missing_processor(control: Control, network: str, name: str, error: NotFound
         noun = with_article(words(control, name).network)
         remedy = f"{name} is {noun}; name one of its processors: {first_of(names, 10)}"
         return NotFound("processor", name, near=error.near, remedy=remedy)
+    near = "" if error.near else nearest(name, [socket.spec.name for socket in sockets])
+    if near and words(control, network) == OF_APPS:
+        noun = "task or processor"
+        return NotFound("processor", name, near=near, noun=noun, remedy="flowctl ls tasks")
     return error

@@ -167,7 +167,7 @@ def test_flags_before_and_after_the_verb_mean_the_same(shop: Command) -> None:
         (("send", "nothing.there", "1"), 4, "not found"),
         (("delete", "network", "shop"), 2, "-y"),
         (("apply", "/nowhere.yaml"), 2, "cannot read"),
-        (("apply",), 2, "no recipe given"),
+        (("apply",), 2, "no app or recipe given"),
         (("ls", "proc", "-o", "xml"), 2, "xml"),
         (("queue", "peek", "shop.parse.rowz"), 4, 'did you mean "shop.parse.rows"'),
         (("result", "abc"), 4, "not found"),

@@ -1,5 +1,6 @@
 """The user of an App names its tasks as in the code, and reads app, task, run and call."""
 
+import json
 import re
 from collections.abc import Iterator
 from pathlib import Path
@@ -24,6 +25,27 @@ def receive(number: int) -> Composition[int]:
 def price(number: int) -> int:
     print("pricing", number)
     return 12 // number
+"""
+GATHERING = """
+from collections.abc import Iterator
+from flowctl import App
+
+app = App("sums")
+
+@app.task
+def split(count: int) -> Iterator[int]:
+    yield from range(count)
+
+@app.task
+def share(number: int) -> int:
+    return 12 // number
+
+@app.task
+def total(shares: list[int]) -> int:
+    return sum(shares)
+
+app.plug(split, share)
+app.plug(share, total, gather=split, on_failure="wait")
 """
 _OF_RECIPES = re.compile(r"\b(network|socket|plug)s?\b", re.IGNORECASE)
 
@@ -71,6 +93,9 @@ def user(
         ("scale orders=3", 4, "orders is an app; name one of its processors: approvals, tasks"),
         ("apply worded.py", 2, "add the name of its App, as in worded:app"),
         ("call price|price 4", 0, "4"),
+        ("call price []", 2, "try: flowctl show task tasks.price"),
+        ("show task tasks.price", 0, "12 // number"),
+        ("show task review", 4, "review has no function"),
         ("ls apps", 0, "orders"),
         ("show app orders", 0, "Tasks"),
         ("show task price", 0, "12 // number"),
@@ -127,3 +152,18 @@ def test_task_is_paused_and_app_is_stopped_and_deleted(user: User) -> None:
     assert user(f"result {call} --wait") == "2\n"
     assert "app orders: stop requested" in user("stop app orders --wait")
     assert "app orders deleted" in user("delete app orders -y --purge")
+
+
+def test_run_waits_in_a_gather(user: User) -> None:
+    Path("gathering.py").write_text(GATHERING)
+    user.cluster.flowctl("apply", "gathering:app", "--wait", "-y")
+    run = user("send split 3 --tag sum=1").strip()
+    until(lambda: re.search(r"repair.*\(2 at total", user("ls runs")), "two values are gathered")
+    filters = ("--status join", "--status gather", "--waits gather", "--filter status=join")
+    listings = [f"ls runs -o wide {option}" for option in filters]
+    for line in (*listings, f"show run {run}", "find sum=1", "ls waits"):
+        assert re.search(r"  gather(  |$)", user(line), re.MULTILINE), line
+    (document,) = json.loads(user.cluster.flowctl("ls", "runs", "-n", "sums", "-o", "json"))[
+        "items"
+    ]
+    assert document["status"] == "join"

@@ -126,7 +126,7 @@ def call(
     session = session_of(ctx)
     limit = seconds(timeout)
     if is_timed and (each or is_async or canvases.parse_canvas(socket)):
-        raise InvalidInput("--timing needs one socket and one call to wait for")
+        raise InvalidInput("--timing needs one task and one call to wait for")
     options = SendOptions(key=key).with_urgency(priority, expires).with_tags(tag)
     if each:
         if arg:
@@ -356,7 +356,7 @@ def send(
     if canvas and (delay or broadcast):
         raise InvalidInput("a canvas cannot be combined with --delay or --broadcast")
     if broadcast and key:
-        raise InvalidInput("a broadcast takes no --key", remedy="send to each socket")
+        raise InvalidInput("a broadcast takes no --key", remedy="send to each task")
     with session.control_for_send() as control, item_writer("sent", session.flags) as show:
         options = SendOptions(key=key, delay=seconds(delay), run_id=new_id() if broadcast else "")
         options = options.with_urgency(priority, expires).with_tags(tag)

@@ -122,7 +122,7 @@ def _report_ready(session: Session, members: list[local_daemons.Member], how: st
             f"{how}: a scheduler and {plural(len(agents), 'agent')} ({', '.join(agents)})",
         )
         print_message(session.flags, f"logs: {session.settings.paths.logs}")
-        print_message(session.flags, "next: flowctl apply FILE, flowctl status")
+        print_message(session.flags, "next: flowctl apply MODULE:APP, flowctl status")
     else:
         names = (member.name for member in members)
         show_object("up", {"members": builtin(members)}, session.flags, names)

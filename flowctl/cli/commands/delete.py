@@ -126,7 +126,7 @@ def _confirm(
 ) -> None:
     if deletion.plan and not yes:
         plan = recipes.with_affected(control, deletion.plan)
-        write_stderr(plan_text(plan.changes, plan.waiting, plan.affected))
+        write_stderr(plan_text(plan.changes, plan.waiting, plan.affected, plan.words))
     for warning in deletion.warnings:
         print_message(session.flags, f"warning: {warning}")
     session.confirm(f"Delete {deletion.subject}?", yes=yes)

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import re
 import sys
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import suppress
+from functools import cache, partial
 from typing import Annotated
 
 import typer
@@ -23,8 +25,10 @@ from flowctl.cli.frame.output import (
 )
 from flowctl.cli.frame.parameters import Since
 from flowctl.cli.frame.session import Session, session_of
+from flowctl.errors import Unavailable
 from flowctl.model.calls.call_events import Mark, parse_mark
 from flowctl.model.calls.calls import Event
+from flowctl.model.networks.words import OF_RECIPES
 from flowctl.presenters import kinds, wording
 from flowctl.recipe.syntax.times import moment
 from flowctl.render.basics.kinds import address
@@ -136,9 +140,9 @@ def _listen(
         after = _begin(control, since)
     else:
         newest, after = stream.newest(control, event_filter, limit)
-        _print_events(session.flags, (document for _, document in newest))
+        _print_events(control, session.flags, (document for _, document in newest))
     for documents in stream.follow(control, after, event_filter):
-        _print_events(session.flags, documents)
+        _print_events(control, session.flags, documents)
 
 
 def _begin(control: Control, since: str) -> Mark:
@@ -148,10 +152,21 @@ def _begin(control: Control, since: str) -> Mark:
     return stream.begin(control, moment(since, control.clock.now()))
 
 
-def _print_events(flags: Flags, documents: Iterable[Document]) -> None:
+def event_lines(control: Control, documents: Iterable[Document]) -> Iterator[str]:
+    """Yield events as lines of text, each in the words of the user of its network."""
+    words_of = cache(partial(object_names.words, control))
+    for document in documents:
+        words = OF_RECIPES
+        if "socket" not in document:  # the line of a call names no kind
+            with suppress(Unavailable):  # the stream outlasts an outage
+                words = words_of(document.get("network") or "")
+        yield line(wording.event(document, words))
+
+
+def _print_events(control: Control, flags: Flags, documents: Iterable[Document]) -> None:
     plain = flags.output in (OutputFormat.TABLE, OutputFormat.WIDE) and sys.stdout.isatty()
     if plain:
-        emit("".join(map(line, documents)))
+        emit("".join(event_lines(control, documents)))
     elif flags.output is OutputFormat.NAME:
         show_names(f"{document['kind']}/{document['name']}" for document in documents)
     else:

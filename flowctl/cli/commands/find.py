@@ -11,6 +11,7 @@ from flowctl.cli.frame.output import show_table
 from flowctl.cli.frame.session import session_of
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.tags import selector
+from flowctl.presenters import wording
 from flowctl.render.calls.found_runs import found_runs
 from flowctl.services.records.call_selectors import no_match
 from flowctl.services.runs import found_runs as search
@@ -44,4 +45,5 @@ def find(
     with session.control() as control:
         if not (runs := search.find(control, chosen, rows + 1)):
             raise no_match(control, CallFilter(tags=chosen))
-        show_table(found_runs(runs, rows, control.clock.now()), session.flags)
+        table = found_runs(runs, rows, control.clock.now())
+        show_table(wording.table(control, table), session.flags)

@@ -24,7 +24,6 @@ from flowctl.cli.frame.parameters import Celery, Django, Timeout, Wait, Yes
 from flowctl.cli.frame.session import Session, read_stdin, session_of
 from flowctl.cli.frame.streams import write_stderr
 from flowctl.errors import InvalidInput
-from flowctl.model.networks.words import words_for
 from flowctl.recipe.syntax.times import moment, seconds
 from flowctl.render.basics.table import builtin
 from flowctl.render.networks.changes import diff_text, plan_document, plan_text
@@ -185,15 +184,15 @@ def _compare(
 
 @diff_app.command(
     name="diff",
-    epilog="flowctl diff recipe.yaml\nflowctl diff shop@12 shop@15",
+    epilog="flowctl diff shop:app\nflowctl diff shop@12 shop@15",
 )
 def diff(
     ctx: typer.Context,
     place: Annotated[
         str,
         typer.Argument(
-            metavar="FILE|FOLDER|-|VERSION",
-            help="Recipe file, folder with recipes, - for stdin, or a version such as shop@12.",
+            metavar="MODULE:APP|FILE|FOLDER|-|VERSION",
+            help="App, recipe file or folder, - for stdin, or a version such as shop@12.",
         ),
     ] = "",
     version: Annotated[
@@ -229,7 +228,7 @@ def diff(
             warn(session, plans)
             names = "current", "recipe"
     if session.flags.output in (OutputFormat.TABLE, OutputFormat.WIDE):
-        emit("".join(diff_text(planned.changes, *names) for planned in plans))
+        emit("".join(diff_text(planned.changes, *names, planned.words) for planned in plans))
     else:
         show_plans(session, plans)
     _leave(plans, exit_code=exit_code)
@@ -378,7 +377,7 @@ def export(
     session = session_of(ctx)
     if made_by:
         if network:
-            raise InvalidInput("give a network or --from, not both")
+            raise InvalidInput("give a name or --from, not both")
         _show_authored(session, made_by)
         return
     with session.control() as control:
@@ -419,7 +418,9 @@ def _read(
 
     place = python_flows.place_of(argument or option, celery=celery or (), django=django)
     if not place:
-        raise InvalidInput("no recipe given", remedy="give a file or folder, or - for stdin")
+        raise InvalidInput(
+            "no app or recipe given", remedy="give MODULE:APP, a file or folder, or - for stdin"
+        )
     if application := next(filter(None, celery or ()), django):
         print_message(session.flags, f"importing {application}")
         with session.control() as control:
@@ -452,8 +453,7 @@ def show_plans(
 
 
 def _text(planned: Plan) -> str:
-    words = words_for(planned.recipe.spec.processors)
-    text = plan_text(planned.changes, planned.waiting, planned.affected, words)
+    text = plan_text(planned.changes, planned.waiting, planned.affected, planned.words)
     if canary := planned.canary:
         text += f"canary: {', '.join(canary.processors)}, for {canary.share:g}% of the runs\n"
     return text

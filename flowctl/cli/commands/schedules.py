@@ -92,7 +92,7 @@ def rm(ctx: typer.Context, socket: Name, _yes: NoPrompt = False) -> None:
     session = session_of(ctx)
     with session.control() as control:
         name = schedules.take(control, socket)
-        _report(session.flags, name, f"schedule of socket {name} removed")
+        _report(session.flags, name, f"schedule of {name} removed")
 
 
 @app.command(name="pause", epilog="flowctl schedule pause price.refresh")

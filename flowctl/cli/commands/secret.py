@@ -13,6 +13,7 @@ from flowctl.cli.frame.parameters import NoPrompt, Wait
 from flowctl.cli.frame.secret_input import read_secret
 from flowctl.cli.frame.session import session_of
 from flowctl.model.addresses import network_in
+from flowctl.presenters import wording
 from flowctl.render.networks.secret import secrets
 from flowctl.services.access import secret_values
 from flowctl.services.cluster import health
@@ -62,7 +63,8 @@ def ls(ctx: typer.Context) -> None:
     """List the names of secrets and the processors that use them; values are never shown."""
     session = session_of(ctx)
     with session.control() as control:
-        show_table(secrets(secret_values.list_secrets(control), control.clock.now()), session.flags)
+        table = secrets(secret_values.list_secrets(control), control.clock.now())
+        show_table(wording.table(control, table), session.flags)
 
 
 @app.command(name="rm", epilog="flowctl secret rm shop/stripe-key")

@@ -14,6 +14,7 @@ from flowctl.cli.frame.output import emit, print_message, show_document, show_do
 from flowctl.cli.frame.parameters import CallerSockets, NoPrompt
 from flowctl.cli.frame.session import session_of
 from flowctl.model.cluster.access import Role
+from flowctl.presenters import wording
 from flowctl.recipe.syntax.times import seconds
 from flowctl.render.basics.table import VERSION, builtin
 from flowctl.render.cluster.access import tokens as tokens_view
@@ -36,8 +37,8 @@ class TokenRole(StrEnum):
 
 @app.command(
     name="add",
-    epilog="flowctl token add webshop --role operator --network shop --expires 90d\n"
-    "flowctl token add checkout --socket shop/price.total",
+    epilog="flowctl token add webshop --role operator --app shop --expires 90d\n"
+    "flowctl token add checkout --task shop/price",
 )
 def add(
     ctx: typer.Context,
@@ -47,8 +48,8 @@ def add(
         typer.Option(
             "--role",
             help="viewer (default) reads; approver also decides approvals; operator also calls "
-            "sockets, starts, stops and scales; developer also changes recipes; admin may do "
-            "everything; caller only calls the sockets of --socket and reads their results; "
+            "tasks, starts, stops and scales; developer also changes recipes; admin may do "
+            "everything; caller only calls the tasks of --task and reads their results; "
             "metrics only reads /metrics.",
         ),
     ] = None,
@@ -62,7 +63,7 @@ def add(
 ) -> None:
     """Create a token and print it once; only its hash is stored.
 
-    With --network it is valid for that network only, or for several: --network shop,orders.
+    With --network it is valid for that network only, or for several: --app shop,orders.
     """
     session = session_of(ctx)
     networks = [name for name in session.flags.network.split(",") if name]
@@ -85,7 +86,8 @@ def ls(ctx: typer.Context) -> None:
     """List the tokens."""
     session = session_of(ctx)
     with session.control() as control:
-        show_table(tokens_view(tokens.list_tokens(control), control.clock.now()), session.flags)
+        table = tokens_view(tokens.list_tokens(control), control.clock.now())
+        show_table(wording.table(control, table), session.flags)
 
 
 @app.command(

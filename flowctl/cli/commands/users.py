@@ -29,6 +29,7 @@ from flowctl.config.contexts import Context
 from flowctl.config.settings import redact
 from flowctl.errors import InvalidInput, Unavailable
 from flowctl.model.cluster.access import DAEMONS, Account, Right, Role
+from flowctl.presenters import wording
 from flowctl.render.basics.table import VERSION, builtin
 from flowctl.render.cluster import access as views
 from flowctl.services.access import account_files, accounts, callers, contexts, shared_broker
@@ -64,7 +65,7 @@ Out = Annotated[
 @app.command(
     name="add",
     epilog=(
-        "flowctl user add ana --role operator --network shop\n"
+        "flowctl user add ana --role operator --app shop\n"
         "flowctl user add host7 --role agent --out host7.env"
     ),
 )
@@ -76,8 +77,8 @@ def add(
         typer.Option(
             "--role",
             help="viewer (default) reads; approver also decides approvals; operator also calls "
-            "sockets, starts, stops and scales; developer also changes recipes; admin may do "
-            "everything; caller only calls the sockets of --socket and reads their results; "
+            "tasks, starts, stops and scales; developer also changes recipes; admin may do "
+            "everything; caller only calls the tasks of --task and reads their results; "
             "metrics only reads measurements; agent, scheduler and api are for daemons.",
         ),
     ] = None,
@@ -92,7 +93,7 @@ def add(
 ) -> None:
     """Create an account in Postgres and RabbitMQ, and print its URLs with the password once.
 
-    --network limits the account to one or more networks (--network shop,orders); without it, the
+    --network limits the account to one or more networks (--app shop,orders); without it, the
     account has access to all of them. People pass the output to `flowctl context import`. For the
     roles agent, scheduler and api, the output contains environment variables.
     """
@@ -120,7 +121,8 @@ def ls(ctx: typer.Context) -> None:
     session = session_of(ctx)
     with session.control() as control:
         all_accounts = accounts.list_accounts(control)
-        show_table(views.accounts(all_accounts, control.clock.now()), session.flags)
+        table = views.accounts(all_accounts, control.clock.now())
+        show_table(wording.table(control, table), session.flags)
 
 
 @app.command(name="show", epilog="flowctl user show ana")
@@ -136,7 +138,7 @@ def show(ctx: typer.Context, name: Name) -> None:
     name="update",
     epilog=(
         "flowctl user update ana --role developer\n"
-        "flowctl user update ana --network shop,orders --payloads hidden"
+        "flowctl user update ana --app shop,orders --payloads hidden"
     ),
 )
 def update(
@@ -147,7 +149,7 @@ def update(
     ] = None,
     socket: CallerSockets = None,
     all_networks: Annotated[
-        bool, typer.Option("--all-networks", help="Remove the limit to networks.")
+        bool, typer.Option("--all-networks", help="Remove the limit to apps.")
     ] = False,
     payloads: Annotated[
         Payloads | None,
@@ -159,7 +161,7 @@ def update(
 ) -> None:
     """Change the role, rights or networks of an account.
 
-    --network and --socket replace what it is limited to. The password remains valid. Open
+    --app and --task replace what it is limited to. The password remains valid. Open
     connections of the account are closed.
     """
     session = session_of(ctx)

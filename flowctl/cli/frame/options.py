@@ -43,9 +43,9 @@ class JoinChoice(StrEnum):
     NONE = "none"
 
 
-Cron = Annotated[str, typer.Option("--cron", help="Call the socket on this cron schedule.")]
+Cron = Annotated[str, typer.Option("--cron", help="Call the task on this cron schedule.")]
 Interval = Annotated[
-    str, typer.Option("-i", "--interval", help="Call the socket at this interval, such as 5m.")
+    str, typer.Option("-i", "--interval", help="Call the task at this interval, such as 5m.")
 ]
 CodeFile = Annotated[
     str, typer.Option("-c", "--code", help="Read the code from this file; - reads stdin.")

@@ -72,7 +72,7 @@ class Sender:
         look_up = partial(piping.target_of, control, self.address)
         target = self._targets.read(control, self.address, look_up, "the first send")
         if (self.broadcast or len(target.sockets) > 1) and any(part.argument for part in payloads):
-            raise InvalidInput("--arg needs one socket", remedy="name the socket")
+            raise InvalidInput("--arg needs one task", remedy="name the task")
         ids = target.ids(control, self.options, range(self.sent, self.sent + len(payloads)))
         try:
             if self.broadcast:

@@ -17,7 +17,8 @@ from flowctl.cli.frame.flags import Flags
 from flowctl.cli.frame.streams import write_stderr
 from flowctl.clock import within
 from flowctl.config.settings import Settings, load
-from flowctl.errors import InvalidInput, Refused
+from flowctl.errors import InvalidInput, NotFound, Refused
+from flowctl.services import object_names
 from flowctl.services.control import Control, open_control
 from flowctl.services.outages import sending
 from flowctl.services.records import send_warnings
@@ -76,7 +77,10 @@ class Session:
                 prepare(control)
             database.make_ready(control, allow_newer=allow_newer, allow_older=allow_older)
             typed = os.fsencode(shlex.join(["flowctl", *sys.argv[1:]]))
-            yield control.for_user("cli", typed.decode(errors="replace"))
+            try:
+                yield control.for_user("cli", typed.decode(errors="replace"))
+            except NotFound as error:
+                raise object_names.reworded(control, error) from error.__cause__
 
     @contextmanager
     def control_for_send(self, timeout: float = 0.0) -> Iterator[Control]:

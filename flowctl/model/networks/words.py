@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
-from flowctl.model.networks.flow import ProcessorSpec
+from flowctl.model.networks.flow import Join, PlugSpec, ProcessorSpec, SocketSpec
 
 
 class Words(NamedTuple):
@@ -15,12 +15,23 @@ class Words(NamedTuple):
     socket: str
 
     def of(self, kind: str) -> str:
-        """Return the word for a kind of object."""
-        return {"network": self.network, "socket": self.socket}.get(kind, kind)
+        """Return the word for a kind of object, or for its plural."""
+        singular = {"network": self.network, "socket": self.socket}
+        plural = {"networks": f"{self.network}s", "sockets": f"{self.socket}s"}
+        return (singular | plural).get(kind, kind)
 
 
 OF_APPS = Words("app", "task")
 OF_RECIPES = Words("network", "socket")
+GATHER = "gather"
+"""The text for the status `join` in a network that has `only_gathers`."""
+
+
+def only_gathers(sockets: Iterable[SocketSpec], plugs: Sequence[PlugSpec]) -> bool:
+    """Return whether a network has a gather, and declares no other join."""
+    has_rule = any(socket.join != Join() or socket.wait_all for socket in sockets)
+    has_join = has_rule or any(plug.argument for plug in plugs)
+    return not has_join and any(plug.gather for plug in plugs)
 
 
 def words_for(processors: Iterable[ProcessorSpec]) -> Words:

@@ -35,7 +35,7 @@ def identity(account: Account | None, context: str, database: str) -> Sheet:
     place = (("context", context), ("database", database))
     known = {"context": context, "database": database}
     if account is None:
-        shared = (("account", "none: all rights in all networks"), *place)
+        shared = (("account", "none: all rights in the whole cluster"), *place)
         everything = {"name": "", "role": "", "networks": [], "rights": list(Right)}
         return Sheet("identity", "", shared, everything | known)
     pairs = (("account", account.name), *_access_properties(account), *place)

@@ -143,14 +143,16 @@ def _plainly(spec: object, name: str) -> Any:
     return value
 
 
-def diff_text(changes: Changes, old: str = "current", new: str = "recipe") -> str:
+def diff_text(
+    changes: Changes, old: str = "current", new: str = "recipe", words: Words = OF_RECIPES
+) -> str:
     """Return a plan as a unified diff; `old` and `new` are the names of the compared states."""
     lines: list[str] = []
     for change in changes.changes:
         if change.kind == "processor" or change.kind in ("plug", "deployment", "agent", "network"):
-            name = f"{change.kind}/{change.name}"
+            name = f"{words.of(change.kind)}/{change.name}"
             before, after = (
-                _recipe_lines(change.kind, spec) for spec in (change.before, change.after)
+                _recipe_lines(change.kind, spec, words) for spec in (change.before, change.after)
             )
             lines += difflib.unified_diff(
                 before, after, f"{old} {name}", f"{new} {name}", lineterm="", n=2
@@ -159,8 +161,8 @@ def diff_text(changes: Changes, old: str = "current", new: str = "recipe") -> st
     return "".join(f"{row}\n" for row in lines)
 
 
-def _recipe_lines(kind: str, spec: Any) -> list[str]:
-    """Return an object as a recipe has it."""
+def _recipe_lines(kind: str, spec: Any, words: Words) -> list[str]:
+    """Return an object as a recipe has it, with its outermost keys in the words of its user."""
     from flowctl.recipe.load.dump import recipe_values, text_of
 
     if spec is None:
@@ -168,12 +170,16 @@ def _recipe_lines(kind: str, spec: Any) -> list[str]:
     if kind == "network":
         values = recipe_values(spec)
         del values["version"]
-        return text_of(values).splitlines()
+        return text_of(_with_worded_keys(values, words)).splitlines()
     parts: dict[str, Any] = {f"{kind}s": (spec,)}
     section = recipe_values(NetworkSpec(name="", **parts))[f"{kind}s"]
     if kind == "processor":  # a recipe omits the default, which depends on other objects
-        section = {"concurrency": spec.concurrency} | section[spec.name]
+        section = {"concurrency": spec.concurrency} | _with_worded_keys(section[spec.name], words)
     return text_of(section).splitlines()
+
+
+def _with_worded_keys(values: Mapping[str, Any], words: Words) -> dict[str, Any]:
+    return {words.of(key): value for key, value in values.items()}
 
 
 def plan_document(

@@ -31,6 +31,7 @@ from flowctl.model.networks.flow import (
 from flowctl.model.networks.locks import Lock
 from flowctl.model.networks.waits import Join
 from flowctl.model.networks.webhooks import PATH, Webhook
+from flowctl.model.networks.words import OF_APPS, Words, words_for
 from flowctl.text.formatting import NOTHING, age, clock_time, duration, first_of, plain, size
 
 if TYPE_CHECKING:
@@ -488,7 +489,8 @@ def tree(topology: Topology, hosts: Mapping[str, Sequence[tuple[str, str]]]) -> 
     `hosts` maps the name of a processor to its (node, worker) pairs; a processor without workers is
     listed under placeholders.
     """
-    lines = [f"network::{topology.network.name}"]
+    words = words_for(processor.spec for processor in topology.processors)
+    lines = [f"{words.network}::{topology.network.name}"]
     places: dict[str, dict[str, list[Processor]]] = {}
     for processor in topology.processors:
         for node, worker in hosts.get(processor.name) or [("-", "-")]:
@@ -498,26 +500,40 @@ def tree(topology: Topology, hosts: Mapping[str, Sequence[tuple[str, str]]]) -> 
         for worker in sorted(places[node]):
             lines.append(_tree_label(6, "worker", worker))
             for processor in places[node][worker]:
-                lines += _processor_tree(topology, processor)
+                lines += _processor_tree(topology, processor, words)
     return "\n".join(lines) + "\n"
 
 
-def _processor_tree(topology: Topology, processor: Processor) -> list[str]:
+def _processor_tree(topology: Topology, processor: Processor, words: Words) -> list[str]:
     lines = [_tree_label(8, "processor", processor.name)]
     for socket in topology.sockets:
         if socket.processor == processor.name:
-            lines += _socket_tree(topology, processor, socket)
+            lines += (_task_tree if words == OF_APPS else _socket_tree)(processor, socket)
+            lines += _connections_tree(topology, socket)
     return lines
 
 
-def _socket_tree(topology: Topology, processor: Processor, socket: Socket) -> list[str]:
+def _task_tree(processor: Processor, socket: Socket) -> list[str]:
+    lines = [_tree_label(10, "task", socket.name)]
+    module, _, function = socket.spec.task.rpartition(":")
+    if function:  # an approval has none
+        module = module or processor.spec.source.module or processor.spec.source.kind
+        lines += [_tree_label(14, "module", module), _tree_label(17, "function", function)]
+    return lines
+
+
+def _socket_tree(processor: Processor, socket: Socket) -> list[str]:
     module = processor.spec.source.module or processor.spec.source.kind
-    lines = [
+    return [
         _tree_label(10, "socket", socket.name),
         _tree_label(12, "task", f"{processor.name}.{socket.spec.task}"),
         _tree_label(14, "module", module),
         _tree_label(17, "function", socket.spec.task),
     ]
+
+
+def _connections_tree(topology: Topology, socket: Socket) -> list[str]:
+    lines = []
     for plug in topology.plugs:
         if plug.spec.source == socket.name:
             lines += _plug_tree(plug)

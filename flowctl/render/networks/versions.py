@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from datetime import datetime
 
 from flowctl.model.cluster.journal import Entry
+from flowctl.model.networks.words import Words
 from flowctl.recipe.changes.diff import Changes
 from flowctl.render.basics.table import Field, Sheet, Table, build
 from flowctl.render.networks.changes import diff_text, plan_document
@@ -22,7 +23,7 @@ def versions(entries: Sequence[Entry], now: datetime, processor: str = "") -> Ta
 
 
 def version_sheet(
-    name: str, entry: Entry, changes: Changes, later: Changes, now: datetime
+    name: str, entry: Entry, changes: Changes, later: Changes, now: datetime, words: Words
 ) -> Sheet:
     """Return everything about a version: what it changed, and what was changed since then."""
     pairs = (
@@ -39,8 +40,8 @@ def version_sheet(
         "later": plan_document(later, {}, None)["changes"],
     }
     texts = (
-        ("Changes", diff_text(changes, "before", name) or "none\n"),
-        ("Changed since then", diff_text(later, name, "now") or "nothing\n"),
+        ("Changes", diff_text(changes, "before", name, words) or "none\n"),
+        ("Changed since then", diff_text(later, name, "now", words) or "nothing\n"),
     )
     return Sheet(kind="version", name=name, properties=pairs, document=document, texts=texts)
 

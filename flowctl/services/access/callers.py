@@ -26,13 +26,13 @@ def limited_to(control: Control, login: Login, names: Sequence[str]) -> Login:
     """
     if login.role is not Role.CALLER:
         if names:
-            message = f"the role {login.role} cannot be limited to sockets"
+            message = f"the role {login.role} cannot be limited to tasks"
             raise InvalidInput(message, remedy="use --role caller")
         return structs.replace(login, sockets=())
     if not names and login.sockets:
         return _with_sockets(login, login.sockets)
     if not names:
-        raise InvalidInput("a caller needs sockets", remedy="add --socket NETWORK/PROCESSOR.SOCKET")
+        raise InvalidInput("a caller needs tasks", remedy="add --task APP/TASK")
     addresses = [_address(control, name) for text in names for name in text.split(",")]
     return _with_sockets(login, addresses)
 

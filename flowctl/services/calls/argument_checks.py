@@ -46,7 +46,7 @@ def check(
 def check_loaded(socket: Socket, payloads: Sequence[Payload], *, is_delivery: bool) -> None:
     """Do the same as `check`, for a socket whose function is known to be the present one."""
     if problem := _problem(socket, payloads, is_delivery):
-        remedy = f"flowctl show socket {socket.name}"
+        remedy = f"flowctl show task {socket.name}"
         raise InvalidArguments(f"nothing was sent to {socket.name}: {problem}", remedy=remedy)
 
 

@@ -31,6 +31,7 @@ from flowctl.model.calls.values import NULL
 from flowctl.model.ids import CallId, alone
 from flowctl.model.states import CallStatus
 from flowctl.portable.tasks.approvals import PROCESSOR as APPROVALS
+from flowctl.services import object_names
 from flowctl.services.control import Control
 from flowctl.services.networks import renamed_queues
 
@@ -153,9 +154,10 @@ def refuse_left_steps(control: Control, call: Call) -> None:
     for step in left_steps(control, [call]):
         if _has_type(step, REMOVED):
             reason = "was removed"
+            noun = object_names.words(control, step.network).socket
             remedy = (
-                "restore the socket, or: flowctl queue move "
-                f"{queue_of(step.network, step.socket)} SOCKET"
+                f"restore the {noun}, or: flowctl queue move "
+                f"{queue_of(step.network, step.socket)} {noun.upper()}"
             )
         else:
             reason = "was purged"

@@ -86,7 +86,7 @@ def with_locks(control: Control, items: Sequence[T]) -> list[T]:
 def _find(control: Control, kind: str, address: str) -> tuple[str, str]:
     """Return the network and the processor of an object; a network has no processor."""
     if kind not in KINDS:
-        raise InvalidInput(f"cannot lock a {kind}", remedy="use one of " + ", ".join(KINDS))
+        raise InvalidInput(f"cannot lock a {kind}", remedy="use one of app, " + ", ".join(KINDS))
     if kind == "network":
         return control.store.flows.network(address).name, ""
     processor = processors.find(control, address)

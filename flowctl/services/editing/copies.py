@@ -14,6 +14,7 @@ from flowctl.model.networks.flow import NetworkSpec, ProcessorSpec
 from flowctl.model.networks.naming import links_networks, plug_name
 from flowctl.recipe.changes.copies import inner_plugs
 from flowctl.recipe.load.new_names import with_name, with_own_steps
+from flowctl.services import object_names
 from flowctl.services.cluster import processors
 from flowctl.services.control import Control
 from flowctl.services.networks import network_edits, recipes
@@ -85,7 +86,8 @@ def copy_network(control: Control, name: str, target: str) -> Copied:
     source = control.store.flows.spec(name)
     control.may_write(Right.DEVELOP, target)
     if any(network.name == target for network in control.store.flows.networks()):
-        raise Conflict(f'network "{target}" exists', remedy="choose another name")
+        noun = object_names.words(control, target).network
+        raise Conflict(f'{noun} "{target}" exists', remedy="choose another name")
     copies = tuple(with_own_steps(spec, name) for spec in source.processors)
     inner = tuple(plug for plug in source.plugs if not links_networks(plug))
     links = tuple(plug_name(plug) for plug in source.plugs if links_networks(plug))

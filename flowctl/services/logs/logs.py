@@ -26,6 +26,7 @@ from flowctl.model.calls.calls import Call
 from flowctl.model.networks.naming import nearest
 from flowctl.regex import lazy_compile
 from flowctl.services.control import Control
+from flowctl.services.networks import task_names
 from flowctl.system.polling import poll
 from flowctl.text.approval_links import hide_links
 from flowctl.text.formatting import first_of
@@ -405,7 +406,7 @@ def unknown_name_error(
     known = known_names(control) if unmatched else []
     for name in unmatched:
         if not any(_is_named(other, [name]) for other in known):
-            near = nearest(name, known)
+            near = nearest(name, [*known, *task_names.short_names(control).values()])
             return NotFound("log", name, near=near, remedy="flowctl ls processors, or flowctl logs")
     return None
 

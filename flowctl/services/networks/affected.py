@@ -31,6 +31,7 @@ from flowctl.model.addresses import (
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.networks.flow import NetworkSpec, PlugSpec, SocketSpec
 from flowctl.model.networks.naming import leaves_network, plug_queue
+from flowctl.model.networks.words import words_for
 from flowctl.model.states import CallStatus
 from flowctl.model.summaries import AffectedWork
 from flowctl.planning import socket_state
@@ -100,7 +101,7 @@ def socket_pause_notes(control: Control, changes: Changes, target: NetworkSpec) 
         elif changes.of("socket", "add"):
             yield (
                 f"{name} is paused, and its pause ends with it: "
-                "the added sockets will run their calls"
+                f"the added {words_for(target.processors).socket}s will run their calls"
             )
         else:
             yield (

@@ -41,7 +41,7 @@ from flowctl.model.networks.flow import (
     SocketSpec,
     Source,
 )
-from flowctl.model.networks.words import words_for
+from flowctl.model.networks.words import Words, words_for
 from flowctl.model.summaries import AffectedWork
 from flowctl.portable.celery.support import WITHOUT_DJANGO_TASKS
 from flowctl.recipe.changes.diff import Changes, diff, with_edited
@@ -130,9 +130,18 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True):
     canary: PlannedRollout | None = None
 
     @property
+    def words(self) -> Words:
+        """The words of the user of the network, also if the plan removes all its tasks."""
+        removals = (
+            () if self.changes.of("processor", "add") else self.changes.of("processor", "remove")
+        )
+        removed = [change.before for change in removals if isinstance(change.before, ProcessorSpec)]
+        return words_for([*self.recipe.spec.processors, *removed])
+
+    @property
     def subject(self) -> str:
         """The network in the words of its user, such as `app shop`."""
-        return f"{words_for(self.recipe.spec.processors).network} {self.changes.network}"
+        return f"{self.words.network} {self.changes.network}"
 
 
 class Saved(msgspec.Struct, frozen=True, kw_only=True):

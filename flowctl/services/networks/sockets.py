@@ -240,6 +240,8 @@ def task(control: Control, address: str) -> tuple[Task, list[Socket]]:
         for socket in list_sockets(control, network)
         if socket.task and name in (socket.task.name, f"{socket.processor}.{socket.task.name}")
     ]
+    if not users and has_socket(name):  # its function has another name, or is not loaded
+        users = control.store.sockets.matching(network=network, name=name)
     owners = sorted({address_of(user.network, user.processor) for user in users})
     if len(owners) > 1:
         raise InvalidInput(
@@ -251,6 +253,9 @@ def task(control: Control, address: str) -> tuple[Task, list[Socket]]:
     if not users:
         known = [loaded.name for loaded in tasks(control)]
         raise NotFound("task", name, near=nearest(name, known), remedy="flowctl ls tasks")
+    if users[0].task is None and not users[0].spec.task:  # such as an approval
+        remedy = f"flowctl show processor {address_of(users[0].network, users[0].processor)}"
+        raise NotFound("task", name, message=f"{name} has no function", remedy=remedy)
     if users[0].task is None:
         message = f"no worker has loaded the code of task {name}"
         raise NotFound("task", name, message=message, remedy=f"flowctl why {address}")

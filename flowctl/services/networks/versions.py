@@ -248,7 +248,7 @@ def _require_existing(network: NetworkSpec | None, place: VersionAddress) -> Net
     """Return the network, or one with only the processor of the address."""
     if network is None:
         raise Refused(
-            f"network {place.network} did not exist in version {place.number}",
+            f"{place.network} did not exist in version {place.number}",
             remedy=f"choose another one: flowctl versions {place.network}",
         )
     if place.processor and not _only(network, place.processor).processors:

@@ -43,7 +43,7 @@ from flowctl.model.cluster.queue_requests import page_after
 from flowctl.model.networks.flow import Plug, Socket, Topology
 from flowctl.model.networks.naming import nearest, target_place, with_queue
 from flowctl.model.summaries import QueueRow
-from flowctl.services import change_log, task_lookup
+from flowctl.services import change_log, object_names, task_lookup
 from flowctl.services.control import Control
 from flowctl.services.object_names import scope
 from flowctl.services.queues import backlog, hidden_messages, orphaned_queues, trash
@@ -404,8 +404,9 @@ def return_letters(
         origins.setdefault(present_origin(letter.origin), []).append(letter)
     present = model_queue_names(control)
     if origins and socket_queue not in present:
+        noun = object_names.words(control, network_of(dead)).socket
         raise Refused(
-            f"the socket of {dead} was removed",
+            f"the {noun} of {dead} was removed",
             remedy=f"flowctl queue move {dead} QUEUE, or purge it",
         )
     ensure(control, [*origins, socket_queue])

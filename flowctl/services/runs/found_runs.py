@@ -37,6 +37,7 @@ from flowctl.model.calls.values import NULL
 from flowctl.model.ids import CallId, RunId
 from flowctl.model.networks.naming import target_place
 from flowctl.model.states import CallStatus
+from flowctl.services import object_names
 from flowctl.services.calls import calls, queued, run_states
 from flowctl.services.calls.run_states import Run
 from flowctl.services.cluster import health
@@ -171,7 +172,7 @@ def _sent_calls(control: Control, run_id: RunId) -> tuple[list[Call], list[Call]
 
 
 def _is_cancelled(control: Control, run_id: RunId, network: str) -> bool:
-    return bool(control.store.traffic.cancels.are_dropped([run_id], network=network))
+    return bool(control.store.traffic.cancels.are_confirmed([run_id], network=network))
 
 
 def target_of(control: Control, queue: QueueName) -> tuple[str, SocketName]:
@@ -289,13 +290,17 @@ def _queued(control: Control, network: str, socket: SocketName, call: str = "") 
 
 def obstacle_of(control: Control, network: str, socket: str) -> str:
     """Return why no worker takes the queued calls of a socket; empty if one does."""
-    why = "its processor was removed"
+    missing = "processor"
     with suppress(NotFound):
         reason = health.unserved_reason(control, network, socket)
-        why = "its socket was removed"
+        missing = "socket"
         control.store.flows.socket(socket, network)
         return reason
-    return why
+    return _removal(control, network, missing)
+
+
+def _removal(control: Control, network: str, kind: str) -> str:
+    return f"its {object_names.words(control, network).of(kind)} was removed"
 
 
 def place_without_record(control: Control, match: Match) -> RunPlace:
@@ -327,7 +332,7 @@ def _why_unknown(control: Control, match: Match, queue: QueueName) -> str:
         if not calls.is_recorded(control, control.store.flows.socket(name, network)):
             return "its processor does not record all calls (`track`)"
     except NotFound:
-        return "its socket was removed"
+        return _removal(control, network, "socket")
     if (control.clock.now() - match.at).total_seconds() > queued.RECORDED_WITHIN:
         with suppress(Unavailable, Denied), within(_BROKER_TIMEOUT):
             depth = backlog.due_depths(control, [queue]).get(queue)

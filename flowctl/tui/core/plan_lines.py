@@ -13,7 +13,7 @@ from flowctl.text.formatting import printable
 def plan_lines(plan: Plan) -> list[Line]:
     """Return the lines of a plan; warnings and effects come first, as the rest may scroll away."""
     warnings = [line((printable(warning), Tone.WARN)) for warning in plan.warnings]
-    changes = _lines(plan_text(plan.changes, plan.waiting, plan.affected))
+    changes = _lines(plan_text(plan.changes, plan.waiting, plan.affected, plan.words))
     notes = [line(f"harmless: {printable(note)}") for note in plan.recipe.notes]
     return [*warnings, *changes, *notes]
 

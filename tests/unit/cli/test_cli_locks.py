@@ -63,6 +63,6 @@ def test_own_locks(flowctl: Command) -> None:
 
 
 def test_invalid_lock_targets(flowctl: Command) -> None:
-    assert "use one of network, processor" in flowctl("lock", "worker", "x").err
+    assert "use one of app, network, processor" in flowctl("lock", "worker", "x").err
     assert "which processor?" in flowctl("lock", "processor").err
     assert flowctl("lock", "processor", "nope").code == 4

@@ -10,8 +10,10 @@ from typing import Any
 
 import pytest
 
+from flowctl.cli.commands.events import event_lines
 from flowctl.model.cluster.journal import Author
 from flowctl.services.cluster import locks
+from flowctl.services.records import stream
 from tests.command import Command
 from tests.screen import home
 
@@ -80,6 +82,58 @@ def test_queues_and_tasks(flowctl: Command) -> None:
     assert re.search(r"orders.tasks.price +task ", answer(flowctl, "ls queues"))
     assert re.search(r"role: +task", answer(flowctl, "show queue price"))
     assert "FUNCTION" in answer(flowctl, "show app orders")
+
+
+@pytest.mark.parametrize(
+    ("line", "expected"),
+    [
+        ("ls app orders", "app::orders"),
+        ("ls app orders", "task::tasks.price"),
+        ("tree", " task "),
+        ("tree orders", " app "),
+        ("tree app/orders --users", "nothing uses an app"),
+        ("tree nothing", 'app "nothing" not found'),
+        ("top processors", "APP"),
+        ("delete processor orders/tasks", "- task tasks.price"),
+        ("copy app orders billing", 'app "billing" exists'),
+        ("show task tasks.price", "no worker has loaded the code"),
+        ("token add web --role caller", "add --task APP/TASK"),
+        ("whoami", "all rights"),
+    ],
+)
+def test_answer(flowctl: Command, line: str, expected: str) -> None:
+    assert expected in answer(flowctl, line)
+
+
+def test_typing_mistakes(flowctl: Command) -> None:
+    for line in ("pause app order", "lock app order", "export order", "send order/price 1"):
+        assert 'app "order" not found (did you mean "orders"?)' in answer(flowctl, line), line
+    for verb in ("pause", "why", "errors", "logs"):
+        assert 'did you mean "price"?' in answer(flowctl, f"{verb} prise"), verb
+
+
+def test_versions(flowctl: Command) -> None:
+    flowctl.ok("apply", "-", "-y", stdin=json.dumps(app("mail", "send")))
+    flowctl.ok("apply", "-", "-y", stdin=json.dumps(app("mail", "send", "bounce")))
+    for line in ("diff mail@0", "show version mail@1"):
+        assert re.search(r"app/mail.*\+app: mail.*\+tasks:", answer(flowctl, line), re.DOTALL)
+    assert "source, tasks" in answer(flowctl, "events")
+    assert "sockets:" in flowctl.ok("export", "mail").out
+
+
+def test_tokens(flowctl: Command) -> None:
+    flowctl.ok("token", "add", "web", "--task", "price")
+    assert re.search("APPS.*TASKS", answer(flowctl, "token ls"))
+
+
+def test_followed_events_on_a_terminal(tmp_path: Path) -> None:
+    with home(tmp_path / "home") as made:
+        made.apply(app("orders", "price"))
+        made.apply(app("orders", "price", "charge"))
+        newest, _ = stream.newest(made.control, stream.EventFilter(), 50)
+        text = "".join(event_lines(made.control, (document for _, document in newest)))
+    assert "app orders  added" in text
+    assert not _OF_RECIPES.search(text), text
 
 
 def test_whole_app(flowctl: Command) -> None:

@@ -53,7 +53,7 @@ def top(
         typer.Argument(
             metavar="[hosts|processors|queues|tasks|KIND/NAME]",
             help="Table to show (default: all but tasks), "
-            "or the object or page/NETWORK/NAME to show charts of.",
+            "or the object or page/APP/NAME to show charts of.",
         ),
     ] = "",
     follow: Watch = False,
@@ -76,7 +76,7 @@ def top(
         known = ", ".join(TABLES)
         raise InvalidInput(f'invalid table "{what}"', remedy=f"use one of {known}, or KIND/NAME")
     if since:
-        raise InvalidInput("--since needs an object", remedy="flowctl top network/NAME --since 1h")
+        raise InvalidInput("--since needs an object", remedy="flowctl top app/NAME --since 1h")
     flags = session_of(ctx).flags
     if not what and (flags.columns or flags.sort):
         raise InvalidInput(
@@ -96,7 +96,7 @@ def top(
 def _tables(control: Control, names: Iterable[str], hosts: HostTable) -> list[Table]:
     """Return the selected tables, the busiest objects first; shared data is read once."""
     rates = queue_rates.list_rates(control)
-    return [_table(control, name, rates, hosts) for name in names]
+    return [wording.table(control, _table(control, name, rates, hosts)) for name in names]
 
 
 def _reader(control: Control, what: str) -> Callable[[], list[Table]]:

@@ -18,19 +18,19 @@ from flowctl.features.monitoring.text.trees import table
 from flowctl.render.basics.kinds import kind_of
 from flowctl.render.basics.table import Table
 from flowctl.services.control import Control
-from flowctl.services.object_names import refuse_unknown
+from flowctl.services.object_names import refuse_unknown, scope, words
 
 app = command_app()
 
 
-@app.command(name="tree", epilog=("flowctl tree shop\nflowctl tree socket/price.total --users"))
+@app.command(name="tree", epilog=("flowctl tree shop\nflowctl tree task/price --users"))
 def tree(
     ctx: typer.Context,
     what: Annotated[
         str,
         typer.Argument(
-            metavar="[NETWORK|KIND/NAME]",
-            help="Network or other object (default: all networks).",
+            metavar="[APP|KIND/NAME]",
+            help="App or other object (default: all apps).",
             autocompletion=complete_address,
         ),
     ] = "",
@@ -45,7 +45,7 @@ def tree(
     ] = False,
     follow: Watch = False,
 ) -> None:
-    """Show networks as trees of processors, sockets, plugs, workers and agents."""
+    """Show apps as trees of processors, tasks, workers and agents, with any plugs."""
     session = session_of(ctx)
     kind, slash, name = what.partition("/")
     kind, name = (kind_of(kind), name) if slash else ("network", what)
@@ -54,16 +54,17 @@ def tree(
 
     def look(control: Control) -> Table:
         if not name:
-            return table(trees.network_tree(control), levels)
+            return table(trees.network_tree(control), levels, words(control, scope(control)))
         read = trees.upstream_tree if users else trees.of
         try:
-            return table(read(control, kind, name), levels)
+            roots = read(control, kind, name)
         except NotFound as error:
             if slash or error.near:
                 raise
-            raise NotFound(
-                kind, name, remedy=f"for another kind of object: flowctl tree KIND/{name}"
-            ) from error
+            remedy = f"for another kind of object: flowctl tree KIND/{name}"
+            raise NotFound(kind, name, message=error.message, remedy=remedy) from error
+        network = name if kind == "network" else next((root.network for root in roots), "")
+        return table(roots, levels, words(control, network))
 
     with session.control() as control:
         refuse_unknown(control)

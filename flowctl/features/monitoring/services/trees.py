@@ -15,11 +15,12 @@ from flowctl.model.networks.flow import Plug, PlugKind, Processor, Socket, Topol
 from flowctl.model.networks.naming import target_place
 from flowctl.model.summaries import TreeItem
 from flowctl.planning.desired_concurrency import ready_concurrency
+from flowctl.services import object_names
 from flowctl.services.cluster import fleet, processors
 from flowctl.services.control import Control
 from flowctl.services.networks import networks, plugs, sockets
 from flowctl.services.queues import queues
-from flowctl.text.formatting import duration
+from flowctl.text.formatting import duration, with_article
 
 KINDS = ("network", "processor", "socket", "plug", "queue", "task", "worker", "agent", "node")
 """The kinds that have a tree."""
@@ -64,7 +65,9 @@ def upstream_tree(control: Control, kind: str, address: str) -> list[TreeItem]:
     if kind in ("agent", "node"):
         return _of_host(control, kind, address)
     if kind == "network":
-        raise InvalidInput("nothing uses a network", remedy=f"flowctl tree network/{address}")
+        noun = object_names.words(control, address).network
+        remedy = f"flowctl tree {noun}/{address}"
+        raise InvalidInput(f"nothing uses {with_article(noun)}", remedy=remedy)
     if kind == "plug":
         plug = plugs.find(control, address)
         tree = _network_tree(control, plug.network)

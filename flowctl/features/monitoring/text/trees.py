@@ -11,6 +11,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from flowctl.model.addresses import address_of
+from flowctl.model.networks.words import OF_RECIPES, Words
 from flowctl.model.summaries import TreeItem
 from flowctl.model.synonyms import with_current
 from flowctl.render.basics.filters import EVERYTHING, Filter
@@ -43,7 +44,7 @@ COLUMNS = (
 )
 
 
-def _cells_of(node: TreeItem) -> tuple[str, ...]:
+def _cells_of(node: TreeItem, words: Words) -> tuple[str, ...]:
     known = node.document
     return (
         _printable_text(node.label or node.name),
@@ -54,7 +55,7 @@ def _cells_of(node: TreeItem) -> tuple[str, ...]:
         _format_known(known, "in", _rate_text),
         _format_known(known, "out", _rate_text),
         _format_known(known, "memory", size),
-        node.kind,
+        words.of(node.kind),
         _printable_text(one_line(node.note, 80)) if node.note else NOTHING,
     )
 
@@ -90,7 +91,7 @@ _NUMBERS = tuple(column.key for column in COLUMNS if column.right)
 # For the shell
 
 
-def table(nodes: Iterable[TreeItem], levels: int = 0) -> Table:
+def table(nodes: Iterable[TreeItem], levels: int = 0, words: Words = OF_RECIPES) -> Table:
     """Return trees as a table with tree lines; `levels` limits their depth."""
     rows = []
     items = []
@@ -100,7 +101,7 @@ def table(nodes: Iterable[TreeItem], levels: int = 0) -> Table:
         level = branch.depth + 1
         if levels and level > levels:
             continue
-        name, *rest = _cells_of(node)
+        name, *rest = _cells_of(node, words)
         rows.append((f"{branch.rails()}{name}", *rest))
         items.append(_document_of(node, level))
         names.append(f"{node.kind}/{_address_of_item(node)}")
@@ -162,17 +163,17 @@ class Forest:
         return self.deepest if len(self.board.rows) <= SMALL else FIRST_LEVELS
 
 
-def forest(nodes: Iterable[TreeItem]) -> Forest:
+def forest(nodes: Iterable[TreeItem], words: Words = OF_RECIPES) -> Forest:
     """Return trees as rows."""
-    return Forest(_leaves_of(nodes, "", 1))
+    return Forest(_leaves_of(nodes, "", 1, words))
 
 
-def _leaves_of(nodes: Iterable[TreeItem], path: str, level: int) -> tuple[Leaf, ...]:
+def _leaves_of(nodes: Iterable[TreeItem], path: str, level: int, words: Words) -> tuple[Leaf, ...]:
     leaves = []
     for node in nodes:
         key = f"{path}{node.kind} {node.name}/"
         known = with_current("processor", node.document)
-        cells = _cells_of(node)
+        cells = _cells_of(node, words)
         document = {**known, "kind": node.kind, "name": node.name}
         tones = _tones(document)
         text = "\n".join((*cells, node.name))
@@ -183,7 +184,7 @@ def _leaves_of(nodes: Iterable[TreeItem], path: str, level: int) -> tuple[Leaf, 
             Row(key, node.name, node.network, (label, *cells[1:]), tones, document, text)
             for label in labels
         )
-        leaves.append(Leaf(shut, opened, _leaves_of(node.children, key, level + 1), level))
+        leaves.append(Leaf(shut, opened, _leaves_of(node.children, key, level + 1, words), level))
     return tuple(leaves)
 
 

@@ -14,6 +14,7 @@ from flowctl.model.summaries import TreeItem
 from flowctl.render.basics.lines import Span
 from flowctl.render.basics.listing import Row
 from flowctl.render.basics.tones import Tone
+from flowctl.services import object_names
 from flowctl.services.control import Control
 from flowctl.text.formatting import count, plural
 from flowctl.tui.core.actions import Action, Group, on
@@ -138,7 +139,8 @@ class Tree(ListView):
     def reader(self) -> Read:
         """Read the trees."""
         grow = self.grow()
-        return lambda control: forest(grow(control))
+        network = self.main_screen.network
+        return lambda control: forest(grow(control), object_names.words(control, network))
 
     def show(self, value: Any, *, stale: bool) -> None:
         """Show the rows with staged changes."""
