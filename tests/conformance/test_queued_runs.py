@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from datetime import timedelta
+from unittest.mock import patch
 
 import pytest
 
@@ -15,9 +16,10 @@ from flowctl.model.calls.runs import RunStatus
 from flowctl.model.ids import new_id
 from flowctl.model.networks.flow import NetworkSpec, Track
 from flowctl.model.states import CallStatus
+from flowctl.render.calls import run_lists
 from flowctl.services.calls import calls
 from flowctl.services.control import open_control
-from flowctl.services.queues import queues, unrun_calls
+from flowctl.services.queues import backlog, queues, unrun_calls
 from flowctl.services.runs import run_cancellations, run_list
 from flowctl.services.runs.traced_runs import RunReader
 from tests import stores
@@ -73,7 +75,9 @@ def test_a_queued_run_is_listed_opened_and_cancelled(stage):
     sent = stage.send("order=7", "shop=ch")
     ((run,),) = run_list.pages(control, RunFilter())
     assert (run.id, run.status, len(run.tags)) == (sent, RunStatus.QUEUED, 2)
-    assert "paused" in run.waiting[0].reason
+    title, wait = run_lists.summary_lines(run, {}, {}, control.clock.now())
+    assert " 1 call " in title.text
+    assert wait.text.endswith("work, paused on request")
     assert stage.listed(statuses=OPEN) == stage.listed(waits=(WaitKind.WORKER,)) == ([sent], "")
     earlier = CallFilter(until=control.clock.now() - timedelta(hours=1))
     assert stage.listed(calls=earlier) == stage.listed(waits=(WaitKind.QUEUE,)) == ([], "")
@@ -115,3 +119,14 @@ def test_a_long_queue_shows_its_newest_runs_and_counts_no_known_call(stage, monk
     assert stage.listed(1) == (sent[-1:], "about 4 queued runs")
     tagged = RunFilter(statuses=OPEN, calls=CallFilter(tags=("shop=ch",)))
     assert [run.id for page in run_list.pages(stage.control, tagged) for run in page] == sent[::-1]
+
+
+def test_an_opened_run_does_not_search_rabbitmq_at_each_refresh(stage):
+    sent = stage.send()
+    reader = RunReader(sent)
+    with patch.object(backlog, "locate", wraps=backlog.locate) as locate:
+        for _ in range(2):
+            assert reader.read(stage.control, Unfolding()).state.status is RunStatus.QUEUED
+    assert locate.call_count == (2 if stage.is_embedded else 1)
+    run_cancellations.cancel_run(stage.control, sent)
+    assert reader.read(stage.control, Unfolding()).state.status is RunStatus.CANCELLED

@@ -68,7 +68,10 @@ def _wait_text(wait: RunWait, now: datetime) -> str:
     """Return a wait without its kind: `2 at review`, `1 at poll, in 2s`."""
     place = f"{wait.calls:,} at {wait.task}" if wait.task else ""
     due = age(wait.due_at, now) if wait.due_at and (wait.due_at - now).total_seconds() > 1 else ""
-    return printable(", ".join(filter(None, (place, due, one_line(wait.reason, 100)))))
+    subject, _, state = wait.reason.partition(" is ")
+    repeats_task = state and " " not in subject and f".{subject}".endswith(f".{wait.task}")
+    reason = state if repeats_task else wait.reason
+    return printable(", ".join(filter(None, (place, due, one_line(reason, 100)))))
 
 
 def note_of(run: ListedRun, now: datetime) -> str:
@@ -175,7 +178,7 @@ def summary_lines(
 ) -> list[Line]:
     """Return a run in a few lines, the most urgent first; `names` are those of tasks by address."""
     took = f"{'for' if run.status in OPEN else 'after'} {duration(run.seconds)}"
-    calls = plural(run.calls + run.unrecorded, "call")
+    calls = plural(run.calls + run.unrecorded or 1, "call")  # the first may have no record
     title = line(
         (f"run {run.id[:12]}  ", Tone.TITLE),
         (str(run.status), tone_of("status", run.status)),

@@ -305,12 +305,13 @@ def _part_of(share: Share, words: RunWords) -> Line:
 
 
 def terminal_lines(run: TracedRun, unfolding: Unfolding, width: int) -> list[Line]:
-    """Return a run for a terminal: its rows, the call that failed or waits, and what is hidden."""
+    """Return a run for a terminal: its rows, a failed or open call, and what is hidden."""
     folding = Folding(run.tree, unfolding, run.matches, run.start)
     drawn = timeline(run, folding, width)
     head = cut_off(line((f"run {run.state.id}", Tone.STRONG), *run_totals(run)), width)
     lines = [head, drawn.explanation, EMPTY, drawn.titles, *(row.line for row in drawn.rows)]
-    if folding.targets:
+    is_open = run.details and run.tree.root.is_open
+    if folding.targets or (is_open and not run.search):
         lines += [EMPTY, *call_below(run, width)]
     note = ""
     if run.search and not folding.targets:

@@ -139,8 +139,5 @@ class QueuedRuns:
 def _find_cancelled(control: Control, network: str, call_ids: Sequence[CallId]) -> set[CallId]:
     """Return the first calls that were cancelled, and that no worker will start."""
     cancels = control.store.traffic.cancels
-    keys = cancels.are_dropped([*call_ids, *map(alone, call_ids)], network=network)
-    dropped = {call_id for call_id in call_ids if call_id in keys or alone(call_id) in keys}
-    if dropped and control.store.worker_reports.unconfirmed_workers(cancels.last_cancellation()):
-        return {call_id for call_id in dropped if not calls.may_still_start(control, [call_id])}
-    return dropped
+    keys = cancels.are_confirmed([*call_ids, *map(alone, call_ids)], network=network)
+    return {call_id for call_id in call_ids if call_id in keys or alone(call_id) in keys}

@@ -23,7 +23,7 @@ from flowctl.model.calls.run_nodes import (
 )
 from flowctl.model.calls.run_periods import deciding_path, shares
 from flowctl.model.calls.run_trees import build_tree
-from flowctl.model.calls.runs import RunState
+from flowctl.model.calls.runs import RunState, RunStatus
 from flowctl.model.calls.values import Value
 from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.services.calls import calls, queued, run_states
@@ -38,6 +38,9 @@ _MOST_DESCENTS = 16
 """Levels of a large run by which one read goes deeper."""
 _MOST_LOADED = 4000
 """Calls beyond which only the children of rows are loaded."""
+_QUEUES_SEARCHED_EVERY = 30.0
+"""Seconds; during a search of RabbitMQ, workers do not receive the searched messages."""
+_IN_DATABASE = (RunStatus.HELD, RunStatus.DELAYED)
 _COMPARED = 4
 """The parts of each list whose inputs are read in any case, to find out in what they differ."""
 
@@ -66,6 +69,8 @@ class RunReader:
         self._inputs: dict[str, Value | None] = {}
         self._last: tuple[Unfolding, TracedRun] | None = None
         self._expires_at = 0.0
+        self._first: queued.QueuedCall | None = None
+        self._first_expires_at = 0.0
 
     def read(
         self, control: Control, unfolding: Unfolding, selected: str | None = None
@@ -93,7 +98,7 @@ class RunReader:
         try:
             state = run_states.read(control, self._name)
         except NotFound:
-            return _before_first_record(control, self._name)
+            return _before_first_record(control, self._find_first(control))
         loader = self._loader or self._begin(control, state)
         loader.begin(control, state)
         search = self._find(control, loader, state, unfolding.search)
@@ -117,6 +122,19 @@ class RunReader:
             waits=waits.explain(control, [node.call for node in explained if node.call]),
             task_names=self._definitions.names,
         )
+
+    def _find_first(self, control: Control) -> queued.QueuedCall:
+        """Return the first call of a run that has no record."""
+        now = control.clock.monotonic()
+        if self._first and now < self._first_expires_at:
+            call = self._first.call
+            if call.status in TERMINAL or not calls.is_dropped(control, [call.id]):
+                return self._first
+        self._first = queued.find(control, self._name)
+        is_queued = run_states.of_call(control, self._first.call).status not in _IN_DATABASE
+        if is_queued and not control.settings.broker.startswith("embedded:"):
+            self._first_expires_at = now + _QUEUES_SEARCHED_EVERY
+        return self._first
 
     def _begin(self, control: Control, state: RunState) -> RunLoader:
         with suppress(NotFound):  # the first call of a run may have no record
@@ -194,8 +212,7 @@ class RunReader:
         return CallDetails(call, given or self._inputs.get(call.id), result)
 
 
-def _before_first_record(control: Control, name: str) -> TracedRun:
-    first = queued.find(control, name)
+def _before_first_record(control: Control, first: queued.QueuedCall) -> TracedRun:
     call = first.call
     state = run_states.of_call(control, call)
     statuses = {} if call.status in TERMINAL else {str(call.id): state.status}
