@@ -349,6 +349,28 @@ def is_last_step(program: Node, path: Path) -> bool:
     return True
 
 
+def last_position(program: Node) -> Path:
+    """Return the step, list or guard with which a program ends."""
+    path: Path = ()
+    while isinstance(program, Pipeline | Deadline) and (inner := children(program)):
+        path = (*path, len(inner) - 1)
+        program = inner[-1]
+    return path
+
+
+def completed_branch(program: Node, path: Path) -> Path | None:
+    """Return the branch of a list that ends with a position, unless a guard is between them."""
+    while path:
+        node = at(program, path[:-1])
+        is_inside_chain = isinstance(node, Pipeline) and path[-1] + 1 < len(node.steps)
+        if is_inside_chain or isinstance(node, Guard):
+            return None
+        if not _is_last(node, path[-1]):
+            return path
+        path = path[:-1]
+    return None
+
+
 def first_socket(node: Node) -> str:
     """Return the socket with which a node begins; empty if it begins with a list, or has none."""
     while isinstance(node, Pipeline | Guard | Deadline) and children(node):

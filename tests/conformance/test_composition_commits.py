@@ -81,6 +81,17 @@ def drop_all(store: Store, steps: list[Outgoing]) -> None:
         assert commit(store, cancel_commit(sent)) == []
 
 
+def test_a_branch_that_finishes_after_a_caught_failure_counts_as_done(store: Store) -> None:
+    branches = parallel(step(), step(), pipeline(step(), step()))
+    guard = Guard(body=branches, handler=step("b.mark"))
+    failing, whole, half = commit(store, returned_commit(guard))
+    commit(store, rejection_commit(failing))
+    for outcome in map(success_commit, (whole, whole, half)):
+        store.traffic.recorder.commit([outcome])
+    (parts,) = store.traffic.parts.of_run("run").values()
+    assert (parts.done, parts.total) == (1, 3)
+
+
 def test_a_queued_step_stays_dropped_after_the_records_have_expired(store: Store) -> None:
     (queued,) = commit(store, returned_commit(ONE))
     traffic = store.traffic

@@ -129,6 +129,9 @@ class Cancelled(Struct, frozen=True, kw_only=True):
     """Failed calls that stay: those of its clean-up, or all if they could not be given up."""
     was_done: bool = False
     """The run had finished, so nothing was cancelled."""
+    had_succeeded: bool = False
+    """The composition of its first call had only its `always` handler left, and keeps its result.
+    """
 
 
 class CancelledCall(Struct, frozen=True, kw_only=True):

@@ -109,6 +109,11 @@ def _describe_whole_run(gone: Cancelled) -> str:
         return _describe_unconfirmed(f"run {gone.run_id}", gone.unconfirmed) + (
             known and f" ({known})"
         )
+    if gone.had_succeeded:
+        return (
+            f"too late for the composition of run {gone.run_id}: all its steps have finished; "
+            "any other calls of the run are cancelled"
+        )
     text = f"run {gone.run_id} cancelled{known and f': {known}'}"
     return text if gone.cleans_up else f"{text}; no call is left to start"
 

@@ -43,7 +43,7 @@ from flowctl.model.networks.collectors import Collectors
 from flowctl.model.states import ACTIVE, TERMINAL, CallStatus
 from flowctl.state.calls import previous_release
 from flowctl.state.calls.call_rows import write_omissions
-from flowctl.state.calls.canvas_closing import Closing, close_for_handlers
+from flowctl.state.calls.canvas_closing import Closing, close_for_handlers, has_succeeded
 from flowctl.state.calls.canvas_rows import CANCELLED, CanvasRows, patterns_of
 from flowctl.state.calls.dropped import cancelled_names, confirmed_keys, drop, find_keys
 from flowctl.state.calls.gathers import forget_progress
@@ -169,12 +169,21 @@ class Cancels(Repository):
 
     @writing
     def cancel_canvas(self, canvas_id: CallId) -> bool:
-        """Close a canvas and those nested in it; return whether it exists."""
+        """Close a canvas and those nested in it; return whether it exists.
+
+        Raises:
+            Refused: only its clean-up after a success is left.
+        """
         rows = CanvasRows(self.database)
         canvas = rows.lock([canvas_id]).get(canvas_id)
         bump_revision(self.database)  # after the lock of the canvas, as in a commit
         if canvas is None:
             return False
+        if has_succeeded(rows, canvas):
+            raise Refused(
+                f"it is too late to cancel call {canvas_id}: only its `always` handler is left",
+                remedy=f"to stop the handler, cancel its own call: flowctl trace {canvas_id}",
+            )
         Closing(rows, CANCELLED).cancel(canvas)
         if previous_release.has_daemons(self.database):
             previous_release.end_cancelled(rows, canvas.tree)
@@ -194,7 +203,11 @@ class Cancels(Repository):
         in_scope = [in_run, *self._outside_of_clean_up(run_id)]
         values = self._let_go(CallRow.select(CallRow.id).where(*in_scope))
         drop(self.database, [run_id])
-        self._end_waiting(in_scope, canvases)
+        rows = CanvasRows(self.database)
+        kept = close_for_handlers(rows, canvases)
+        rows.forget(sorted(set(canvases) - kept))
+        self._end_waiting(in_scope, kept)
+        first = rows.lock(kept & {CallId(run_id)}).values()
         query = CallRow.select(CallRow.id).where(in_run, CallRow.status.in_(list(ACTIVE)))
         event = Event(
             id=0,
@@ -211,6 +224,7 @@ class Cancels(Repository):
             calls=len(self.database.rows(query)),
             values=values,
             canvases=len(canvases),
+            had_succeeded=any(has_succeeded(rows, canvas) for canvas in first),
         )
 
     def _outside_of_clean_up(self, run_id: RunId) -> list[Any]:
@@ -238,11 +252,8 @@ class Cancels(Repository):
             )
         return []
 
-    def _end_waiting(self, in_scope: Sequence[Any], canvases: Sequence[CallId]) -> None:
-        """End the canvases and waiting calls of a run, except those that its clean-up needs."""
-        rows = CanvasRows(self.database)
-        kept = close_for_handlers(rows, canvases)
-        rows.forget(sorted(set(canvases) - kept))
+    def _end_waiting(self, in_scope: Sequence[Any], kept: set[CallId]) -> None:
+        """End the waiting calls of a run, except those of the canvases that its clean-up needs."""
         if not kept:
             self._close(in_scope)
             return

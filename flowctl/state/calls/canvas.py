@@ -40,6 +40,7 @@ from flowctl.planning.canvas import (
     at,
     complete_child,
     complete_list,
+    completed_branch,
     enter,
     part_of,
     pointer_of,
@@ -305,6 +306,8 @@ class Canvases:
                 failure = structs.replace(failure, step=UNSET)
             changes.follow(tree, [Break(path, failure)], step.call, step.owner)
         elif canvas.is_closed_at(path):
+            if branch := completed_branch(tree.program, path):  # its result is no longer needed
+                self._parts.end(tree, branch, has_failed=False)
             changes.follow(tree, [Break(path, ENDED_BY_BRANCH)], step.call, step.owner)
         else:
             moves = complete_child(tree.program, path, step.outcome)

@@ -14,13 +14,14 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 
 from flowctl.model.calls.call_events import BY_USER
-from flowctl.model.calls.canvas import Canvas, place_id
+from flowctl.model.calls.canvas import Canvas, Guard, place_id
 from flowctl.model.calls.messages import Failure
 from flowctl.model.calls.pointers import Path, Pointer, path_text, read_pointer
 from flowctl.model.ids import CallId, alone, steps_of, with_dropped_steps
 from flowctl.model.states import CallStatus
-from flowctl.planning.canvas import part_of
+from flowctl.planning.canvas import at, last_position, part_of
 from flowctl.state.calls import previous_release, returning_steps
+from flowctl.state.calls.canvas_guards import holds_result
 from flowctl.state.calls.canvas_rows import (
     AFTER_DEADLINE,
     CANCELLED,
@@ -160,6 +161,24 @@ def has_final_failure(canvas: LockedCanvas) -> bool:
     return canvas.closed.get("") not in (None, *FROM_OUTSIDE)
 
 
+def has_succeeded(rows: CanvasRows, canvas: LockedCanvas) -> bool:
+    """Return whether a canvas has its result, and waits only for the handler of its last `always`.
+
+    It is too late to cancel it then: that handler got no failure, so nothing would undo the work.
+    """
+    while not canvas.closed:
+        tree = canvas.tree
+        path = last_position(tree.program)
+        if isinstance(at(tree.program, path), Guard):
+            return holds_result(rows.database, tree.id, path)
+        positions = _inner_canvases(rows, tree.id, path)
+        returned = rows.lock([id_ for id_, position in positions.items() if position == path])
+        if len(returned) != 1:
+            break
+        (canvas,) = returned.values()
+    return False
+
+
 def close_for_handlers(rows: CanvasRows, ids: Sequence[CallId]) -> set[CallId]:
     """Close the nests with handlers among all canvases of a run; return those that must stay.
 
@@ -172,7 +191,8 @@ def close_for_handlers(rows: CanvasRows, ids: Sequence[CallId]) -> set[CallId]:
     kept = [tree for tree in trees if (tree.nest or tree.id) in nests]
     outermost = [tree.id for tree in kept if not (tree.nest or tree.cleans_up)]
     for canvas in rows.lock(outermost).values():
-        Closing(rows, CANCELLED).cancel(canvas)
+        if not has_succeeded(rows, canvas):
+            Closing(rows, CANCELLED).cancel(canvas)
     return {tree.id for tree in kept}
 
 

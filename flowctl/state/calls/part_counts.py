@@ -44,7 +44,7 @@ class PartCounter:
             self._count(canvas, (*path, index), "total")
 
     def end(self, canvas: Canvas, part: Path, *, has_failed: bool) -> None:
-        """Count a part whose outcome has arrived in its list."""
+        """Count a part that has its outcome."""
         self._count(canvas, part, "done")
         if has_failed:
             self._count(canvas, part, "failed")

@@ -5,12 +5,13 @@ from __future__ import annotations
 import pytest
 
 from flowctl import LocalFlow
+from flowctl.errors import Refused
 from flowctl.model.calls.runs import RunStatus
 from flowctl.render.calls.call_tables import describe_cancellation
-from flowctl.services.calls import replays, run_states
+from flowctl.services.calls import cancellations, replays, run_states
 from flowctl.services.queues import queues
 from flowctl.services.runs import run_cancellations
-from tests.scoped_app import BROKEN, PLANS, RAN, after, entry, flow, review, tidy, work
+from tests.scoped_app import BROKEN, PLANS, RAN, after, entry, flow, inner, review, tidy, undo, work
 
 __all__ = ["flow"]
 pytestmark = pytest.mark.parametrize("state_url", ["sqlite"], indirect=True)
@@ -54,6 +55,34 @@ def test_the_clean_up_of_a_failure_continues_when_that_is_given_up(flow: LocalFl
     flow.advance("1m")
     flow.failures()
     assert RAN == ["bad", "tidy slow: ValueError", "undo"]
+    assert run_states.read(flow._control, handle.id).status is RunStatus.CANCELLED
+
+
+@pytest.mark.parametrize("plan", ["guarded", "nested"])
+def test_it_is_too_late_to_cancel_during_the_clean_up_of_a_success(
+    flow: LocalFlow, plan: str
+) -> None:
+    PLANS["slow"] = lambda: review.s("unlock")
+    PLANS["guarded"] = lambda: work.s("pay").always(tidy, "slow")
+    PLANS["nested"] = lambda: work.s("guarded") | inner
+    handle = inner.send(plan)
+    with pytest.raises(Refused, match="too late"):
+        cancellations.request(flow._control, handle.id)
+    gone = run_cancellations.cancel_run(flow._control, handle.id)
+    assert describe_cancellation(gone).startswith("too late")
+    flow.advance("1m")
+    handle.approve()
+    assert handle.result() == "pay"
+    assert run_states.read(flow._control, handle.id).status is RunStatus.DONE
+
+
+def test_a_success_inside_another_guard_is_cancelled_and_undone(flow: LocalFlow) -> None:
+    PLANS["slow"] = lambda: review.s("unlock")
+    handle = work.s("pay").always(tidy, "slow").catch(undo, "pay").send()
+    assert not run_cancellations.cancel_run(flow._control, handle.id).had_succeeded
+    flow.advance("1m")
+    handle.approve()
+    assert RAN == ["pay", "tidy slow: none", "undo pay: cancelled"]
     assert run_states.read(flow._control, handle.id).status is RunStatus.CANCELLED
 
 
