@@ -17,8 +17,9 @@ from flowctl.services.control import Control
 from flowctl.services.queues import queues
 from flowctl.services.records import tags
 from flowctl.services.runs import found_runs
+from flowctl.services.waits.waits import DECIDED
 
-_OTHER_REASONS = (NEXT_STEP, "it has a decision")
+_OTHER_REASONS = (NEXT_STEP, DECIDED)
 """Those of a composition that waits for a removed step, and of a decided approval."""
 
 

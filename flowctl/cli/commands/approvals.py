@@ -11,18 +11,21 @@ import typer
 from flowctl.cli.frame.batch import collected, for_each
 from flowctl.cli.frame.completion import complete_approval
 from flowctl.cli.frame.lazy import command_app
-from flowctl.cli.frame.output import show_done
+from flowctl.cli.frame.output import print_message, show_done
 from flowctl.cli.frame.parameters import Tagged, Yes
 from flowctl.cli.frame.session import session_of
 from flowctl.errors import InvalidInput
 from flowctl.model.calls.approvals import Verdict
 from flowctl.model.calls.tags import selector
 from flowctl.services.calls import approvals
+from flowctl.services.cluster import fleet
 from flowctl.services.runs import run_calls
 from flowctl.text.formatting import plural
 
 approve_app = command_app()
 reject_app = command_app()
+
+_NO_SCHEDULER = "warning: no active scheduler: decided calls continue when one runs"
 
 Calls = Annotated[
     list[str] | None,
@@ -102,3 +105,5 @@ def _decide(
                 decide_all(list(dict.fromkeys(waiting)), plural(len(names), "run"))
         else:
             for_each(names, decide)
+        if fleet.leader(control) is None:
+            print_message(session.flags, _NO_SCHEDULER)

@@ -240,6 +240,7 @@ def _open_places(control: Control, waiting: Sequence[Call]) -> Iterator[RunPlace
         for run_id in {call.run_id for call in waiting}
         for call in waits.held_calls(control, HeldQuery(run_id=run_id))
     }
+    decided = waits.decided_calls(control, waiting)
     obstacle = cache(partial(obstacle_of, control))
     for call in waiting:
         status = held.get(call.id, OF_OPEN_RECORD[call.status])
@@ -252,14 +253,10 @@ def _open_places(control: Control, waiting: Sequence[Call]) -> Iterator[RunPlace
             status = RunStatus.DELAYED
         elif status is RunStatus.QUEUED:
             detail = obstacle(call.network, call.socket)
-        elif status is RunStatus.JOIN and not detail and _has_decision(control, call):
+        elif call.id in decided:
             status = RunStatus.QUEUED
-            detail = "it has a decision"
+            detail = waits.DECIDED
         yield _place(status, call, detail)
-
-
-def _has_decision(control: Control, call: Call) -> bool:
-    return bool(control.store.traffic.approvals.decisions([call.id]))
 
 
 def _dead_letters(control: Control, failed: Sequence[Call]) -> set[str]:

@@ -52,6 +52,7 @@ _MOST_EXPLAINED = 200
 """Calls of a trace whose held messages, timers and joins are read."""
 DELAYED = "delayed until"
 """`runs/found_runs.py` recognizes a delayed call by this beginning of its sentence."""
+DECIDED = "it has a decision, and waits for the scheduler or a worker"
 
 
 def list_waits(
@@ -234,12 +235,21 @@ def explain(control: Control, calls: Sequence[Call]) -> dict[str, str]:
     with suppress(StateDenied):  # an account that may only call
         for call_id, due_at in store.timers.due_times(ids).items():
             sentences.setdefault(call_id, f"{DELAYED} {clock_time(due_at, 'seconds')}")
+        sentences |= dict.fromkeys(decided_calls(control, [waiting[id_] for id_ in ids]), DECIDED)
         sentences |= _explain_values(control, ids)
         sentences |= _explain_deadlines(control, [waiting[id_] for id_ in ids])
     for call in (call for call in waiting.values() if call.status is CallStatus.QUEUED):
         if text := pause(queue_of(call.network, call.socket)):
             sentences.setdefault(call.id, text)
     return sentences
+
+
+def decided_calls(control: Control, calls: Iterable[Call]) -> set[CallId]:
+    """Return those of these calls that have a decision which no worker has recorded yet."""
+    ids = [call.id for call in calls if call.status is CallStatus.WAITING and not call.started_at]
+    with suppress(StateDenied):  # an account that may only call
+        return set(control.store.traffic.approvals.decisions(ids)) if ids else set()
+    return set()
 
 
 def _explain_deadlines(control: Control, calls: Sequence[Call]) -> dict[str, str]:

@@ -266,8 +266,9 @@ class _StateReader:
             if is_composition:
                 numbers["compositions"] += count
                 continue
-            status = RunStatus.QUEUED if is_decided else OF_OPEN_RECORD[CallStatus(recorded)]
-            status = refine(status, held_for, has_timer=has_timer)
+            status = refine(OF_OPEN_RECORD[CallStatus(recorded)], held_for, has_timer=has_timer)
+            if is_decided:  # it stays held until the scheduler releases it
+                status = RunStatus.QUEUED
             is_delayed_send = status is RunStatus.DELAYED and bool(is_sent_by_task)
             calls = OpenCalls(
                 status=status,

@@ -73,7 +73,9 @@ def test_runs_are_counted_beyond_the_list_and_decided_by_tag(tmp_path: Path) -> 
     cut = command.ok("ls", "runs", "--waits", "approval", "-r", "2").err
     assert cut == "only the 2 most recently active are listed; -r shows more\n"
     assert not command.ok("ls", "runs", "--waits", "approval", "-r", "3").err
-    command.ok("approve", "--tag", "batch=b1", "-y")
+    assert "no active scheduler" in command.ok("approve", "--tag", "batch=b1", "-y").err
+    assert "it has a decision" in command.ok("find", "b1").out
+    assert command.ok("ls", "runs", "--status", "approval", "-o", "name").out.split() == ids[2:]
     assert command.ok("ls", "approvals", "-o", "name").out.split() == ids[2:]
     assert "nothing to decide" in command("reject", "--tag", "b1").err
     partly = command("reject", "--run", RUN, ids[2])
