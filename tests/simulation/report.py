@@ -76,6 +76,8 @@ def failure_text(outcome: Outcome, *, is_local: bool = True) -> str:
         count = f"--flows 0 {option} 1"
     if outcome.flow.has_guards:
         count = "--flows 0 --guards 1"
+    if any("at_most_once" in node.keys for node in outcome.flow.nodes.values()):
+        count = "--flows 0 --single-starts 1"
     if outcome.flow.is_extended:
         count = "--flows 0 --extensions 1"
     return "\n".join(

@@ -174,15 +174,17 @@ class Trial:
                 has_acted |= bool(self.name_of(approval.socket)) and self._decide(approval)
         if any(node.cancels == "delayed" for node in nodes.values()):
             for call_id in self._delayed_to_cancel():
-                if call_id not in self._cancelled:  # it stays listed while its queue is full
-                    self._cancelled.add(call_id)
-                    self._cancel(call_id)
-                    has_acted = True
+                has_acted |= self._cancel(call_id)
         return has_acted
 
-    def _cancel(self, call_id: str) -> None:
+    def _cancel(self, call_id: str) -> bool:
+        """Return False for a repeat: a call stays listed until workers confirm, and while its queue is full."""
+        if call_id in self._cancelled:
+            return False
+        self._cancelled.add(call_id)
         with suppress(Refused):  # an earlier request has ended it since it was listed
             cancellations.request(self._control, call_id)
+        return True
 
     def _delayed_to_cancel(self) -> list[str]:
         """Return IDs as `flowctl queue peek` shows them: not every delayed call has a record."""
@@ -202,8 +204,8 @@ class Trial:
         verdict = values.verdict(node, value, is_repaired=self.is_repaired)
         self.decided_at[node.name, values.text(value)] = self._control.clock.now().timestamp()
         if verdict == "cancel":
-            self._cancel(approval.id)
-        elif verdict in ("approve", "reject"):
+            return self._cancel(approval.id)
+        if verdict in ("approve", "reject"):
             decision = Verdict.APPROVED if verdict == "approve" else Verdict.REJECTED
             approvals.decide(self._control, approval.id, decision)
         return verdict not in ("ignore", "forget")
