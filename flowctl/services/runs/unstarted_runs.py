@@ -34,7 +34,7 @@ def read(
     traffic = control.store.traffic
     runs: dict[RunId, UnstartedRun] = {}
     with suppress(StateDenied):  # an account that may only call
-        cancelled = traffic.cancels.are_dropped(run_ids)
+        cancelled = traffic.cancels.are_confirmed(run_ids)
         for first, since in traffic.run_search.first_calls(run_ids):
             run_id = RunId(first.call)
             state = RunState(id=run_id, waits=(first,))
