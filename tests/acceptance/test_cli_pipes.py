@@ -81,6 +81,12 @@ def test_an_input_above_the_memory_is_refused_with_its_size(shop: Command, tmp_p
     assert "the input of 4 GiB does not fit into the memory" in answer.err
 
 
+def test_a_send_explains_the_ids_of_its_arguments(shop: Command) -> None:
+    answer = shop("send", "a.go", "--arg", "x=1", "--arg", "y=2")
+    assert len(answer.out.split()) == 2
+    assert "the task runs once" in answer.err
+
+
 def test_a_send_that_lacks_an_argument_warns(shop: Command) -> None:
     answer = shop("send", "a.go", "--arg", "y=1")
     assert (answer.code, "warning: this call of a.go lacks x" in answer.err) == (0, True)

@@ -164,6 +164,7 @@ def _call_socket(
         if is_async:
             calls.send(control, chosen, payloads, options, ids=ids)
             _show_ids(session, [(call_id, chosen) for call_id in ids])
+            _explain_ids(session, payloads)
             return
         will_wait = calls.is_recorded(control, chosen)
         times = timing.begin(control) if is_timed else None
@@ -368,6 +369,17 @@ def send(
             send_lines(sender, data, form)
         else:
             sender.send(payloads)
+    _explain_ids(session, payloads)
+
+
+def _explain_ids(session: Session, arguments: Sequence[Payload]) -> None:
+    """Explain why several `--arg` have printed several IDs."""
+    if len(arguments) > 1:
+        print_message(
+            session.flags,
+            "each argument has an ID, and the task runs once; "
+            "use the first ID with `flowctl result`, `trace` and `cancel --run`",
+        )
 
 
 def _show_ids(session: Session, sent: Sequence[tuple[str, Socket]]) -> None:
