@@ -174,6 +174,19 @@ def test_a_repeat_with_another_partition_blocks_no_call_behind_it(store: Store) 
     assert line.take() == "a1 b2"
 
 
+@pytest.mark.quick
+def test_a_retry_is_held_although_a_copy_of_its_failed_attempt_arrives_with_it(
+    store: Store,
+) -> None:
+    line = Line(store, limit=ONE)
+    failed = stores.finished_commit("a1", status=CallStatus.RETRYING, result=None)
+    store.traffic.recorder.commit([failed])
+    copy = line.held("a1")
+    retry = structs.replace(copy, message=structs.replace(copy.message, attempt=2))
+    assert not line.partitions.hold(line.sockets, [copy, retry], ["a1"])
+    assert (line.take(), line.taken["a1"].message.attempt) == ("a1", 2)
+
+
 def test_a_retry_keeps_the_place_of_an_ordered_partition(store: Store) -> None:
     line = Line(store, limit=ONE)
     line.send("a1 a2")

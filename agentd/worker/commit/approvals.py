@@ -32,6 +32,11 @@ class Stored(NamedTuple):
 def store_approvals(control: Control, holds: Sequence[tuple[ActiveCall, HeldCall]]) -> Stored:
     """Hold the calls without a decision, and return the outcomes of the others."""
     traffic = control.store.traffic
+    # The copy of an attempt that has timed out must not hide its retry.
+    latest = dict(sorted((call.message.id, call.message.attempt) for call, _ in holds))
+    holds = [
+        (call, held) for call, held in holds if call.message.attempt == latest[call.message.id]
+    ]
     deadlines = traffic.deadlines.of_messages(call.message for call, _ in holds)
     arrived = traffic.approvals.arrive(
         [request_of(call, held, deadlines.get(call.message.id)) for call, held in holds]

@@ -74,7 +74,8 @@ class Duplicates:
         verdict.elsewhere = [call for call in left if call.message.id not in leased]
         # Their outcome may have been committed just before the lease was acquired.
         verdict.run = self._filter_unfinished([i for i in left if i.message.id in leased], verdict)
-        self.release(call.message.id for call in verdict.ended)
+        running = {call.message.id for call in verdict.run}  # perhaps the retry of an ended one
+        self.release({call.message.id for call in verdict.ended} - running)
         return verdict
 
     def _may_lease(self, call: ActiveCall) -> bool:

@@ -186,12 +186,12 @@ class Partitions(Repository):
         """
         database = self.database
         lock_held(database, {call.socket for call in calls})
-        ended = _have_run(database, [call.message for call in calls], repeats)
+        ended = _ended_attempts(database, [call.message for call in calls], repeats)
         now = now or server_time(database)
-        calls = [_with_server_times(call, now) for call in calls if call.message.id not in ended]
-        calls = in_inner_partitions(database, calls)
+        calls = [call for call in calls if (call.message.id, call.message.attempt) not in ended]
+        calls = in_inner_partitions(database, [_with_server_times(call, now) for call in calls])
         _insert_calls(database, sockets, calls, micros(now), sockets.keys() - paused)
-        return ended
+        return {id_ for id_, _ in ended} - {call.message.id for call in calls}
 
     @reading
     def repeats(self, messages: Sequence[Message]) -> set[CallId]:
@@ -205,7 +205,7 @@ class Partitions(Repository):
                 self.database, [column], column.in_(chunk), SQL("reason <> 'ended'")
             )
         }
-        return held | _have_run(self.database, messages, ids)
+        return held | {id_ for id_, _ in _ended_attempts(self.database, messages, ids)}
 
     @reading
     def outlook(self, sockets: Sockets, now: datetime | None = None) -> Outlook:
@@ -352,15 +352,15 @@ def _with_server_times(call: HeldCall, now: datetime) -> HeldCall:
     return structs.replace(call, since=now, due_at=due_at)
 
 
-def _have_run(
+def _ended_attempts(
     database: Database, messages: Sequence[Message], repeats: Sequence[CallId]
-) -> set[CallId]:
-    """Return those `repeats` among the messages whose attempts have ended."""
+) -> set[tuple[CallId, int]]:
+    """Return ID and attempt of the `repeats` that have ended; their retries may be among them."""
     known: dict[CallId, Known] = {}
     for chunk in chunks(repeats):
         known |= known_calls(database, chunk)
     return {
-        message.id
+        (message.id, message.attempt)
         for message in messages
         if message.id in known and known[message.id].covers(message.attempt)
     }

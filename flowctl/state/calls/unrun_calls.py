@@ -66,7 +66,9 @@ class UnrunCalls(Repository):
     @writing
     def end_unrun(self, calls: Sequence[UnrunCall]) -> Consequences:
         """Record these ends; messages of calls that have ended or run are ignored as duplicates."""
-        by_id = {unrun.message.id: unrun for unrun in self._without_purged_copies(calls)}
+        # The copy of an attempt that has failed must not hide its retry.
+        calls = sorted(self._without_purged_copies(calls), key=lambda unrun: unrun.message.attempt)
+        by_id = {unrun.message.id: unrun for unrun in calls}
         # Also those of the calls that `track` excludes, which get no record.
         queued = [unrun.message for unrun in by_id.values() if may_have_row(unrun.message)]
         close_calls(self.database, [(message.run_id, message.id) for message in queued])

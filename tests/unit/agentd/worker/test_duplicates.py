@@ -10,10 +10,12 @@ from typing import Any
 import pytest
 
 from agentd.worker.call.active_call import ActiveCall
+from agentd.worker.commit.approvals import store_approvals
 from agentd.worker.commit.duplicates import UNSEEN, Duplicates
 from flowctl.clock import SystemClock
 from flowctl.model.states import CallStatus
 from flowctl.state.store import Store, open_store
+from tests import approvals
 from tests.flows import item, route
 from tests.stores import finished_commit, migrate, outgoing
 
@@ -60,6 +62,15 @@ def test_a_later_attempt_covers_the_earlier_ones(store: Store) -> None:
     store.traffic.recorder.begin([finished_commit("c1", attempt=2, status=CallStatus.RUNNING).call])
     verdict = worker(store, "w1").judge([early := keyed_call(), late := keyed_call(attempt=2)])
     assert (verdict.ended, verdict.run) == ([early], [late])
+    assert not worker(store, "w2").judge([keyed_call(attempt=2)]).run
+
+
+def test_the_copy_of_an_expired_approval_does_not_hide_its_retry(store: Store) -> None:
+    store.traffic.recorder.commit([finished_commit("c1", status=CallStatus.RETRYING, result=None)])
+    held = approvals.request("c1").held
+    holds = [(keyed_call(attempt=attempt), held) for attempt in (2, 1)]
+    (request,), _ = store_approvals(SimpleNamespace(store=store), holds)
+    assert request.held.message.attempt == 2
 
 
 def test_outputs_are_resent_only_for_redelivered_messages(store: Store) -> None:
