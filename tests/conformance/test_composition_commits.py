@@ -92,6 +92,15 @@ def test_a_branch_that_finishes_after_a_caught_failure_counts_as_done(store: Sto
     assert (parts.done, parts.total) == (1, 3)
 
 
+def test_a_branch_that_finishes_after_its_deadline_counts_once(store: Store) -> None:
+    branches = Deadline(body=step(), at=datetime(2020, 1, 1, tzinfo=UTC)), step(), step()
+    late, *_ = commit(store, returned_commit(Parallel(branches=branches, keep=True, omit=True)))
+    assert store.traffic.deadlines.enforce() == 1
+    commit(store, success_commit(late))
+    (parts,) = store.traffic.parts.of_run("run").values()
+    assert (parts.done, parts.failed, parts.total) == (1, 1, 3)
+
+
 def test_a_queued_step_stays_dropped_after_the_records_have_expired(store: Store) -> None:
     (queued,) = commit(store, returned_commit(ONE))
     traffic = store.traffic

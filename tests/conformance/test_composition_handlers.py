@@ -350,6 +350,31 @@ def test_the_undo_of_a_purge_runs_no_omitted_step_of_a_closed_composition(
 
 
 @skips_time
+def test_the_undo_of_a_purge_runs_no_omitted_step_of_a_rejected_chain(flow: LocalFlow) -> None:
+    PLANS["deep"] = lambda: work.options(delay="2h").s("late")
+    PLANS["list"] = lambda: inner.map(["deep"], on_failure="omit")
+    PLANS["top"] = lambda: inner.s("list") | review.s("a")
+    handle = entry.send("top")
+    user = flow._control.for_user("cli", "flowctl")
+    queues.purge(user, "scopes.tasks.work")
+    (purge,) = change_log.history(flow._control, limit=1)
+    flow.resume()
+    handle.reject()
+    undoing.undo(user, purge.id)
+    flow.advance("3h")
+    assert not RAN
+
+
+@skips_time
+def test_a_deadline_does_not_fail_a_success_during_its_last_handler(flow: LocalFlow) -> None:
+    PLANS["slow"] = lambda: review.s("unlock")
+    handle = work.s("pay").always(tidy, "slow").options(deadline="1h").send()
+    flow.advance("2h")
+    handle.approve()
+    assert handle.result() == "pay"
+
+
+@skips_time
 def test_the_undo_of_a_purge_runs_a_handler_that_an_outer_one_has_passed(
     flow: LocalFlow, store: Store
 ) -> None:

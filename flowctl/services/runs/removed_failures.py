@@ -137,7 +137,9 @@ def cancel_in_runs(
             if not call.is_caught
         ]
         _, dropped = replays.by_dropped_retry(control, uncaught)
-        cancel(control, dropped)
+        compositions = [call.id for call in dropped if call.fails_with_step]
+        succeeded = traffic.cancels.find_succeeded(compositions) if compositions else set()
+        cancel(control, [call for call in dropped if call.id not in succeeded])
     kept = Counter(
         {state.id: state.failed for state in traffic.runs.states(with_failures).values()}
     )

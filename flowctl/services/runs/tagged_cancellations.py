@@ -15,6 +15,7 @@ from msgspec import Struct
 from flowctl.errors import InvalidInput, NotFound, Refused
 from flowctl.model.calls.call_queries import CallFilter, Cancelled
 from flowctl.model.calls.calls import Call
+from flowctl.model.calls.cancellation_keys import scope_keys
 from flowctl.model.calls.tags import Selector, Tag
 from flowctl.model.ids import CallId, RunId
 from flowctl.model.states import TERMINAL, CallStatus
@@ -210,11 +211,14 @@ def _request_calls(control: Control, run: OpenRun, every: Sequence[OpenRun]) -> 
     tagged = tagged.union(*control.store.traffic.retries.find_retries(lost).values())
     sent = control.store.traffic.runs.unrecorded(run.id)
     left = sum(call.parent in tagged and call.id not in tagged for call in sent)
-    for id_ in sorted(tagged - ended - elsewhere):
+    clean_up = {call.id for call in run.calls if run.id not in scope_keys(call)}
+    clean_up |= {call.id for call in sent if call.cleans_up}
+    for id_ in sorted(tagged - ended - elsewhere - clean_up):
         try:
             ids.append(cancellations.request(control, id_))
-        except Refused:  # it has just ended, or its value waits in a join
-            left += control.store.traffic.calls.get(id_).status not in TERMINAL
+        except Refused:  # it has just ended, only its clean-up is left, or it waits in a join
+            record = control.store.traffic.calls.get(id_)
+            left += record.status not in TERMINAL and not record.started_at
     return Cancelled(
         run_id=run.id, calls=len(ids), values=0, canvases=0, only=tuple(ids), left=left
     )

@@ -20,7 +20,7 @@ The *aftermath* of a call is what it sends to the gathers and joins that wait fo
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from datetime import datetime
 from typing import Any
 
@@ -207,7 +207,6 @@ class Cancels(Repository):
         kept = close_for_handlers(rows, canvases)
         rows.forget(sorted(set(canvases) - kept))
         self._end_waiting(in_scope, kept)
-        first = rows.lock(kept & {CallId(run_id)}).values()
         query = CallRow.select(CallRow.id).where(in_run, CallRow.status.in_(list(ACTIVE)))
         event = Event(
             id=0,
@@ -224,8 +223,13 @@ class Cancels(Repository):
             calls=len(self.database.rows(query)),
             values=values,
             canvases=len(canvases),
-            had_succeeded=any(has_succeeded(rows, canvas) for canvas in first),
+            had_succeeded=bool(_succeeded(rows, kept & {CallId(run_id)})),
         )
+
+    @writing
+    def find_succeeded(self, ids: Collection[CallId]) -> set[CallId]:
+        """Return those of these calls whose canvases it is too late to cancel."""
+        return _succeeded(CanvasRows(self.database), ids)
 
     def _outside_of_clean_up(self, run_id: RunId) -> list[Any]:
         """Return the conditions that exclude the held calls and values that follow from handlers.
@@ -357,6 +361,10 @@ class Cancels(Repository):
     def forget_dropped(self, before: datetime) -> int:
         """Delete older cancellations, and return their number."""
         return delete(self.database, DroppedRow, DroppedRow.at < before)
+
+
+def _succeeded(rows: CanvasRows, ids: Collection[CallId]) -> set[CallId]:
+    return {id_ for id_, canvas in rows.lock(ids).items() if has_succeeded(rows, canvas)}
 
 
 def _cleaning_up(table: Any, ids: Any) -> Any:

@@ -306,7 +306,8 @@ class Canvases:
                 failure = structs.replace(failure, step=UNSET)
             changes.follow(tree, [Break(path, failure)], step.call, step.owner)
         elif canvas.is_closed_at(path):
-            if branch := completed_branch(tree.program, path):  # its result is no longer needed
+            branch = completed_branch(tree.program, path)
+            if branch and canvas.is_closed_at(branch[:-1]):  # nothing arrives in that list any more
                 self._parts.end(tree, branch, has_failed=False)
             changes.follow(tree, [Break(path, ENDED_BY_BRANCH)], step.call, step.owner)
         else:

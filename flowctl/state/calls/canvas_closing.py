@@ -56,6 +56,8 @@ class Closing:
         self._rows = rows
         self._kind = kind
         self._parts: list[tuple[Canvas, Path]] = []
+        self._single_strands: list[tuple[Canvas, Path]] = []
+        """The parts that fail finally, but have no other branch to close."""
         self._marked: dict[CallId, LockedCanvas] = {}
 
     def cancel(self, canvas: LockedCanvas) -> None:
@@ -91,6 +93,8 @@ class Closing:
             part = part_of(canvas.tree.program, path)
             if self._rows.strands(canvas.tree.id, part) > 1:
                 self._close_part(canvas, part, path)
+            else:
+                self._single_strands.append((canvas.tree, part))
             outer = None if part else self._outer(canvas)
             if outer is None:
                 return
@@ -141,6 +145,7 @@ class Closing:
 
     def _drop(self) -> None:
         """Store the closed parts, and the keys by which workers drop their steps."""
+        returning_steps.drop_within(self._rows.database, [*self._parts, *self._single_strands])
         if not self._parts:
             return
         for canvas in self._marked.values():
@@ -149,8 +154,6 @@ class Closing:
         for tree, part in self._parts:
             keys += map(with_dropped_steps, (tree.run_id, tree.nest or tree.id))
             keys.append(steps_of(tree.id, path_text(part)))
-        runs = {tree.run_id for tree, _ in self._parts}
-        keys += map(steps_of, returning_steps.canvases_within(self._rows.database, runs, keys))
         keys += previous_release.former_keys(self._rows, self._parts)
         bump_revision(self._rows.database)
         drop(self._rows.database, [*dict.fromkeys(keys)])
@@ -164,7 +167,7 @@ def has_final_failure(canvas: LockedCanvas) -> bool:
 def has_succeeded(rows: CanvasRows, canvas: LockedCanvas) -> bool:
     """Return whether a canvas has its result, and waits only for the handler of its last `always`.
 
-    It is too late to cancel it then: that handler got no failure, so nothing would undo the work.
+    It is too late to close it then: that handler got no failure, so nothing would undo the work.
     """
     while not canvas.closed:
         tree = canvas.tree

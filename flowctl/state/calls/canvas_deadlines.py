@@ -19,7 +19,7 @@ from flowctl.model.calls.pointers import Path, Pointer, path_text, read_path, re
 from flowctl.model.ids import CallId
 from flowctl.model.states import CallStatus
 from flowctl.planning.canvas import at
-from flowctl.state.calls.canvas_closing import Closing
+from flowctl.state.calls.canvas_closing import Closing, has_succeeded
 from flowctl.state.calls.canvas_rows import AFTER_DEADLINE, CanvasRows, LockedCanvas
 from flowctl.state.db.bulk_sql import chunks
 from flowctl.state.db.canvas_tables import CanvasNodeRow, CanvasRow
@@ -110,7 +110,7 @@ def _is_running(rows: CanvasRows, canvas: LockedCanvas, path: Path) -> bool:
     is_waiting = [CallRow.id == place_id(id_, path), CallRow.status == CallStatus.WAITING]
     if canvas.is_closed_at(path) or not select(rows.database, [CallRow.id], *is_waiting):
         return False
-    return rows.has_open_steps(id_, path)
+    return rows.has_open_steps(id_, path) and not has_succeeded(rows, canvas)
 
 
 def renew_deadlines(rows: CanvasRows, canvas: Canvas, steps: Sequence[Path]) -> None:

@@ -1,4 +1,4 @@
-"""Finds the steps that their canvases have omitted, but whose messages may return.
+"""Drops the steps that their canvases have omitted, but whose messages may return.
 
 The undo of a purge runs such a step, unless a part around it is closed. Its own canvas may have
 ended by then, so only the records of the calls lead to these parts.
@@ -6,13 +6,14 @@ ended by then, so only the records of the calls lead to these parts.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Sequence
+from collections.abc import Sequence
 
 from peewee import SQL
 
 from flowctl.model.calls.cancellation_keys import keys_of_parts
-from flowctl.model.calls.pointers import Pointer, read_pointer
-from flowctl.model.ids import CallId, RunId, with_returning_steps
+from flowctl.model.calls.canvas import Canvas
+from flowctl.model.calls.pointers import Path, Pointer, path_text, read_pointer
+from flowctl.model.ids import CallId, steps_of, with_dropped_steps, with_returning_steps
 from flowctl.state.calls.dropped import drop, find_keys
 from flowctl.state.db.bulk_sql import look_up
 from flowctl.state.db.database import Database
@@ -22,28 +23,29 @@ from flowctl.state.db.traffic_tables import IS_UNFINISHED, IS_UNRUN, CallRow
 _POINTER = "SELECT id, canvas FROM call WHERE id = {0}"
 
 
-def note(database: Database, run_id: RunId) -> None:
+def note(database: Database, run_id: str) -> None:
     """Note that a run has such a step. The records of other runs are never searched."""
     if not _has_any(database, run_id):
         bump_revision(database)
         drop(database, [with_returning_steps(run_id)])
 
 
-def canvases_within(
-    database: Database, run_ids: Collection[RunId], part_keys: Collection[str]
-) -> list[CallId]:
-    """Return the canvases with such steps that are inside the parts with these keys."""
-    canvases = [id_ for run_id in sorted(run_ids) for id_ in _canvases_of(database, run_id)]
+def drop_within(database: Database, parts: Sequence[tuple[Canvas, Path]]) -> None:
+    """Let workers drop such steps of the canvases inside these parts."""
+    run_ids = sorted({tree.run_id for tree, _ in parts})
+    canvases = [id_ for run_id in run_ids for id_ in _canvases_of(database, run_id)]
     pointers = _outer_pointers(database, canvases)
-    closed = set(part_keys)
-    return [id_ for id_ in canvases if not closed.isdisjoint(_keys_around(id_, pointers))]
+    closed = {steps_of(tree.id, path_text(part)) for tree, part in parts}
+    if inside := [id_ for id_ in canvases if closed.intersection(_keys_around(id_, pointers))]:
+        bump_revision(database)
+        drop(database, [*map(with_dropped_steps, run_ids), *map(steps_of, inside)])
 
 
-def _has_any(database: Database, run_id: RunId) -> bool:
+def _has_any(database: Database, run_id: str) -> bool:
     return bool(find_keys(database, [with_returning_steps(run_id)]))
 
 
-def _canvases_of(database: Database, run_id: RunId) -> list[CallId]:
+def _canvases_of(database: Database, run_id: str) -> list[CallId]:
     if not _has_any(database, run_id):
         return []
     is_unrun_or_restored = SQL(IS_UNFINISHED), SQL(f"({IS_UNRUN} OR status = 'queued')")

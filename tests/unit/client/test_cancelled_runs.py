@@ -10,8 +10,22 @@ from flowctl.model.calls.runs import RunStatus
 from flowctl.render.calls.call_tables import describe_cancellation
 from flowctl.services.calls import cancellations, replays, run_states
 from flowctl.services.queues import queues
-from flowctl.services.runs import run_cancellations
-from tests.scoped_app import BROKEN, PLANS, RAN, after, entry, flow, inner, review, tidy, undo, work
+from flowctl.services.runs import run_cancellations, tagged_cancellations
+from tests.scoped_app import (
+    BROKEN,
+    PLANS,
+    RAN,
+    after,
+    entry,
+    flow,
+    inner,
+    retry,
+    review,
+    tidy,
+    undo,
+    waiting,
+    work,
+)
 
 __all__ = ["flow"]
 pytestmark = pytest.mark.parametrize("state_url", ["sqlite"], indirect=True)
@@ -74,6 +88,33 @@ def test_it_is_too_late_to_cancel_during_the_clean_up_of_a_success(
     handle.approve()
     assert handle.result() == "pay"
     assert run_states.read(flow._control, handle.id).status is RunStatus.DONE
+
+
+def test_a_success_keeps_its_result_for_the_retry_of_its_clean_up(flow: LocalFlow) -> None:
+    BROKEN.add("unlock")
+    PLANS["guarded"] = lambda: work.s("pay").always(tidy, "unlock")
+    handle = inner.send("guarded")
+    flow.failures()
+    assert run_cancellations.cancel_run(flow._control, handle.id).had_succeeded
+    BROKEN.clear()
+    retry(flow)
+    assert handle.status == "finished"
+    assert run_states.read(flow._control, handle.id).status is RunStatus.DONE
+
+
+def test_the_cancellation_of_tagged_calls_spares_their_clean_up(flow: LocalFlow) -> None:
+    def send_and_wait():
+        inner.options(tags={"order": 1}).send("guarded")
+        return review.s("other")
+
+    PLANS["slow"] = lambda: review.s("unlock") | work
+    PLANS["guarded"] = lambda: work.s("pay").always(tidy, "slow") | work.s("ship")
+    PLANS["top"] = send_and_wait
+    inner.send("top")
+    tagged_cancellations.cancel(flow._control, ("order=1",), only_tagged=True)
+    flow.advance("1m")
+    waiting(flow)["unlock"].approve()
+    assert RAN == ["pay", "tidy slow: none", "unlock"]
 
 
 def test_a_success_inside_another_guard_is_cancelled_and_undone(flow: LocalFlow) -> None:
