@@ -82,6 +82,20 @@ def test_a_worker_that_has_ended_is_not_awaited(store: Store, cancelled: int) ->
     assert store.worker_reports.unconfirmed_workers(cancelled) == []
 
 
+@pytest.mark.quick
+def test_a_worker_need_not_confirm_the_cancellations_of_other_networks(
+    store: Store, cancelled: int
+) -> None:
+    cancels = store.traffic.cancels
+    confirm(store, cancelled)
+    cancels.revoke(CallId("c2"), True, "other")
+    foreign = cancels.last_cancellation()
+    assert store.worker_reports.unconfirmed_workers(foreign) == []
+    cancels.revoke(CallId("c3"), True, "shop")
+    assert store.worker_reports.unconfirmed_workers(foreign) == []
+    assert store.worker_reports.unconfirmed_workers(cancels.last_cancellation()) == [WORKER]
+
+
 def test_a_silent_worker_is_awaited_until_its_agent_is_lost(store: Store, cancelled: int) -> None:
     report(store, pid=9, status=WorkerStatus.STARTING)  # it reads the cancellations first
     assert store.worker_reports.unconfirmed_workers(cancelled) == []

@@ -12,18 +12,20 @@ import zlib
 from collections import defaultdict
 from collections.abc import Collection, Iterable
 from datetime import timedelta
+from functools import cache
 from math import inf
 from typing import Any
 
 from flowctl.model.addresses import processor_of
 from flowctl.model.cluster.reports import Confirmation, process_name
+from flowctl.model.ids import in_network
 from flowctl.model.networks.flow import Plug
 from flowctl.model.states import ALIVE, WorkerStatus
 from flowctl.state.db.bulk_sql import insert_new
 from flowctl.state.db.database import Database, Repository, reading, snapshot, telemetry_writing
-from flowctl.state.db.rows import delete, exactly, select, server_time, update
-from flowctl.state.db.tables import AgentRow, PlugRow, WorkerRow
-from flowctl.state.db.traffic_tables import WorkerReportRow
+from flowctl.state.db.rows import count, delete, exactly, select, server_time, update
+from flowctl.state.db.tables import AgentRow, NetworkRow, PlugRow, WorkerRow
+from flowctl.state.db.traffic_tables import DroppedRow, WorkerReportRow
 from flowctl.state.networks import flow_queries, network_links, socket_pauses
 
 _KEPT = timedelta(days=1)
@@ -101,16 +103,35 @@ class WorkerReports(Repository):
         live, expired = self._confirmations()
         allowed_networks = Accounts(self.database).limits()  # empty means all
         responding = [
-            (worker, confirmed)
+            (worker, network, confirmed)
             for (network, _), (worker, _, confirmed) in live.items()
             if not allowed_networks or network in allowed_networks
         ]
         silent = [
-            (worker, expired[worker, pid])
+            (worker, network, expired[worker, pid])
             for worker, pid, network, deployment in self._serving_workers()
             if (network, deployment) not in live and (worker, pid) in expired
         ]
-        return [*responding, *silent]
+        advance = cache(self._after_foreign_keys)
+        return [
+            (worker, advance(network, confirmed))
+            for worker, network, confirmed in (*responding, *silent)
+        ]
+
+    def _after_foreign_keys(self, network: str, position: int) -> int:
+        """Advance a position past the cancellations that apply only to other networks.
+
+        A worker whose account is limited to its network cannot read these, and never confirms them.
+        """
+        row = DroppedRow
+        is_later = row.seq > position
+        last = select(self.database, [row.seq], is_later, order=[row.seq.desc()], limit=1)
+        # The worker of a renamed network still reports the former name.
+        if not (last and count(self.database, NetworkRow, NetworkRow.name == network)):
+            return position
+        applies = ~row.id.contains(":") | row.id.startswith(in_network(network, ""))
+        unread = select(self.database, [row.seq], is_later, applies, order=[row.seq], limit=1)
+        return int(unread[0][0] - 1 if unread else last[0][0])
 
     @reading
     def processes(self) -> set[str]:
