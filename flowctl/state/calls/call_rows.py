@@ -62,10 +62,17 @@ _IS_LAUNCHED = "call.status = 'waiting' AND call.started_at IS NOT NULL"
 """The call has started a canvas, which alone ends it."""
 _IS_OPEN = f"(call.status IN ({_OPEN}) AND NOT ({_IS_LAUNCHED})) OR {CALL_IS_UNRUN}"
 _IS_UNRECEIVED = "call.status = 'queued' AND call.received_at IS NULL"
+_EARLIER_REQUESTS = (
+    "CASE WHEN excluded.status = 'cancelled' AND call.status = 'queued'"
+    " AND call.received_at IS NOT NULL AND call.started_at IS NULL THEN call.outputs ELSE 0 END"
+)
+"""The requests of an approval that is cancelled or purged; only its record has their number."""
 
 
 def _replace(names: Sequence[str], condition: str) -> str:
-    values = ", ".join(f"{name} = excluded.{name}" for name in names if name not in _KEPT)
+    new = {name: f"excluded.{name}" for name in names if name not in _KEPT}
+    new["outputs"] += f" + {_EARLIER_REQUESTS}"
+    values = ", ".join(f"{name} = {value}" for name, value in new.items())
     # A call that a function sent has a record before it is received, perhaps days before.
     at = f"CASE WHEN {_IS_UNRECEIVED} THEN excluded.at ELSE call.at END"
     return f"ON CONFLICT (id) DO UPDATE SET {values}, at = {at} WHERE ({condition})"
