@@ -553,7 +553,8 @@ class Interpreter:
             self._failed.append(call)
         elif self._flow.leaving(call.node.name, "error"):
             self._open_retry = "a retry that fails again, over an error plug"
-        if call.node.commits and self._flow.leaving(call.node.name, "error"):
+        is_new_call = self._flow.ending == "retry records"
+        if call.node.commits and (is_new_call or self._flow.leaving(call.node.name, "error")):
             self._open_retry = "a retry without a dead letter is a new call, which commits again"
         self._lose(call, "final" if is_final else "failed")
         self._send(call, "error", values.description(kind, call.arguments), FAILED)

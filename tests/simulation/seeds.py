@@ -81,8 +81,8 @@ TESTED = (
     Seeds("repaired-flows", SERIES["flows"], (358, 611, 5027), (3073,)),
     Seeds("repaired-histories", _repaired_history, (23, 1006, 1007)),
     Seeds("retried-keys", SERIES["histories"], (), (200175,)),
-    Seeds("repaired-disturbances", SERIES["disturbances"], (111, 139), (695, 200173)),
-    Seeds("repaired-guards", SERIES["guards"], (576, 3052), _REPAIRED_GUARDS),
+    Seeds("repaired-disturbances", SERIES["disturbances"], (111, 139, 1386), (695, 200173)),
+    Seeds("repaired-guards", SERIES["guards"], (576, 1402, 3052), _REPAIRED_GUARDS),
     Seeds("repaired-workers", SERIES["workers"], (0, 44, 1047), (200047,)),
     Seeds(
         "repaired-disturbed-workers",
@@ -90,6 +90,7 @@ TESTED = (
         (433, 612, 1010, 1228, 3044),
         (200065,),
     ),
+    Seeds("repaired-extensions", SERIES["extensions"], (136, 149), (145, 193, 196)),
     Seeds("rare-flows", draw_plugs, (8471, 10092, 12909, 17709, 19319)),
     Seeds("rare-histories", _rare_history, (480, 577, 646, 1470, 1718, 2604, 2991)),
     Seeds("rare-workers", SERIES["workers"], (), (37, 196)),
