@@ -86,7 +86,7 @@ def failure_text(outcome: Outcome, *, is_local: bool = True) -> str:
             describe(outcome.flow),
             *(f"at moment {moment}: {name}" for moment, name in outcome.flow.operations),
             *(f"after {lines} lines: {name}" for lines, name in outcome.flow.disturbances),
-            f"To repeat: python -m tests.simulation --first {outcome.flow.seed} {count}",
+            f"To repeat: PYTHONHASHSEED=0 python -m tests.simulation --first {outcome.flow.seed} {count}",
         ]
     )
 

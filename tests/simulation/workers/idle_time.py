@@ -54,7 +54,7 @@ class IdleTime:
 
     def skip(self) -> bool:
         """Let time pass; return False if nothing will happen any more."""
-        if self._quiet() < IDLE_LIMIT:
+        if self._quiet() < IDLE_LIMIT or self._has_just_closed():
             self.skip_briefly()
             return True
         due = min(self._next_turn(), self._next_listed_time())
@@ -67,6 +67,12 @@ class IdleTime:
         if self._clock.seconds >= due:
             self._threads.moved_at = self._clock.seconds
         return True
+
+    def _has_just_closed(self) -> bool:
+        """Return whether a part was closed a moment ago; at a deadline, no work moves until workers confirm that."""
+        since = micros(self._clock.now()) - IDLE_LIMIT * 1e6
+        query = "SELECT 1 FROM dropped WHERE at > ?"
+        return bool(connection_of(self._control).execute(query, (since,)).fetchone())
 
     def skip_briefly(self) -> None:
         late = self._clock.seconds + min(max(2 * self._quiet(), _SHORTEST), _LONGEST)
