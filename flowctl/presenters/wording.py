@@ -6,7 +6,6 @@ Keys and documents stay the same.
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable
 from functools import cache, partial
 
 from msgspec.structs import replace
@@ -38,11 +37,6 @@ def table(control: Control, listed: Table, network: str = "") -> Table:
     if not _names_kinds(listed):
         return listed
     return _table(listed, object_names.words(control, object_names.scope(control, network)))
-
-
-def stored_statuses(names: Iterable[str]) -> tuple[str, ...]:
-    """Return the statuses or waits of runs that a user has given, as documents have them."""
-    return tuple("join" if name == GATHER else name for name in names)
 
 
 def event(document: Document, words: Words) -> Document:

@@ -29,7 +29,7 @@ from flowctl.errors import InvalidInput
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.networks.naming import nearest
 from flowctl.model.states import ACTIVE, CallStatus
-from flowctl.presenters import kinds, wording
+from flowctl.presenters import kinds
 from flowctl.presenters.selection import Selection
 from flowctl.recipe.syntax.times import moment
 from flowctl.render.basics.columns import pick_columns, sort_table
@@ -160,7 +160,7 @@ def ls(
             agent=agent,
             trash=everything,
             calls=_selected(control, call_filter, tag, ran_by),
-            run_waits=wording.stored_statuses(waits or ()),
+            run_waits=tuple(waits or ()),
             page=page,
             rows=rows,
         )
@@ -305,7 +305,7 @@ def _with_statuses(
     listed = {kind for kind, name in targets if not name}
     if "run" in listed:
         warn_ignored(session.flags, {"--unfinished": unfinished and bool(names)}, "with --status")
-        of_runs = wording.stored_statuses(names or (["open"] if unfinished else []))
+        of_runs = tuple(names or (["open"] if unfinished else []))
         which = replace(which, run_statuses=of_runs)
     if listed == {"run"}:
         return which

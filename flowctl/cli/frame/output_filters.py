@@ -31,7 +31,7 @@ def shape_table(table: Table, flags: Flags) -> Table:
 
 
 def _filter_rows(table: Table, text: str) -> Table:
-    row_filter = parse(text, column_keys(table))
+    row_filter = parse(text, column_keys(table), table.kind, table.items)
     if row_filter.note:
         raise InvalidInput(
             f"--filter: {row_filter.note}", remedy="text !not ~fuzzy key=value ready>10"

@@ -17,6 +17,7 @@ from flowctl.errors import InvalidInput
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.runs import RunStatus
 from flowctl.model.networks.naming import nearest
+from flowctl.model.networks.words import GATHER
 from flowctl.model.states import CallStatus
 
 T = TypeVar("T")
@@ -111,6 +112,8 @@ def parse_waits(names: Iterable[str]) -> tuple[WaitKind, ...]:
 
 
 def _look_up(name: str, known: Mapping[str, T], noun: str) -> T:
+    if name == GATHER:
+        return known[WaitKind.JOIN]
     if name not in known:
         near = nearest(name, known)
         hint = f' (did you mean "{near}"?)' if near else ""

@@ -5,7 +5,7 @@ each cell (case-sensitive if it contains a capital), `!text` excludes matches, `
 match, `key=value` and `key!=value` compare a column, a label or a path such as `labels.zone` (`*`
 is a wildcard), `key>n` `<` `>=` `<=` compare numbers: `ready>1k`, `memory>200MiB`, `duration>1.5s`.
 Quotes enclose a term with spaces. An invalid regular expression is searched literally, so that an
-unfinished one does not hide all rows.
+unfinished one does not hide all rows. A term that the listing cannot apply matches no row.
 """
 
 from __future__ import annotations
@@ -17,10 +17,10 @@ from typing import Any
 
 from msgspec import Struct
 
-from flowctl.model.networks.naming import nearest
-from flowctl.model.synonyms import current, spellings
+from flowctl.errors import InvalidInput
 from flowctl.regex import lazy_compile
 from flowctl.render.basics.columns import value_at
+from flowctl.render.basics.filter_keys import FilterKeys, texts_at
 from flowctl.text.formatting import number_of
 
 Test = Callable[[str, Mapping[str, Any]], bool]
@@ -46,36 +46,45 @@ class Filter(Struct, frozen=True):
 EVERYTHING = Filter()
 
 
-def parse(text: str, keys: Sequence[str] = ()) -> Filter:
-    """Read a filter; `keys` are those of the columns; any other key is a label.
+def parse(
+    text: str, keys: Sequence[str] = (), kind: str = "", documents: Sequence[Mapping[str, Any]] = ()
+) -> Filter:
+    """Read a filter for a listing; `keys` are those of the columns; any other key is a label.
 
     >>> parse("par").matches("parse running", {}), parse("!run").matches("parse running", {})
     (True, False)
     >>> parse("ready>1k", ["ready"]).matches("", {"ready": 1204})
     True
     """
+    known = FilterKeys(keys, kind, documents)
     tests = []
     notes = []
     for match in _WORD.finditer(text.strip()):
         quoted, bare = match.groups()
-        test, note = _contains(quoted) if bare is None else _test(bare, keys)
+        try:
+            test, note = _contains(quoted) if bare is None else _test(bare, known)
+        except InvalidInput as error:
+            return Filter(text.strip(), (lambda _text, _document: False,), error.message)
         tests.append(test)
         if note:
             notes.append(note)
     return Filter(text.strip(), tuple(tests), "; ".join(notes))
 
 
-def _test(word: str, keys: Sequence[str]) -> tuple[Test, str]:
+def _test(word: str, keys: FilterKeys, *, is_negated: bool = False) -> tuple[Test, str]:
     """Return the test for one term of a filter, and a warning or an empty text."""
     if word.startswith("!") and len(word) > 1:
-        inner, note = _test(word[1:], keys)
+        inner, note = _test(word[1:], keys, is_negated=not is_negated)
         return lambda text, document: not inner(text, document), note
     if word.startswith("~") and len(word) > 1:
         return _fuzzy(word[1:]), ""
     if compared := _COMPARISON.fullmatch(word):
         key, operator, value = compared.groups()
-        test, note = _compare(_full(key, keys), operator, value)
-        return test, note or _unknown_column_warning(key, operator, keys)
+        if operator in _COMPARE:
+            return _compare(keys, key, operator, value)
+        should_match = operator == "="
+        keys.check_text(key, excludes=should_match is is_negated)
+        return _equals(keys, key, value, should_match=should_match), ""
     return _contains(word)
 
 
@@ -98,38 +107,27 @@ def _fuzzy(word: str) -> Test:
     return lambda text, _document: search(text) is not None
 
 
-def _full(key: str, keys: Sequence[str]) -> str:
-    """Return the column for a key: an exact match, or the first that starts with it."""
-    if (named := current(key, keys)) in keys:
-        return named
-    begun = [name for name in keys if name.startswith(key.lower())]
-    meant = [name for name in _ALSO.get(key.lower(), ()) if name in keys]
-    return next(iter([*begun, *meant]), key)
+def _equals(keys: FilterKeys, key: str, value: str, *, should_match: bool) -> Test:
+    column = keys.column(key)
+    patterns = keys.patterns(column, value.lower())
+    matches = re.compile("|".join(map(translate, patterns))).match
+
+    def test(_text: str, document: Mapping[str, Any]) -> bool:
+        return any(map(matches, texts_at(document, key, column))) is should_match
+
+    return test
 
 
-_ALSO = {"depth": ("ready", "waiting")}
-"""Names of the same value in trees and graphs."""
-
-
-def _unknown_column_warning(key: str, operator: str, keys: Sequence[str]) -> str:
-    """Return a warning if a numeric comparison uses an unknown column; other keys may be labels."""
-    if not keys or operator in ("=", "!=") or "." in key or _full(key, keys) in keys:
-        return ""
-    near = current(nearest(key, spellings(keys)), keys)
-    return f"unknown column {key}" + (f' (did you mean "{near}"?)' if near else "")
-
-
-def _compare(key: str, operator: str, value: str) -> tuple[Test, str]:
-    if operator in ("=", "!="):
-        matches = re.compile(translate(value.lower())).match
-        should_match = operator == "="
-        return lambda _text, document: _is_any(document, key, matches) is should_match, ""
+def _compare(keys: FilterKeys, key: str, operator: str, value: str) -> tuple[Test, str]:
+    column = keys.column(key)
+    if not value:
+        return lambda _text, _document: True, f"{column}{operator}: a number is missing"
     number = number_of(value)
     if number is None:
-        note = f'invalid number "{value}"' if value else "a number is missing"
-        return lambda _text, _document: True, f"{key}{operator}{value}: {note}"
+        raise InvalidInput(f'{column}{operator}{value}: invalid number "{value}"')
+    keys.check_number(key)
     compare = _COMPARE[operator]
-    return lambda _text, document: _ranks(value_at(document, key), number, compare), ""
+    return lambda _text, document: _ranks(value_at(document, column), number, compare), ""
 
 
 _COMPARE: dict[str, Callable[[float, float], bool]] = {
@@ -144,21 +142,3 @@ def _ranks(value: object, number: float, compare: Callable[[float, float], bool]
     if isinstance(value, str):
         value = number_of(value)
     return isinstance(value, int | float) and compare(float(value), number)
-
-
-def _is_any(document: Mapping[str, Any], key: str, matches: Callable[[str], Any]) -> bool:
-    known = key in document or key.partition(".")[0] in document
-    stored = value_at(document, key) if known else _label(document, key)
-    values = stored if isinstance(stored, list) else [stored]
-    return any(matches(_as_text(value)) is not None for value in values)
-
-
-def _label(document: Mapping[str, Any], key: str) -> object:
-    labels = document.get("labels")
-    return labels.get(key, "") if isinstance(labels, Mapping) else ""
-
-
-def _as_text(value: object) -> str:
-    if isinstance(value, bool):
-        return "yes" if value else "no"
-    return "" if value is None else str(value).lower()

@@ -16,8 +16,15 @@ from functools import cached_property
 from msgspec import structs
 
 from flowctl.model.addresses import address_of, queue_prefix
-from flowctl.render.basics.columns import Pick, by_value, cells_of, columns_of, value_at
-from flowctl.render.basics.filters import EVERYTHING, Filter
+from flowctl.render.basics.columns import (
+    Pick,
+    by_value,
+    cells_of,
+    column_keys,
+    columns_of,
+    value_at,
+)
+from flowctl.render.basics.filters import EVERYTHING, Filter, parse
 from flowctl.render.basics.table import Column, Document, Table
 from flowctl.render.basics.text_width import begin, end, size
 from flowctl.render.basics.tones import Tone, is_fault, tone_in
@@ -157,6 +164,11 @@ def order_by(columns: Sequence[Column], key: str, before: SortOrder = SortOrder(
     if not key or before.column == key:
         return SortOrder(key, reverse=bool(key) and not before.reverse)
     return SortOrder(key, reverse=any(column.right for column in columns if column.key == key))
+
+
+def filter_for(listed: Board, text: str) -> Filter:
+    """Parse a filter for a listing."""
+    return parse(text, column_keys(listed), listed.kind, [row.document for row in listed.rows])
 
 
 def arrange(

@@ -7,8 +7,8 @@ from typing import Any
 
 from textual.geometry import Region
 
-from flowctl.render.basics.filters import parse
 from flowctl.render.basics.lines import Span
+from flowctl.render.basics.listing import filter_for
 from flowctl.render.basics.tones import Tone
 from flowctl.tui.core.dashboard import Dashboard, Sheet, Tile, columns, rows
 from flowctl.tui.core.view_history import ViewPlace
@@ -51,6 +51,8 @@ class Browser(Dashboard):
         text = self.grid.filter.text
         count = Span(str(len(self.grid.rows) or ""), Tone.DIM)
         self.tiles[0].note = [Span(f"/{text}", Tone.MATCH), Span(" "), count] if text else [count]
+        if note := self.grid.filter.note:
+            self.tiles[0].note = [Span(note, Tone.WARN)]
         self.paint_frame()
         if is_other:
             self.selection_changed()
@@ -65,7 +67,7 @@ class Browser(Dashboard):
 
     def search(self, text: str) -> None:
         """Filter the list."""
-        self.grid.filter = parse(text, [column.key for column in self.grid.board.columns])
+        self.grid.filter = filter_for(self.grid.board, text)
         self.grid.apply_filter()
         self.draw()
 

@@ -20,12 +20,20 @@ from flowctl.presenters.selection import Selection
 from flowctl.render.basics.filters import Filter, parse
 from flowctl.render.basics.kinds import plural_of
 from flowctl.render.basics.lines import Span
-from flowctl.render.basics.listing import Board, Row, SortOrder, board, next_order, select_columns
+from flowctl.render.basics.listing import (
+    Board,
+    Row,
+    SortOrder,
+    board,
+    filter_for,
+    next_order,
+    select_columns,
+)
 from flowctl.render.basics.tones import Tone
 from flowctl.services.control import Control
 from flowctl.text.formatting import count, plural
 from flowctl.tui.core.background_reads import Read
-from flowctl.tui.core.selector_terms import Selectors, split_selectors
+from flowctl.tui.core.selector_terms import Selectors, ignored_selectors, split_selectors
 from flowctl.tui.core.targets import Target, line
 from flowctl.tui.core.view import View
 from flowctl.tui.core.view_history import ViewPlace
@@ -104,8 +112,8 @@ class ListView(View):
     def show(self, value: Any, *, stale: bool) -> None:
         """Show the rows with the configured columns."""
         laid = self._apply_layout(value)
-        if self.grid.filter.text and laid.columns != self.grid.board.columns:
-            # The names in a filter refer to columns, which may be unknown when it is entered.
+        if self.grid.filter.text:
+            # The names in a filter refer to columns and labels, which come with the rows.
             self.grid.filter = self.parse_filter(self.grid.filter.text, laid)
         self.grid.set_board(laid, stale=stale)
         self.staged_changed()
@@ -172,6 +180,8 @@ class ListView(View):
         grid = self.grid
         keys = self.main_screen.cockpit.keymap
         hidden = plural(len(grid.board.rows), self.kind)
+        if grid.filter.note:
+            return f"{grid.filter.note}; `Esc` clears the filter"
         if grid.board.rows and grid.filter.text:
             return f"the filter hides {hidden}; `Esc` clears the filter"
         if grid.board.rows:
@@ -252,8 +262,13 @@ class ListView(View):
     def parse_filter(self, text: str, listed: Board) -> Filter:
         """Parse a filter for a listing."""
         terms = split_selectors(text)[1] if self.takes_selectors else text
-        keys = [column.key for column in listed.columns if column.key]
-        return replace(parse(self.column_terms(terms), keys), text=text.strip())
+        parsed = filter_for(listed, self.column_terms(terms))
+        notes = [f"{term} is incomplete or repeated" for term in self.ignored_terms(text)]
+        return replace(parsed, text=text.strip(), note=parsed.note or "; ".join(notes))
+
+    def ignored_terms(self, text: str) -> list[str]:
+        """Return the terms of a filter that are meant for the database, and have no effect."""
+        return ignored_selectors(text) if self.takes_selectors else []
 
     def column_terms(self, text: str) -> str:
         """Return a filter with the view's own keys replaced by those of columns."""
@@ -307,8 +322,11 @@ class ListView(View):
         self.grid.mark_range()
 
     def do_mark_all(self) -> None:
-        """Mark all rows that match the filter."""
-        self.grid.mark(self.grid.rows)
+        """Mark all rows that match the filter, unless it is faulty."""
+        if note := self.grid.filter.note:
+            self.main_screen.show_message(f"nothing was marked: {note}", Tone.WARN)
+        else:
+            self.grid.mark(self.grid.rows)
 
     def do_unmark(self) -> None:
         """Unmark all."""

@@ -52,3 +52,18 @@ def split_selectors(text: str) -> tuple[Selectors, str]:
     tags = tuple(value for key, value in terms if key == "tag" and value)
     versions = [value for key, value in terms if key != "tag" and re.search(r"@\d+$", value)]
     return Selectors(tags, versions[-1] if versions else ""), _TERM.sub("", text).strip()
+
+
+def ignored_selectors(text: str) -> list[str]:
+    """Return the selectors in a filter that are unfinished, or replaced by a later one.
+
+    >>> ignored_selectors("tag= tag=7 ran-by=price ran-by=price@1 ran-by=price@2")
+    ['tag=', 'ran-by=price', 'ran-by=price@1']
+    """
+    ran_by = split_selectors(text)[0].ran_by
+
+    def is_applied(term: str) -> bool:
+        alone = split_selectors(term)[0]
+        return any(alone) and alone.ran_by in ("", ran_by)
+
+    return [match[0] for match in _TERM.finditer(text) if not is_applied(match[0])]
