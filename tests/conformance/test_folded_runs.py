@@ -335,3 +335,30 @@ def test_a_refresh_costs_the_same_in_a_larger_run(flow: LocalFlow) -> None:
         return work_of(flow._control.store, lambda: reader.read(flow._control, Unfolding()))
 
     assert refresh("map", 6000) < 1.2 * refresh("map", 1500)
+
+
+@both_ways
+@pytest.mark.parametrize("plan", ["pay", "nested"])
+def test_a_failure_that_was_passed_on_opens_at_its_step(flow: LocalFlow, plan: str) -> None:
+    BROKEN.add("doc3")
+    PLANS["pay"] = lambda: work.map(NAMES[:3]).always(tidy, "lock")
+    PLANS["nested"] = lambda: inner.s("pay").catch(undo, "order")
+    run = RunReader(entry.send(plan).id).read(flow._control, Unfolding())
+    assert (run.details.call.socket, run.details.given.body) == ("tasks.work", b'{"name":"doc3"}')
+
+
+@skips_time
+@both_ways
+def test_the_time_before_a_manual_retry_is_a_wait_for_a_repair(flow: LocalFlow) -> None:
+    BROKEN.add("a")
+    PLANS["pay"] = lambda: work.s("a") | work
+    handle = inner.send("pay")
+    flow.advance("1h")
+    BROKEN.clear()
+    retry(flow)
+    run = RunReader(handle.id).read(flow._control, Unfolding())
+    assert terminal_lines(run, Unfolding(), 99)[1].text == "◆ 1h: ▄ 1h waiting for a repair at work"
+    assert rows(flow, handle.id)[:2] == [
+        "▾ inner: done",
+        "├ work: done, retried after ValueError: a",
+    ]

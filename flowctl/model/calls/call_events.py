@@ -7,6 +7,7 @@ counts those.
 from __future__ import annotations
 
 from collections.abc import Sequence
+from datetime import datetime
 from typing import NamedTuple
 
 from msgspec import Struct
@@ -39,6 +40,14 @@ BY_USER = Failure(type="cancelled", message="cancelled by a user")
 """The failure of calls that a user cancelled while they waited."""
 MOST_DATA = 64 * 1024
 """Maximum size of a value that user code emits, in bytes of JSON."""
+
+
+class Repair(NamedTuple):
+    """The time from the first failure of a call to its last retry by a user."""
+
+    failed_at: datetime
+    sent_at: datetime
+    error: str = ""
 
 
 class Mark(NamedTuple):

@@ -66,11 +66,18 @@ def problems(tree: RunTree) -> list[RunNode]:
 def focus(tree: RunTree, start: str = "") -> RunNode | None:
     """Return the node that a user looks for: the call `start`, or else what failed or waits."""
     if start in tree.nodes:
-        return tree.nodes[start]
+        return _origin(tree, tree.nodes[start])
     if urgent := min(problems(tree), key=_urgency, default=None):
-        return urgent
+        return _origin(tree, urgent)
     is_moving = any(node.own_status is RunStatus.QUEUED for node in tree.nodes.values())
     return tree.root.cause if tree.root.status in _QUIET_WAITS and not is_moving else None
+
+
+def _origin(tree: RunTree, node: RunNode) -> RunNode:
+    """Return the step whose failure a handler has passed on to a node, or else the node."""
+    failure = node.call.failure if node.call and node.has_own_failure else None
+    step = tree.nodes.get(failure.call_id) if failure else None
+    return step if step and step.has_own_failure and node in step.ancestors() else node
 
 
 def _urgency(node: RunNode) -> int:

@@ -18,6 +18,7 @@ from datetime import datetime
 from enum import Enum, auto
 from typing import NamedTuple
 
+from flowctl.model.calls.call_events import Repair
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.runs import RunState, RunStatus
 from flowctl.model.calls.tags import Tag
@@ -84,6 +85,8 @@ class RunRecords:
     """By network and socket: `APPROVAL` for approvals, and `HELD` for sockets with limits."""
     interrupted: Set[str] = frozenset()
     """The calls that have lost their worker during an attempt."""
+    repairs: Mapping[str, Repair] = field(default_factory=dict)
+    """Of the calls that have failed, and were retried as the same call."""
 
 
 @dataclass(eq=False, kw_only=True)

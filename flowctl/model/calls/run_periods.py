@@ -13,9 +13,10 @@ from datetime import datetime, timedelta
 from enum import StrEnum
 from typing import NamedTuple
 
+from flowctl.model.calls.call_events import Repair
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.run_nodes import OPEN_STATUSES, NodeKind, RunNode, RunRecords
-from flowctl.model.calls.run_trees import run_end
+from flowctl.model.calls.run_trees import RETRIED, run_end
 from flowctl.model.calls.runs import RunStatus
 from flowctl.model.states import CallStatus
 
@@ -35,6 +36,7 @@ class Activity(StrEnum):
     LIMIT_OR_QUEUE = "limit or queue"
     DELAY = "delay"
     RETRY = "retry"
+    REPAIR = "waiting for a repair"
     PERSON = "person"
     JOIN = "join"
     OTHER = "other calls"
@@ -146,7 +148,37 @@ def _outcome_time(step: RunNode) -> datetime:
     return min(finished_at or step.end, step.end)
 
 
+def repair_of(node: RunNode, records: RunRecords) -> Repair | None:
+    """Return when the call of a node has failed and was retried by a user, if it was."""
+    if (call := node.call) is None:
+        return None
+    if repair := records.repairs.get(call.id):
+        # A composition fails and continues with its step, and does not run again.
+        is_for_step = call.outputs and call.started_at and call.started_at < repair.failed_at
+        return None if is_for_step else repair
+    earlier = next((child.call for child in node.children[:1] if child.role == RETRIED), None)
+    if earlier and earlier.finished_at and call.sent_at:
+        return Repair(earlier.finished_at, call.sent_at)
+    return None
+
+
 def _own_periods(node: RunNode, records: RunRecords) -> list[Period]:
+    """Return the periods of the call of a node; a repair divides its wait."""
+    periods = _wait_and_run(node, records)
+    if not (periods and (repair := repair_of(node, records))):
+        return periods
+    wait, *run = periods
+    failed_at = min(max(wait.begin, repair.failed_at), wait.end)
+    sent_at = min(max(failed_at, repair.sent_at), wait.end)
+    return [
+        Period(node, Activity.RETRY, wait.begin, failed_at),
+        Period(node, Activity.REPAIR, failed_at, sent_at),
+        wait._replace(begin=sent_at),
+        *run,
+    ]
+
+
+def _wait_and_run(node: RunNode, records: RunRecords) -> list[Period]:
     """Return the wait and the run of the call of a node; no period has a negative length."""
     call = node.call
     if call is None or node.kind is not NodeKind.CALL:

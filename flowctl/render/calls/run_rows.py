@@ -9,6 +9,7 @@ from flowctl.model.addresses import address_prefix
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.run_folding import is_mixed
 from flowctl.model.calls.run_nodes import NodeKind, Progress, RunNode, TracedRun
+from flowctl.model.calls.run_periods import repair_of
 from flowctl.model.calls.run_trees import RETRIED
 from flowctl.model.calls.runs import RunStatus
 from flowctl.model.states import CallStatus
@@ -135,6 +136,10 @@ class RunWords:
             yield Span(", after a lost worker", Tone.WARN)
         if call.attempt > 1:
             yield Span(f", attempt {call.attempt:,}", Tone.WARN)
+        repair = repair_of(node, self._run.tree.records)
+        if repair and repair.error:
+            earlier = "" if call.failure else f" after {one_line(printable(repair.error), 200)}"
+            yield Span(f", retried{earlier}", Tone.WARN)
         in_loop = any(above.kind is NodeKind.LOOP for above in node.ancestors())
         has_sent = call.status is CallStatus.FINISHED and call.outputs
         if has_sent and not (node.can_unfold or in_loop):

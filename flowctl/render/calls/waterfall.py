@@ -44,6 +44,7 @@ _LOOKS = {
     Activity.LIMIT: ("▒", Tone.WAITING),
     Activity.LIMIT_OR_QUEUE: ("▒", Tone.WAITING),
     Activity.RETRY: ("≈", Tone.ERROR_LINE),
+    Activity.REPAIR: ("▄", Tone.ERROR_LINE),
     Activity.PERSON: ("▄", Tone.IN),
     Activity.OTHER: ("─", Tone.DIM),
 }
@@ -54,7 +55,7 @@ SIGNS = (
     ("░", "in a queue"),
     ("▒", "held by a limit"),
     ("≈", "earlier attempts, and the waits after them"),
-    ("▄", "waiting for a person"),
+    ("▄", "waiting for a person: a decision or a repair"),
     ("·", "delayed, or waiting in a join"),
     (FAILED, "failed"),
 )

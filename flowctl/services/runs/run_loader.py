@@ -18,6 +18,7 @@ from itertools import chain
 from math import inf
 
 from flowctl.errors import StateDenied
+from flowctl.model.calls.call_events import Repair
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.run_nodes import PAGE, RunRecords, Tally
 from flowctl.model.calls.run_periods import LEAST_DELAY
@@ -59,6 +60,17 @@ def _interrupted(control: Control, recorded: Sequence[Call]) -> set[str]:
     with suppress(StateDenied):  # an account that may only call
         return control.store.events.interrupted(call_ids) if call_ids else set()
     return set()
+
+
+def _repairs(control: Control, recorded: Sequence[Call]) -> dict[str, Repair]:
+    call_ids = [
+        call.id
+        for call in recorded
+        if call.status is CallStatus.QUEUED or _may_be_interrupted(call)
+    ]
+    with suppress(StateDenied):  # an account that may only call
+        return control.store.events.repairs(call_ids) if call_ids else {}
+    return {}
 
 
 @dataclass
@@ -230,6 +242,7 @@ class RunLoader:
             patterns=self.queued_steps.patterns(control, (call.parent for call in queued)),
             holds=self._definitions.holds,
             interrupted=_interrupted(control, recorded),
+            repairs=_repairs(control, recorded),
         )
 
     def _with_others(self, control: Control, known: list[Call]) -> list[Call]:

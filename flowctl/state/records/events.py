@@ -17,11 +17,13 @@ from peewee import SQL
 
 from flowctl.model.calls.call_events import (
     AFTER_LOST_START,
+    AS_NEW_CALL,
     INTERRUPTED,
     ORPHANED,
     OUTCOMES,
     STARTED,
     Mark,
+    Repair,
 )
 from flowctl.model.calls.calls import Event
 from flowctl.model.cluster.alerts import CHANGE
@@ -114,6 +116,22 @@ class Events(Repository):
             ):
                 counts[call_id] = 0 if action in OUTCOMES else counts[call_id] + 1
         return counts
+
+    @reading
+    def repairs(self, call_ids: Sequence[str]) -> dict[str, Repair]:
+        """Return the repairs of those of some calls that have failed and were sent again."""
+        fields = [EventRow.object, EventRow.action, EventRow.at, EventRow.note]
+        is_relevant = EventRow.action.in_(["failed", "sent again"])
+        failed_at: dict[str, datetime] = {}
+        repairs = {}
+        for chunk in chunks(call_ids):
+            rows = select(self.database, fields, EventRow.object.in_(chunk), is_relevant)
+            for call_id, action, at, note in sorted(rows, key=lambda row: (row[2], row[1])):
+                if action == "failed":
+                    failed_at.setdefault(call_id, at)
+                elif call_id in failed_at and not note.startswith(AS_NEW_CALL):
+                    repairs[call_id] = Repair(failed_at[call_id], at, note.removeprefix("after "))
+        return repairs
 
     @reading
     def interrupted(self, call_ids: Sequence[str]) -> set[str]:
