@@ -29,3 +29,7 @@ class ListedRun(RunRow, frozen=True):
     """The first of its calls that wait for a decision."""
     failure: Call | None = None
     """Its latest failure, unless that has a retry."""
+    running_at: tuple[str, ...] = ()
+    """The tasks of its running calls."""
+    replayed_as: tuple[str, ...] = ()
+    """The runs that replay it; not read for a run that is done."""

@@ -14,7 +14,7 @@ from flowctl.render.basics.table import Sheet, Table, builtin, page_footer, tabl
 from flowctl.render.calls import call_tables as traffic_views
 from flowctl.render.calls.traces import trace_document
 from flowctl.render.networks import flow_tables as flow_views
-from flowctl.services.calls import calls, queued, run_states, run_summaries
+from flowctl.services.calls import calls, earlier_replays, queued, run_states, run_summaries
 from flowctl.services.control import Control
 from flowctl.services.object_names import scope
 from flowctl.services.records import call_pages, events, tags
@@ -70,6 +70,9 @@ def describe_run(control: Control, name: str) -> Sheet:
     parts = run_summaries.parts(control, row.id)
     if parts:
         properties = (*properties, ("parts", run_summaries.describe_parts(parts)))
+    replayed = earlier_replays.of_ids(control, [row.id]).get(row.id, [])
+    if replayed:
+        properties = (*properties, ("replayed as", first_of([id_[:12] for id_ in replayed])))
     document = trace_document(
         run_calls, waits=waits.explain(control, run_calls), tags=tagged, state=state
     )
@@ -78,7 +81,7 @@ def describe_run(control: Control, name: str) -> Sheet:
         name=row.id,
         properties=tuple((key, reasons if key == "partial" else text) for key, text in properties)
         + traffic_views.tags_property(tagged),
-        document=document | {"parts": builtin(parts)},
+        document=document | {"parts": builtin(parts), "replayed_as": replayed},
         tables=(("Calls", traffic_views.calls(run_calls, now)),),
     )
 

@@ -8,9 +8,10 @@ from msgspec.structs import replace
 
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.run_queries import RunFilter, parse_statuses, parse_waits
+from flowctl.model.ids import RunId
 from flowctl.presenters.records import describe_run
 from flowctl.presenters.selection import Page, Selection
-from flowctl.render.basics.table import Table, tables
+from flowctl.render.basics.table import Sheet, Table, tables
 from flowctl.render.calls import run_lists
 from flowctl.services.control import Control
 from flowctl.services.runs import run_list
@@ -55,5 +56,11 @@ def _all_runs(control: Control, selection: Selection) -> Iterator[Table]:
     return tables(pages, lambda runs: run_lists.runs(runs, control.clock.now()))
 
 
-PAGES = {"run": Page(_list_runs, describe_run, _all_runs)}
+def _describe_run(control: Control, name: str) -> Sheet:
+    sheet = describe_run(control, name)
+    approvals = run_list.approvals_of(control, RunId(sheet.name))
+    return replace(sheet, document=sheet.document | {"approvals": approvals})
+
+
+PAGES = {"run": Page(_list_runs, _describe_run, _all_runs)}
 """Read by `kinds.py`, which imports this module by its name."""

@@ -17,14 +17,15 @@ from flowctl.model.calls.runs import OpenCalls, RunState, RunStatus
 from flowctl.presenters import kinds
 from flowctl.presenters.selection import Selection
 from flowctl.render.basics.lines import line
+from flowctl.render.basics.listing import arrange, board, filter_for
 from flowctl.render.calls import run_lists
-from flowctl.services.calls import cancellations
+from flowctl.services.calls import cancellations, replays
 from flowctl.services.records import call_pages
 from flowctl.services.runs import run_calls, run_list, run_loader
 from flowctl.services.runs.traced_runs import RunReader
 from flowctl.state.records import tags
 from tests import stores
-from tests.scoped_app import BROKEN, PLANS, after, entry, flow, inner, review, work
+from tests.scoped_app import BROKEN, PLANS, after, entry, flow, inner, review, tidy, work
 
 __all__ = ["flow"]
 pytestmark = pytest.mark.quick("sqlite")
@@ -201,3 +202,54 @@ def test_a_decision_about_a_run_never_reaches_a_later_call(flow: LocalFlow) -> N
     with pytest.raises(Refused):
         run_calls.decide(flow._control, [handle.id], Verdict.APPROVED)
     assert len(run_calls.undecided(flow._control, handle.id)) == 1
+
+
+def test_each_term_of_a_filter_is_applied_or_refused(flow: LocalFlow) -> None:
+    done = work.options(tags={"id": "a1", "team": "red"}).send("good")
+    send_batch()
+    runs = board(kinds.page(flow._control, "run", Selection()))
+
+    def statuses(term: str) -> list[str]:
+        return [row.document["status"] for row in arrange(runs, filter_for(runs, term))]
+
+    for term in (
+        "tag=red", "tag=team=red", "team=red", "id=a1", f"id={done.id[:12]}", "task=work",
+        "task=tasks.work", "status=failed,done,gather", "!status=open", "!waits=approval",
+    ):  # fmt: skip
+        assert statuses(term) == ["done"], term
+        assert statuses(term.replace("=", "!=", 1)) == ["approval"], term
+    assert statuses("app!=scopes") == []
+    for term in (
+        "status!=opn", "waits!=aproval", "stauts!=done", "teem!=red", "!age>1h", "age!=1h",
+        "ran-by!=work@1", "calls>many", "!began>1h",
+    ):  # fmt: skip
+        assert filter_for(runs, term).note, term
+        assert statuses(term) == [], term
+
+
+def test_a_replayed_failure_names_its_replay_and_advises_no_other(flow: LocalFlow) -> None:
+    control = flow._control
+    BROKEN.add("b")
+    PLANS["pay"] = lambda: work.map(["a", "b"]).always(tidy, "lock")
+    handle = inner.send("pay")
+    BROKEN.clear()
+    new = replays.replay(control, handle.id).id
+    replayed = f"replayed as {new[:12]}"
+    for _ in ("queued", "done"):
+        (row,) = kinds.page(control, "run", Selection(run_statuses=("failed",))).items
+        assert row["note"] == f"{replayed}, ValueError: b"
+        assert ("replayed as", new[:12]) in kinds.sheet(control, "run", handle.id).properties
+        failed = run_calls.failed(control, handle.id)
+        with pytest.raises(Refused) as named:
+            replays.retry(control, failed, named=True)
+        for error in (named.value, replays.nothing_retried(replays.retriable(control, failed)[1])):
+            assert replayed in error.message + error.remedy
+            assert "flowctl replay" not in error.message + error.remedy
+        flow.resume()
+
+
+def test_an_open_run_does_not_seem_complete_after_its_map(flow: LocalFlow) -> None:
+    PLANS["pay"] = lambda: work.map(["a", "b"]) | after.options(delay="1h")
+    inner.send("pay")
+    (row,) = kinds.page(flow._control, "run", Selection()).rows
+    assert "3/5 calls" in row  # the map is one of them

@@ -11,7 +11,7 @@ from flowctl.model.calls.messages import Failure
 from flowctl.model.calls.run_queries import RunFilter
 from flowctl.model.calls.values import Value
 from flowctl.model.states import CallStatus
-from flowctl.services.calls import cancellations
+from flowctl.services.calls import cancellations, replays
 from flowctl.services.calls.approvals import decide
 from flowctl.services.queues import queues
 from flowctl.tui.core.targets import Target
@@ -83,13 +83,16 @@ def test_a_cancellation_names_the_runs_that_it_skips_and_the_failures_that_it_gi
     failed = stores.finished_commit(
         LATER, socket="parse.do", status=CallStatus.FAILED, failure=failure, run_id=FIRST
     )
-    ran.control.store.traffic.recorder.commit([failed])
+    ran.control.store.traffic.recorder.commit(
+        [failed, stores.finished_commit("5" * 32, run_id="5" * 32)]
+    )
 
     async def play(screen: Screen) -> None:
         await screen.type("$")
-        await screen.until_shows("3 runs")
+        await screen.until_shows("4 runs")
         await screen.type("*K")
-        await screen.until_shows("cancel 2 runs in shop")
+        await screen.until_shows("cancel 3 runs in shop")
+        assert "b1; gives up 1 failed call" in screen.text
         assert "not included: 1 marked, to which this does not apply" in screen.text
         assert screen.text.count("1 open call; gives up 1 failed call") == 1
 
@@ -106,7 +109,7 @@ def test_a_refusal_among_several_runs_stays_on_the_screen(ran: Home) -> None:
         await screen.until_shows("approve 2 runs in shop")
         decide(ran.control, screen.main_screen.view.grid.rows[0].name, Verdict.REJECTED)
         await screen.press("y")
-        await screen.until_shows("1 of 2 failed")
+        await screen.until_shows("1 of 2 done, 1 failed")
 
     ran.play(play, size=(80, 24))
 
@@ -233,3 +236,47 @@ def test_a_change_leaves_only_its_failures_marked(ran: Home) -> None:
         await screen.until(lambda: not marked(), "no mark")
 
     ran.play(play, size=(80, 24))
+
+
+def test_a_term_is_applied_or_keeps_all_rows_from_being_marked(ran: Home) -> None:
+    async def play(screen: Screen) -> None:
+        for command, shown in (
+            ("runs /tag!=b1", "2 of 3 runs"),
+            ("runs /status!=open", "1 of 3 runs"),
+            ("calls /processor!=parse", "2 of 3 calls"),
+        ):
+            screen.main_screen.command_line.run(command)
+            await screen.until_shows(shown)
+        for command, note in (
+            ("runs /task=", "task= is incomplete"),
+            ("runs /ran-by=parse", "ran-by=parse is incomplete"),
+            ("errors /tag!=b1", "unknown column tag"),
+            ("calls /status!=done", "invalid call status"),
+        ):
+            screen.main_screen.command_line.run(command)
+            await screen.until_shows(note)
+            await screen.type("*")
+            await screen.until_shows(f"nothing was marked: {note}")
+            assert not screen.main_screen.view.grid.marks
+
+    ran.play(play, size=(120, 30))
+
+
+def test_a_replayed_run_says_so_and_its_details_have_its_keys(ran: Home) -> None:
+    replayed = f"replayed as {replays.replay(ran.control, FAILED).id[:12]}"
+
+    async def play(screen: Screen) -> None:
+        await screen.type("!")
+        await screen.until_shows(replayed)
+        for target, key, question in (
+            (Target("call", FAILED), "R", f"already {replayed}"),
+            (Target("run", FIRST), "A", "approve 1 run"),
+            (Target("run", FAILED), "Q", f"already {replayed}"),
+        ):
+            screen.main_screen.navigation.go(ViewPlace("yaml", target))
+            await screen.ready()
+            await screen.press(key)
+            await screen.until_shows(question)
+            await screen.press("escape")
+
+    ran.play(play, size=(120, 30))

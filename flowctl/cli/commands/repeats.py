@@ -7,7 +7,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
@@ -53,9 +53,9 @@ from flowctl.portable.formats.unset_marks import without_marks
 from flowctl.presenters import empty_listing, kinds, wording
 from flowctl.presenters.selection import Selection
 from flowctl.recipe.syntax.times import moment
-from flowctl.render.basics.table import cut_footer, tables
+from flowctl.render.basics.table import Table, cut_footer, tables
 from flowctl.render.calls.call_tables import errors as errors_view
-from flowctl.services.calls import calls, handled_failures, replays
+from flowctl.services.calls import calls, earlier_replays, handled_failures, replays
 from flowctl.services.calls.replays import Choice, Repeat
 from flowctl.services.control import Control
 from flowctl.services.editing.editor import edit_text as in_editor
@@ -138,12 +138,11 @@ def ls(
     """List failed calls, newest first."""
     session = session_of(ctx)
     with session.control() as control:
-        now = control.clock.now()
         call_filter = replace(call_filter_of(control, since, "", tag, ran_by), limit=limit)
         which = _of_name(control, processor, Choice(socket=socket, type=type_, filter=call_filter))
         if is_whole(ctx, session.flags, "limit"):
             parts = tables(
-                replays.failure_pages(control, which), lambda page: errors_view(page, now)
+                replays.failure_pages(control, which), partial(_errors, control, is_page=True)
             )
             show_whole(parts, session.flags, lambda: _refuse_unknown(control, which))
             return
@@ -154,15 +153,20 @@ def ls(
         footer = cut_footer(len(failed), limit, "--limit")
         del failed[limit:]
         if not full or session.flags.output not in (OutputFormat.TABLE, OutputFormat.WIDE):
-            table = replace(errors_view(failed, now), footer=footer)
+            table = replace(_errors(control, failed), footer=footer)
             show_table(wording.table(control, table), session.flags)
             return
         for call in failed:
-            emit_styled(grid(wording.table(control, errors_view([call], now)), session.flags))
+            emit_styled(grid(wording.table(control, _errors(control, [call])), session.flags))
             if call.failure and call.failure.traceback:
                 emit(harmless(call.failure.traceback.rstrip("\n")) + "\n\n")
         if footer:
             print_message(session.flags, footer)
+
+
+def _errors(control: Control, failed: Sequence[Call], *, is_page: bool = False) -> Table:
+    replayed = earlier_replays.of_calls(control, failed)
+    return errors_view(failed, control.clock.now(), replayed, is_page=is_page)
 
 
 def _of_name(control: Control, name: str, which: Choice) -> Choice:
@@ -416,6 +420,8 @@ def replay(
 
         def replay_call(name: str) -> None:
             old = calls.find(control, name)
+            warning = earlier_replays.warning(earlier_replays.of_calls(control, [old]))
+            session.confirm_despite(warning, "Replay it again?", yes=yes)
             given = _input(control, old, edit, input_, text=text)
             repeats.append(replays.replay(control, old.id, given))
 

@@ -6,7 +6,7 @@ has no open call, and no gather or join awaits the retry of a failed one.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from enum import StrEnum
 from typing import NamedTuple
 
@@ -196,3 +196,8 @@ class RunState(Struct, frozen=True, kw_only=True):
 def first_status(statuses: Iterable[RunStatus]) -> RunStatus:
     """Return the status of a run that is in several places."""
     return min(statuses, key=[*RunStatus].index)
+
+
+def replayed_text(run_ids: Sequence[str]) -> str:
+    """Return the note on a call or run that these runs replay; empty if there are none."""
+    return f"replayed as {first_of([id_[:12] for id_ in run_ids])}" if run_ids else ""

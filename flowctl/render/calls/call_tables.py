@@ -32,6 +32,7 @@ from flowctl.text.formatting import (
     age,
     clock_time,
     duration,
+    first_of,
     one_line,
     plain,
     plural,
@@ -383,7 +384,26 @@ ERRORS = (
     RAN_BY,
     Field("worker", wide=True),
 )
-errors = partial(build, "errors", ERRORS, name=lambda call: str(call.id))
+
+
+def errors(
+    failed: Sequence[Call],
+    now: datetime,
+    replays: Mapping[str, Sequence[str]],
+    *,
+    is_page: bool = False,
+) -> Table:
+    """Return the table of failed calls, with the runs that replay them.
+
+    That column is wide if it is empty, and in the pages of a listing, which must all be alike.
+    """
+    replayed = Field(
+        "replayed_as",
+        lambda call: replays.get(call.id, []),
+        lambda run_ids, _now: first_of([run_id[:12] for run_id in run_ids]) or NOTHING,
+        wide=is_page or not replays,
+    )
+    return build("errors", (*ERRORS, replayed), failed, now, name=lambda call: str(call.id))
 
 
 def record_document(records: CallRecords) -> dict[str, Any]:

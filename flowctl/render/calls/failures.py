@@ -15,6 +15,7 @@ from flowctl.model.addresses import address_of
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.causes import Explanation
 from flowctl.model.calls.messages import Failure
+from flowctl.model.calls.runs import replayed_text
 from flowctl.model.calls.tags import Tag, tags_text
 from flowctl.model.calls.values import Value
 from flowctl.model.summaries import FailureGroup
@@ -39,10 +40,11 @@ def failures(
     now: datetime,
     explained: Callable[[FailureGroup], Explanation | None] = lambda _group: None,
     tags: Mapping[str, Sequence[Tag]] = MappingProxyType({}),
+    replays: Mapping[str, Sequence[str]] = MappingProxyType({}),
 ) -> Table:
     """Return the table of failures, with the first cause of those that are explained.
 
-    `tags` are those of the runs of the latest failures.
+    `tags` are those of the runs of the latest failures, and `replays` are by these calls.
     """
 
     def cause(group: FailureGroup) -> str | None:
@@ -57,12 +59,16 @@ def failures(
         run_id = group.latest.run_id
         return one_line(tags_text(tags.get(run_id, ())), 40) or run_id[:12]
 
+    def error(group: FailureGroup) -> str:
+        replayed = replayed_text(replays.get(group.latest.id, ())) if group.latest else ""
+        return _short(f"{replayed}, {group.error}" if replayed else group.error, now)
+
     fields = (
         Field("socket", title="TASK"),
         Field("type"),
         Field("calls", right=True, text=lambda group: number(group.calls or group.letters, now)),
         Field("last", show=age),
-        Field("error", show=_short, title="LATEST ERROR"),
+        Field("error", text=error, title="LATEST ERROR"),
         Field("run_id", lambda group: group.latest and group.latest.run_id, title="RUN", text=run),
         Field("cause", cause, title="IN COMMON"),
         Field("letters", show=number, right=True, wide=True, title="DEAD LETTERS OF TASK"),

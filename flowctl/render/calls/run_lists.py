@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from flowctl.model.addresses import Address, address_of, has_socket
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.run_queries import OPEN, RunWait, WaitKind
-from flowctl.model.calls.runs import RunStatus
+from flowctl.model.calls.runs import RunStatus, replayed_text
 from flowctl.model.calls.tags import Tag, tags_text
 from flowctl.model.calls.values import Value
 from flowctl.model.listed_runs import ListedRun
@@ -22,7 +22,7 @@ from flowctl.render.basics.text_width import size
 from flowctl.render.basics.tones import Tone, tone_of
 from flowctl.render.calls.approvals import summarize
 from flowctl.render.calls.call_tables import RUNS, body_text, failure_text
-from flowctl.text.formatting import NOTHING, age, duration, one_line, plural, printable
+from flowctl.text.formatting import NOTHING, age, duration, first_of, one_line, plural, printable
 
 SHOWN_APPROVALS = 3
 _NARROW = 110
@@ -51,15 +51,18 @@ def main_parts(run: ListedRun) -> Parts | None:
 
 
 def _progress(run: ListedRun, bar: int) -> str:
-    """Return the `main_parts`, or else the calls, behind a bar of so many cells."""
+    """Return the `main_parts`, or else the calls, behind a bar of so many cells.
+
+    An open run whose parts are all done counts its calls, so that it does not seem complete.
+    """
     total = run.ended + run.open
-    if parts := main_parts(run):
-        suffix = f" ✗{parts.failed:,}" if parts.failed else ""
-    elif total > 1:
+    parts = main_parts(run)
+    suffix = f" ✗{parts.failed:,}" if parts and parts.failed else ""
+    if not parts or (run.open and parts.done == parts.total):
+        if total <= 1:
+            return NOTHING
         parts = Parts(run.ended, total)
-        suffix = " calls"
-    else:
-        return NOTHING
+        suffix = f" calls{suffix}"
     cells = ("■" * (parts.done * bar // parts.total)).ljust(bar, "·")
     return f"{cells} {parts.done:,}/{parts.total:,}{suffix}".lstrip()
 
@@ -80,6 +83,10 @@ def note_of(run: ListedRun, now: datetime) -> str:
         f"{wait.kind} ({text})" if (text := _wait_text(wait, now)) else str(wait.kind)
         for wait in run.waiting
     ]
+    if run.running_at and not notes:
+        notes.append(printable(f"running at {first_of(run.running_at)}"))
+    if run.replayed_as:
+        notes.insert(0, replayed_text(run.replayed_as))
     if run.failure:
         notes.append(printable(one_line(failure_text(run.failure), 200)))
     if run.partial and run.status is not RunStatus.PARTIAL:
@@ -123,6 +130,7 @@ def runs(values: Sequence[ListedRun], now: datetime, *, footer: str = "", width:
         known["waits"],
         *(Field(key, show=_number, right=True, wide=True) for key in ("parts", "waiting")),
         Field("approvals", show=_number, right=True, wide=True),
+        Field("replayed_as", show=_number, right=True, wide=True, title="REPLAYS"),
         Field(
             "note",
             lambda run: note_of(run, now),
@@ -186,6 +194,8 @@ def summary_lines(
         f"  {printable(tags_text(run.tags))}",
     )
     lines = [title]
+    if run.replayed_as:
+        lines.append(line((replayed_text(run.replayed_as), Tone.NOTE)))
     if call := run.failure:
         task = names.get(address_of(call.network, call.socket), call.socket)
         lines += _failure_lines(call, task, run.failed, inputs)

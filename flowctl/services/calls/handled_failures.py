@@ -15,6 +15,7 @@ from flowctl.model.addresses import QueueName, network_of
 from flowctl.model.calls.calls import Call
 from flowctl.model.networks.flow import Plug, PlugKind
 from flowctl.model.states import CallStatus
+from flowctl.services.calls import earlier_replays
 from flowctl.services.control import Control
 from flowctl.services.networks import renamed_queues
 from flowctl.services.queues import queues
@@ -56,7 +57,14 @@ def _error_plugs(control: Control, network: str = "") -> dict[tuple[str, str], l
 
 
 def retry_warning(control: Control, calls: Sequence[Call]) -> str:
-    """Return the warning before a retry of these calls; empty if no plug has handled any."""
+    """Return the warning before a retry of these calls; empty if none was handled or replayed."""
+    replayed = earlier_replays.of_calls(control, calls)
+    others = [call for call in calls if call.id not in replayed]
+    warnings = (earlier_replays.warning(replayed), _plug_warning(control, others))
+    return "; ".join(filter(None, warnings))
+
+
+def _plug_warning(control: Control, calls: Sequence[Call]) -> str:
     handled: list[tuple[Call, Plug]] = []
     with suppress(Denied):  # an account may be allowed to retry, but not to read canvases
         handled = handlers(control, calls)

@@ -48,6 +48,7 @@ from flowctl.model.calls.messages import (
 )
 from flowctl.model.calls.pointers import Pointer, read_pointer
 from flowctl.model.calls.replay_plans import repeat_id, retry_id
+from flowctl.model.calls.runs import replayed_text
 from flowctl.model.calls.tickets import late_ticket
 from flowctl.model.calls.values import Value
 from flowctl.model.cluster.access import Right
@@ -56,7 +57,13 @@ from flowctl.model.networks.collectors import Collector
 from flowctl.model.networks.flow import Socket
 from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.services import waiting
-from flowctl.services.calls import replaced_inputs, reported_failures, schedules, sent_compositions
+from flowctl.services.calls import (
+    earlier_replays,
+    replaced_inputs,
+    reported_failures,
+    schedules,
+    sent_compositions,
+)
 from flowctl.services.control import Control
 from flowctl.services.networks import renamed_queues, sockets
 from flowctl.services.object_names import scope
@@ -78,6 +85,7 @@ _HIDDEN_LINK = (
     "warning: records lack the links of approvals, so a repeated call got one that does not work; "
     "decide with `flowctl approve`, or in the cockpit"
 )
+_REPLAYED = "skipped, already"
 _UNSENT = "try again when a scheduler runs: see flowctl status"
 
 
@@ -482,6 +490,8 @@ def retriable(
     chosen, gone = by_removed_socket(control, chosen)
     awaited = control.store.traffic.retries.find_awaited(chosen)
     chosen, stranded = _by_missing_letter(control, chosen, {call.id for call in awaited})
+    replayed = earlier_replays.of_calls(control, reports)
+    reports = [call for call in reports if call.id not in replayed]
     caught = [call for call in reports if call.is_caught]
     reports = [call for call in reports if not call.is_caught]
     rejected = [call for call in reports if call.is_rejected]
@@ -495,6 +505,9 @@ def retriable(
     )
     notes = [f"{plural(len(group), 'call')} {kind} skipped" for group, kind in kinds if group]
     notes += _describe_skipped_reports(control, reports)
+    if replayed:
+        run_ids = sorted({run_id for runs in replayed.values() for run_id in runs})
+        notes.append(f"{plural(len(replayed), 'call')} {_REPLAYED} {replayed_text(run_ids)}")
     chosen, lost = _by_missing_input(control, chosen) if needs_input else (chosen, [])
     if lost:
         remedy = f"flowctl errors retry {lost[0].id[:12]} --input JSON"
@@ -502,12 +515,13 @@ def retriable(
     return chosen, notes
 
 
-def nothing_retried(notes: Sequence[str]) -> Refused:
+def nothing_retried(notes: Sequence[str], subject: str = "") -> Refused:
     """Return the error for a retry of which `retriable` has skipped all calls."""
-    return Refused(
-        f"nothing was retried: {'; '.join(notes) or 'no failed call is left'}",
-        remedy="`flowctl replay ID` starts a new run, and `flowctl errors rm ID` removes a failure",
-    )
+    outcome = f"{subject} was not retried" if subject else "nothing was retried"
+    remedy = "`flowctl errors rm ID` removes a failure"
+    if not any(_REPLAYED in note for note in notes):
+        remedy = f"`flowctl replay ID` starts a new run, and {remedy}"
+    return Refused(f"{outcome}: {'; '.join(notes) or 'no failed call is left'}", remedy=remedy)
 
 
 def _describe_skipped_reports(control: Control, reports: Sequence[Call]) -> Iterator[str]:

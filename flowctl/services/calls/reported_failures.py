@@ -27,11 +27,13 @@ from flowctl.model.calls.calls import Call
 from flowctl.model.calls.canvas import COMPLETE, START, Breakage, Canvas, result_id
 from flowctl.model.calls.messages import DEADLINE, INCOMPLETE, PURGED, REMOVED, RESULT_PLUG, Message
 from flowctl.model.calls.pointers import Pointer
+from flowctl.model.calls.runs import replayed_text
 from flowctl.model.calls.values import NULL
 from flowctl.model.ids import CallId, alone
 from flowctl.model.states import CallStatus
 from flowctl.portable.tasks.approvals import PROCESSOR as APPROVALS
 from flowctl.services import object_names
+from flowctl.services.calls import earlier_replays
 from flowctl.services.control import Control
 from flowctl.services.networks import renamed_queues
 
@@ -50,7 +52,7 @@ def refuse_reports(control: Control, calls: Sequence[Call], *, is_edited: bool) 
     Raises:
         Refused: one of the calls is such a report.
     """
-    _refuse_caught(calls)
+    _refuse_caught(control, calls)
     steps_by_report = _retriable_steps(control, calls)
     if detached := _detached_steps(
         control, [call for call in calls if call.id not in steps_by_report]
@@ -73,7 +75,7 @@ def refuse_reports(control: Control, calls: Sequence[Call], *, is_edited: bool) 
         if _is_decided(call):
             raise Refused(
                 f"call {call.id} of {call.socket} was rejected, and a retry cannot undo a decision",
-                remedy=f"flowctl replay {call.run_id} starts the run again, and asks again",
+                remedy=_replay_advice(control, call, call.run_id, "the run again, and asks again"),
             )
         if not steps:
             refuse_left_steps(control, call)
@@ -90,12 +92,12 @@ def refuse_reports(control: Control, calls: Sequence[Call], *, is_edited: bool) 
             )
 
 
-def _refuse_caught(calls: Sequence[Call]) -> None:
+def _refuse_caught(control: Control, calls: Sequence[Call]) -> None:
     for call in calls:
         if call.is_caught:
             raise Refused(
                 f"the failure of call {call.id} was caught, and its composition has continued",
-                remedy=f"flowctl replay {call.run_id} starts the run again",
+                remedy=_replay_advice(control, call, call.run_id, "the run again"),
             )
 
 
@@ -106,8 +108,16 @@ def _refuse_final(control: Control, call: Call) -> None:
         reason = "its deadline has passed" if _has_type(cause, DEADLINE) else "it has cleaned up"
         raise Refused(
             f"call {call.id} of {call.socket} cannot continue, because {reason}",
-            remedy=f"flowctl replay {first_to_repeat(call)} starts it again as a new run",
+            remedy=_replay_advice(control, call, first_to_repeat(call), "it again as a new run"),
         )
+
+
+def _replay_advice(control: Control, call: Call, first: str, effect: str) -> str:
+    """Return the advice to replay `first` for a failed call, unless that was done."""
+    runs = earlier_replays.of_ids(control, [call.run_id, first])
+    if run_ids := runs.get(call.run_id) or runs.get(first):
+        return f"it was already {replayed_text(run_ids)}: see flowctl trace {run_ids[-1][:12]}"
+    return f"flowctl replay {first} starts {effect}"
 
 
 def first_to_repeat(call: Call) -> str:

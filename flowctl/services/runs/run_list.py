@@ -29,7 +29,7 @@ from flowctl.model.calls.values import Value
 from flowctl.model.ids import CallId, RunId
 from flowctl.model.listed_runs import ListedRun
 from flowctl.model.summaries import RunRow
-from flowctl.services.calls import replays, run_summaries
+from flowctl.services.calls import earlier_replays, replays, run_summaries
 from flowctl.services.control import Control
 from flowctl.services.networks import sockets
 from flowctl.services.object_names import scope
@@ -88,6 +88,13 @@ def inputs(control: Control, call_ids: Sequence[str]) -> dict[str, Value | None]
     with suppress(StateDenied):
         return control.store.traffic.calls.inputs(call_ids, cut=True) if call_ids else {}
     return {}
+
+
+def approvals_of(control: Control, run_id: RunId) -> Sequence[CallId]:
+    """Return the first calls of a run that wait for a decision."""
+    with suppress(StateDenied):  # an account that may only call
+        return control.store.traffic.run_search.undecided([run_id], MOST_APPROVALS).get(run_id, [])
+    return []
 
 
 def _batches(values: Iterable[T], size: int) -> Iterator[list[T]]:
@@ -260,6 +267,7 @@ class _Search:
                 ended=state.ended if (state := states[RunId(row.id)]) else 0,
                 unrecorded=state.unrecorded if state else 0,
                 waiting=waits.get(RunId(row.id), ()),
+                running_at=self._waits.running_tasks(state) if state else (),
             )
             for row in rows
         ]
@@ -280,11 +288,14 @@ class _Search:
 
 
 def _with_details(control: Control, runs: Sequence[ListedRun]) -> list[ListedRun]:
-    """Return runs with their tags, parts, approvals and latest failures."""
+    """Return runs with their tags, parts, approvals, latest failures and replays."""
     run_ids = [run.id for run in runs]
     run_tags = tags.of_runs(control, run_ids)
     parts = run_summaries.parts_of_runs(
         control, [run.id for run in runs if run.calls + run.open > 1]
+    )
+    replayed = earlier_replays.of_ids(
+        control, (run.id for run in runs if run.status is not RunStatus.DONE)
     )
     approvals: Mapping[RunId, Sequence[CallId]] = {}
     failures: dict[str, Call] = {}
@@ -301,6 +312,7 @@ def _with_details(control: Control, runs: Sequence[ListedRun]) -> list[ListedRun
             parts=parts.get(run.id, {}),
             approvals=tuple(approvals.get(RunId(run.id), ())),
             failure=failures.get(run.id),
+            replayed_as=tuple(replayed.get(run.id, ())),
         )
         for run in runs
     ]

@@ -56,6 +56,10 @@ class WaitReader:
         """Return the short name of a socket."""
         return self._names.get(address_of(network, socket), socket)
 
+    def running_tasks(self, state: RunState) -> tuple[str, ...]:
+        """Return the tasks of the running calls of a run."""
+        return tuple(filter(None, map(self._task_at, state.queues(RunStatus.RUNNING))))
+
     def of_runs(self, states: Sequence[RunState]) -> dict[RunId, tuple[RunWait, ...]]:
         """Return the waits of each run, in the order of `WaitKind`."""
         timed = [

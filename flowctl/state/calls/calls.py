@@ -19,6 +19,7 @@ from peewee import JOIN, SQL, Case, fn
 
 from flowctl.errors import InvalidInput, NotFound, StateDenied
 from flowctl.model.addresses import has_socket
+from flowctl.model.calls.call_events import AS_NEW_CALL
 from flowctl.model.calls.call_queries import SORTED_AT_ONCE, CallFilter, InputRate
 from flowctl.model.calls.calls import Call, Result
 from flowctl.model.calls.inputs import restore
@@ -253,6 +254,27 @@ class Calls(Repository):
         for chunk in chunks(ids):
             repeats += self._list_calls(SQL("replays <> ''"), CallRow.replays.in_(chunk))
         return repeats
+
+    @reading
+    def replay_runs(self, ids: Sequence[str]) -> dict[str, list[str]]:
+        """Return the new runs that replay each of these calls, if it has any.
+
+        A queued replay has only an event, and an old one may have only its record.
+        """
+        pairs = [
+            (call.replays, str(call.id))
+            for call in self.replays(ids)
+            if str(call.id) == call.run_id
+        ]
+        is_replay = (EventRow.action == "replayed") & EventRow.note.startswith(AS_NEW_CALL)
+        fields = [EventRow.object, EventRow.note]
+        for chunk in chunks(ids):
+            notes = select(self.database, fields, EventRow.object.in_(chunk), is_replay)
+            pairs += [(old, note.removeprefix(AS_NEW_CALL)) for old, note in notes]
+        runs: dict[str, list[str]] = {}
+        for old, new in dict.fromkeys(pairs):
+            runs.setdefault(old, []).append(new)
+        return runs
 
     @reading
     def replay_notes(self, ids: Sequence[str]) -> list[tuple[str, str]]:

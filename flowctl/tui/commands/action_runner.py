@@ -437,5 +437,7 @@ def _total(notices: Sequence[Notice]) -> tuple[str, Tone]:
     """Return the message that stays after the changes of several objects."""
     total = len(notices)
     if failures := [notice.text for notice in notices if notice.tone is Tone.BAD]:
-        return f"{len(failures):,} of {total:,} failed: {failures[0]}", Tone.BAD
+        counts = f"{total - len(failures):,} of {total:,} done, {len(failures):,} failed"
+        first = "; the first" if len(failures) > 1 else ""
+        return f"{counts}{first}: {failures[0]}", Tone.BAD
     return f"all {total:,} done; the last: {notices[-1].text}", Tone.GOOD

@@ -78,7 +78,8 @@ def _not_applicable(action: Action, target: Target) -> str:
     if target.is_caught:
         return f"cannot {verb} {target.address}: its composition has caught the failure"
     state = target.document.get("requested_status") or target.document.get("status")
-    return f"cannot {verb} {target.address}: it is {state}"
+    reason = f"it is {state}" if state else "this view does not have its status"
+    return f"cannot {verb} {target.address}: {reason}"
 
 
 def needs_confirmation(action: Action, targets: Sequence[Target], argument: str = "") -> bool:

@@ -25,7 +25,7 @@ from flowctl.render.basics.table import builtin
 from flowctl.render.basics.tones import Tone
 from flowctl.render.calls.callpage import call_lines
 from flowctl.render.calls.replay_plans import plan_text
-from flowctl.services.calls import calls, handled_failures, queued, replays
+from flowctl.services.calls import calls, earlier_replays, handled_failures, queued, replays
 from flowctl.services.control import Control
 from flowctl.services.operations import Danger
 from flowctl.services.records.call_selectors import selecting
@@ -79,6 +79,11 @@ def _replay(control: Control, target: Target, _argument: str) -> str:
     return "; ".join([f"{target.name[:12]} runs again as {repeat.id[:12]}", *repeat.notes])
 
 
+def _replay_preview(control: Control, target: Target) -> list[Line]:
+    replayed = earlier_replays.of_calls(control, [calls.find(control, target.name)])
+    return warning_lines(earlier_replays.warning(replayed))
+
+
 def _retry(control: Control, target: Target, _argument: str) -> str:
     replays.retry(control, [calls.find(control, target.name)], named=True)
     return f"{target.name[:12]} retried in its run"
@@ -118,7 +123,7 @@ CHANGES = (
         "R",
         "replay: run the call again as a new run",
         Danger.MODERATE,
-        Effect(command("replay"), _replay, "replay"),
+        Effect(command("replay"), _replay, "replay", preview=_replay_preview),
         _ENDED,
     ),
     change(
@@ -301,9 +306,9 @@ class CallsView(ListView, Repeating):
 
     def column_terms(self, text: str) -> str:
         """Let `processor=` and `run=` match parts of columns."""
-        expanded = re.sub(r"(?<!\S)processor=([\w-]+)", r"socket=\1.*", text)
-        expanded = re.sub(r"(?<!\S)version=@", "version=", expanded)
-        return re.sub(r"(?<!\S)run=(\w+)", r"run_id=\1*", expanded)
+        expanded = re.sub(r"(?<![^\s!])processor(!?=[\w-]+)", r"socket\1.*", text)
+        expanded = re.sub(r"(?<![^\s!])(version!?=)@", r"\1", expanded)
+        return re.sub(r"(?<![^\s!])run(!?=\w+)", r"run_id\1*", expanded)
 
     def on_scrollable_moved(self) -> None:
         """Read older calls when the end becomes visible."""

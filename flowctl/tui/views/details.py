@@ -40,6 +40,8 @@ class Detail(TextView):
         about = _about(self)
         details = self.reading.value
         document = details.document if isinstance(details, Sheet) else {}
+        if about.kind == "run" and document:
+            document = {**document["run"], "approvals": document["approvals"]}
         return Target(about.kind, about.name, about.network, document)
 
 

@@ -22,7 +22,7 @@ from flowctl.render.basics.tones import Tone
 from flowctl.render.calls.failures import cause_lines, latest_lines
 from flowctl.render.calls.failures import failures as table
 from flowctl.render.calls.run_lists import fitted
-from flowctl.services.calls import failures, handled_failures, replays
+from flowctl.services.calls import earlier_replays, failures, handled_failures, replays
 from flowctl.services.control import Control
 from flowctl.services.networks import task_names
 from flowctl.services.operations import Danger
@@ -68,7 +68,7 @@ def _retry_group(control: Control, target: Target, _argument: str) -> str:
         return "; ".join(filter(None, [message, describe_left_out(control, dead)]))
     failed, notes = replays.retriable(control, _calls_of(control, target))
     if not failed:
-        raise replays.nothing_retried(notes)
+        raise replays.nothing_retried(notes, target.name)
     count = len(replays.retry(control, failed))
     return "; ".join([f"{target.name}: {plural(count, 'call')} retried", *notes])
 
@@ -203,9 +203,10 @@ class Failures(ListView):
                 ]
             latest = {(g.network, g.name): g.latest for g in groups if g.latest}
             run_tags = tags.of_runs(control, {call.run_id for call in latest.values()})
+            replayed = earlier_replays.of_calls(control, list(latest.values()))
             now = control.clock.now()
             listed = table(
-                groups, now, lambda g: explained((g.network, g.socket, g.type)), run_tags
+                groups, now, lambda g: explained((g.network, g.socket, g.type)), run_tags, replayed
             )
             return _Reading(
                 with_task_names(board(listed), task_names.short_names(control, selected.network)),

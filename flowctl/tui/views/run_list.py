@@ -65,6 +65,7 @@ _OPTIONS = {
     "age<": "--since",
     "age>": "--before",
 }
+_WITH_LISTS = ("status=", "waits=")
 _PRESETS = {
     "all": "",
     "to approve": "waits=approval",
@@ -78,8 +79,8 @@ _PREVIEWED = 5
 _RUN = frozenset({"run"})
 
 
-def _is_open(target: Target) -> bool:
-    return target.document.get("status") in OPEN
+def _can_cancel(target: Target) -> bool:
+    return target.document.get("status") in OPEN or _has_failed(target)
 
 
 def _has_failed(target: Target) -> bool:
@@ -104,7 +105,7 @@ def _described(target: Target, key: str, noun: str) -> str:
 def _cancel_warning(target: Target) -> str:
     described = _described(target, "open", "open call")
     if failed := target.document.get("failed"):
-        return f"{described}; gives up {plural(failed, 'failed call')}"
+        return f"{described}; gives up {plural(failed, 'failed call')}".removeprefix("; ")
     return described
 
 
@@ -124,7 +125,7 @@ def _cancel_all(
 def _retry(control: Control, target: Target, _argument: str) -> str:
     failed, notes = replays.retriable(control, run_calls.failed(control, target.name))
     if not failed:
-        raise replays.nothing_retried(notes)
+        raise replays.nothing_retried(notes, f"run {target.name[:12]}")
     count = len(replays.retry(control, failed))
     return "; ".join([f"run {target.name[:12]}: {plural(count, 'call')} retried", *notes])
 
@@ -190,7 +191,7 @@ CHANGES = (
             warning=_cancel_warning,
             act_on_all=_cancel_all,
         ),
-        _is_open,
+        _can_cancel,
     ),
     change(
         "run.retry",
@@ -288,7 +289,6 @@ def _board(runs: Sequence[ListedRun], table: Table, word: str) -> Board:
             row,
             tones=_tones(run, row, listed),
             text=_searched_text(run, row, word),
-            document={**row.document, "labels": row.document["tags"]},
         )
         for row, run in zip(listed.rows, runs, strict=True)
     ]
@@ -420,6 +420,17 @@ class Runs(ListView):
         """Omit the terms that the database applies."""
         return _TERM.sub("", text)
 
+    def ignored_terms(self, text: str) -> list[str]:
+        """Add the terms without a value, and those that a later one replaces."""
+        terms = _TERM.findall(text)
+        last = dict(terms)
+        ignored = [
+            key + value
+            for key, value in terms
+            if not value or (key not in _WITH_LISTS and value != last[key])
+        ]
+        return [*super().ignored_terms(text), *ignored]
+
     def _preset(self) -> str:
         """Return the name of the preset that the filter contains."""
         words = self.grid.filter.text.split()
@@ -466,7 +477,7 @@ class Runs(ListView):
         reading: _Reading | None = self.reading.value
         if reading and not reading.runs and (note := reading.note or reading.queued):
             return note
-        if reading and reading.has_more and self.grid.filter.text:
+        if reading and reading.has_more and self.grid.filter.text and not self.grid.filter.note:
             return f"none of the newest {ROWS} runs matches; a tag, task= and status= search all"
         if self._terms() and not self.grid.board.rows:
             return f"no run matches {self.grid.filter.text}; `Esc` clears the filter"
@@ -504,7 +515,7 @@ class Runs(ListView):
         options = [
             word
             for key, text in self._terms()
-            for value in (text.split(",") if key in ("status=", "waits=") else [text])
+            for value in (text.split(",") if key in _WITH_LISTS else [text])
             for word in (_OPTIONS[key], value)
         ]
         return " ".join(filter(None, [super().command(), line(*options)]))

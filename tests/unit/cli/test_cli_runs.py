@@ -93,3 +93,24 @@ def test_the_id_of_each_argument_has_the_result_of_their_call(tmp_path: Path) ->
     with open_control(load({"FLOWCTL_HOME": str(tmp_path / "home")}), name="test") as control:
         control.store.traffic.recorder.commit([first, second])
     assert command.ok("result", RUN).out == command.ok("result", second.call.id).out == "3\n"
+
+
+def test_a_second_replay_warns_and_runs(tmp_path: Path) -> None:
+    command = Command(tmp_path / "home")
+    command.ok("apply", "-", "-y", stdin=RECIPE)
+    failure = Failure(type="KeyError", message="'mug'")
+    failed = stores.finished_commit(
+        RUN, run_id=RUN, socket="review.order", status=CallStatus.FAILED, failure=failure
+    )
+    running = stores.finished_commit(
+        "2" * 32, run_id="2" * 32, socket="review.order", status=CallStatus.RUNNING
+    )
+    with open_control(load({"FLOWCTL_HOME": str(tmp_path / "home")}), name="test") as control:
+        control.store.traffic.recorder.commit([failed, running])
+    first = command.ok("replay", RUN, "--input", "1")
+    assert "already" not in first.err
+    assert first.out[:12] in command.ok("errors").out
+    assert f"already replayed as {first.out[:12]}" in command.ok("replay", RUN, "--input", "1").err
+    assert f"flowctl trace {RUN}" in command("why", RUN).err
+    assert "unknown column tag" in command("errors", "--filter", "tag!=red").err
+    assert "running at " in command.ok("ls", "runs").out

@@ -5,10 +5,12 @@ To those of `checks`, it adds what is too slow or too detailed for a whole clust
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator, Sequence
 
 from msgspec.structs import replace
 
+from flowctl.errors import NotFound
 from flowctl.features.monitoring.rules import stalls
 from flowctl.features.monitoring.services import checks, queue_rates
 from flowctl.features.monitoring.services.checks import Observation
@@ -41,7 +43,7 @@ def why(control: Control, address: str) -> tuple[Processor, list[Finding]]:
     find_task = sockets.find if has_socket(address) else sockets.as_task
     if task := find_task(control, address):
         address = address_of(task.network, task.processor)
-    recorded = processors.find(control, address)
+    recorded = _find_processor(control, address)
     observation = checks.observe(control, recorded.network)
     numbers = (
         queue_rates.measure(control, observation.network) if observation.queues is not None else ()
@@ -62,6 +64,16 @@ def why(control: Control, address: str) -> tuple[Processor, list[Finding]]:
             replace(finding, text=f"{copy.name}: {finding.text}") for finding in copy_findings
         ]
     return processor, explained
+
+
+def _find_processor(control: Control, address: str) -> Processor:
+    try:
+        return processors.find(control, address)
+    except NotFound as error:
+        if not (id_ := re.fullmatch(r"(?:run/|call/)?([0-9a-f]{6,32})", address)):
+            raise
+        remedy = f"`why` explains tasks and processors; for a run or call: flowctl trace {id_[1]}"
+        raise NotFound(error.kind, error.name, message=error.message, remedy=remedy) from error
 
 
 def _is_of_other_letters(finding: Finding, task: Socket) -> bool:
