@@ -10,7 +10,7 @@ from functools import cache, partial
 
 from msgspec.structs import replace
 
-from flowctl.model.networks.words import GATHER, OF_RECIPES, Words, only_gathers
+from flowctl.model.networks.words import GATHER, OF_RECIPES, Words
 from flowctl.render.basics.table import Column, Document, Sheet, Table
 from flowctl.services import object_names
 from flowctl.services.control import Control
@@ -100,17 +100,11 @@ def _sentences(text: str, words: Words) -> str:
     return "\n".join(sentence(line, words) for line in text.split("\n"))
 
 
-def _only_gathers(control: Control, network: str) -> bool:
-    plugs = [plug.spec for plug in control.store.flows.plugs(network)]
-    sockets = [socket.spec for socket in control.store.sockets.matching(network=network)]
-    return only_gathers(sockets, plugs)
-
-
 def _with_gathers(control: Control, listed: Table) -> Table:
     """Return a table that says `gather` instead of `join` where the values wait in one."""
     if not (keys := _NAMING_JOINS.get(listed.kind)):
         return listed
-    gathers = cache(partial(_only_gathers, control))
+    gathers = cache(partial(object_names.has_only_gathers, control))
 
     def text(cell: str, column: Column, document: Document) -> str:
         is_join = column.key in keys and _JOIN.search(cell)
@@ -128,7 +122,7 @@ def _with_gathers(control: Control, listed: Table) -> Table:
 def _with_gather(control: Control, details: Sheet, network: str) -> Sheet:
     label = {"run": "status", "wait": "reason"}.get(details.kind, "")
     in_join = (label, "join")
-    if in_join not in details.properties or not _only_gathers(control, network):
+    if in_join not in details.properties or not object_names.has_only_gathers(control, network):
         return details
     properties = ((label, GATHER) if pair == in_join else pair for pair in details.properties)
     return replace(details, properties=tuple(properties))

@@ -40,6 +40,13 @@ def scope(control: Control, network: str = "") -> str:
     return network or control.settings.network
 
 
+def has_only_gathers(control: Control, network: str) -> bool:
+    """Return whether the user of a network knows its joins only as gathers."""
+    plugs = [plug.spec for plug in control.store.flows.plugs(network)]
+    sockets = [socket.spec for socket in control.store.sockets.matching(network=network)]
+    return only_gathers(sockets, plugs)
+
+
 def words(control: Control, network: str = "") -> Words:
     """Return the words for a network; without a name, those of Apps only if all networks are."""
     from flowctl.model.networks.words import OF_APPS, OF_RECIPES  # a send does not need them
