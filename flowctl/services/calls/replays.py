@@ -36,7 +36,7 @@ from flowctl.model.calls.call_events import AS_NEW_CALL
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call, Event
 from flowctl.model.calls.cancellation_keys import keys_of
-from flowctl.model.calls.canvas import HANDLER
+from flowctl.model.calls.canvas import HANDLER, Step
 from flowctl.model.calls.joining import JOIN_TIMEOUT
 from flowctl.model.calls.messages import (
     Failure,
@@ -56,6 +56,7 @@ from flowctl.model.ids import CallId, RunId, alone, derived_id, new_id
 from flowctl.model.networks.collectors import Collector
 from flowctl.model.networks.flow import Socket
 from flowctl.model.states import TERMINAL, CallStatus
+from flowctl.planning.canvas import at
 from flowctl.services import waiting
 from flowctl.services.calls import (
     earlier_replays,
@@ -471,6 +472,11 @@ def _as_same_step(control: Control, call: Call, message: Message, position: str)
     """Reopen a failed step, and return a message that continues it."""
     pointer = read_pointer(position)
     cleans_up = pointer is not None and pointer.cleans_up
+    if pointer and (canvases := control.store.traffic.canvases.find([pointer.canvas])):
+        canvas = canvases[0]  # it has the trace and the priority, which a record lacks
+        step = at(canvas.program, pointer.path)
+        priority = step.priority if isinstance(step, Step) and step.priority else canvas.priority
+        message = structs.replace(message, traceparent=canvas.traceparent, priority=priority)
     same_call = _as_same_call(control, call, message)
     return structs.replace(same_call, canvas=position, cleans_up=cleans_up)
 
