@@ -233,6 +233,7 @@ class _Course:
                 raise Unspecified("retention has deleted a failure that an error plug took")
             if self._was_interrupted:
                 raise Unspecified(_INTERRUPTED)
+            self.trial.refuse_later_expiries(observed)
             expected = self._interpreter.retry()
             found = [
                 *laws.at_rest(self.trial, expected, observed),

@@ -49,7 +49,7 @@ class ScopeLaws:
             yield from self._scope(cancellation, observed)
         for run in self._trial.sends_by_run():
             attempts = [attempt for attempt in observed.attempts if attempt.run == run]
-            if not (expected := self._expected(run, attempts)):
+            if not (expected := self._expected(run, attempts, observed)):
                 continue
             lost = {target.socket for targets in self._lost(run) for target in targets} - {""}
             yield from GuardLaws(self._trial, expected, attempts).after_losses(lost)
@@ -61,7 +61,7 @@ class ScopeLaws:
     def _is_cancelled(self, run: str) -> bool:
         return any(item.target == Target(run) for item in self._cancellations)
 
-    def _expected(self, run: str, attempts: list[Attempt]) -> Expected | None:
+    def _expected(self, run: str, attempts: list[Attempt], observed: Observed) -> Expected | None:
         """Return the undisturbed state of a run; None if it is unspecified."""
         with suppress(Unspecified):
             if not self._trial.is_repaired:
@@ -71,6 +71,7 @@ class ScopeLaws:
                 expected = interpreter.run([self._trial.sends_by_run()[run]])
                 self._interpreters[run] = interpreter
                 return expected
+            self._trial.refuse_later_expiries(observed)
             if run in self._interpreters:
                 return self._interpreters[run].retry()
         return None

@@ -24,6 +24,7 @@ from flowctl.services.records import tags
 from flowctl.services.runs import run_cancellations
 from flowctl.services.waits import joins
 from tests.simulation import programs, values
+from tests.simulation.descent import Unspecified
 from tests.simulation.functions import Attempt, Ledger
 from tests.simulation.graph import HOME, Flow, Send
 from tests.simulation.recipes import Document, Layout
@@ -93,6 +94,7 @@ class Trial:
         self.watchers: list[Callable[[], bool]] = []
         """What looks or acts after each step; each returns whether it has acted."""
         self._control = control
+        self._outages_before_repair = 0
         self._cancelled: set[str] = set()
 
     @property
@@ -233,6 +235,13 @@ class Trial:
     def repair(self) -> None:
         self.ledger.repair_mark.touch()
         self.is_repaired = True
+        self._outages_before_repair = len(self.outages)
+
+    def refuse_later_expiries(self, observed: Observed) -> None:
+        """Raise `Unspecified` if messages have expired after the retry, while their worker was dead."""
+        had_outage = self.flow.cluster and len(self.outages) > self._outages_before_repair
+        if had_outage and any(kind == "expired" for _, kind in observed.failures):
+            raise Unspecified("a message has expired during a crash after the retry")
 
     def repair_and_retry(self) -> None:
         """Do what `flowctl errors retry --all` does, for the sockets of this flow."""
