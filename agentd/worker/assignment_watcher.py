@@ -127,7 +127,7 @@ class AssignmentWatcher:
         try:
             self._prepare_once()
             self._renew_leases()
-            # Before the first read of cancellations: see `flowctl.state.fleet.worker_reports`.
+            # Before the first read of cancellations: see `flowctl.state.calls.worker_reports`.
             self._cancellations.record()
             if self._must_read():
                 self._follow_assignment()

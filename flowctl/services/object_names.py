@@ -42,6 +42,8 @@ def scope(control: Control, network: str = "") -> str:
 
 def has_only_gathers(control: Control, network: str) -> bool:
     """Return whether the user of a network knows its joins only as gathers."""
+    from flowctl.model.networks.words import only_gathers  # a send does not need it
+
     plugs = [plug.spec for plug in control.store.flows.plugs(network)]
     sockets = [socket.spec for socket in control.store.sockets.matching(network=network)]
     return only_gathers(sockets, plugs)

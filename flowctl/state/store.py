@@ -54,6 +54,7 @@ if TYPE_CHECKING:
     from flowctl.state.calls.timers import Timers
     from flowctl.state.calls.unrun_calls import UnrunCalls
     from flowctl.state.calls.waits import Waits
+    from flowctl.state.calls.worker_reports import WorkerReports
     from flowctl.state.db.change_notifications import ChangeListener
     from flowctl.state.db.database import Database
     from flowctl.state.disk_space import DiskSpace
@@ -62,7 +63,6 @@ if TYPE_CHECKING:
     from flowctl.state.fleet.schedulers import Schedulers
     from flowctl.state.fleet.scheduling import Scheduling
     from flowctl.state.fleet.upgrades import Upgrades
-    from flowctl.state.fleet.worker_reports import WorkerReports
     from flowctl.state.networks.flows import Flows
     from flowctl.state.networks.journal import Journal
     from flowctl.state.networks.library import Library
@@ -246,7 +246,7 @@ class Store:
     """The last good backups."""
     schedulers: Schedulers = _repository("state.fleet.schedulers", "Schedulers")
     """The leading scheduler and the standbys."""
-    worker_reports: WorkerReports = _repository("state.fleet.worker_reports", "WorkerReports")
+    worker_reports: WorkerReports = _repository("state.calls.worker_reports", "WorkerReports")
     """The cancellations and plugs that each worker has read, and its release."""
     timers: Timers = _repository("state.calls.timers", "Timers")
     """Messages that wait for a delay or a retry."""

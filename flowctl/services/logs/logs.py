@@ -24,9 +24,9 @@ from flowctl.errors import InvalidInput, NotFound
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call
 from flowctl.model.networks.naming import nearest
+from flowctl.model.networks.short_names import shortest_names
 from flowctl.regex import lazy_compile
 from flowctl.services.control import Control
-from flowctl.services.networks import task_names
 from flowctl.system.polling import poll
 from flowctl.text.approval_links import hide_links
 from flowctl.text.formatting import first_of
@@ -406,7 +406,8 @@ def unknown_name_error(
     known = known_names(control) if unmatched else []
     for name in unmatched:
         if not any(_is_named(other, [name]) for other in known):
-            near = nearest(name, [*known, *task_names.short_names(control).values()])
+            tasks = shortest_names(control.store.flows.processors(control.settings.network))
+            near = nearest(name, [*known, *tasks.values()])
             return NotFound("log", name, near=near, remedy="flowctl ls processors, or flowctl logs")
     return None
 

@@ -1,7 +1,7 @@
 """Cancellation of calls, canvases and runs: requested here, polled by the workers.
 
 Queued calls may not be recorded yet, so only IDs are stored. Workers end matching calls that run,
-and drop matching deliveries. They confirm that in `fleet/worker_reports.py`.
+and drop matching deliveries. They confirm that in `worker_reports.py`.
 
 A cancellation is a *key* in the table `dropped`, and its *position* is the number of that row:
 

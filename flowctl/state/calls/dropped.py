@@ -9,12 +9,12 @@ from typing import NamedTuple
 from flowctl.model.calls.cancellation_keys import keys_of
 from flowctl.model.calls.messages import Message
 from flowctl.model.ids import alone, canvas_of_key, in_network
+from flowctl.state.calls.worker_reports import WorkerReports
 from flowctl.state.db.bulk_sql import insert_new, look_up
 from flowctl.state.db.database import Database
 from flowctl.state.db.fields import micros
 from flowctl.state.db.rows import select
 from flowctl.state.db.tables import NetworkRow
-from flowctl.state.fleet.worker_reports import WorkerReports
 
 _DROPPED = "SELECT id, seq, at FROM dropped WHERE id = {0}"
 

@@ -23,6 +23,7 @@ from flowctl.model.states import (
     Desired,
 )
 from flowctl.state.calls.call_owners import release_ended
+from flowctl.state.calls.worker_reports import forget_reports
 from flowctl.state.db.bulk_sql import chunks
 from flowctl.state.db.database import (
     Database,
@@ -69,7 +70,6 @@ from flowctl.state.fleet.assignments import assignments
 from flowctl.state.fleet.digest import Digest, read_digest
 from flowctl.state.fleet.placement import calls_per_executor, place, reservations
 from flowctl.state.fleet.worker_beats import write_beats
-from flowctl.state.fleet.worker_reports import forget_reports
 from flowctl.state.networks import agent_requests
 from flowctl.state.networks.flow_queries import OwnSocket, with_sockets
 from flowctl.state.networks.removal import remove_if_idle

@@ -8,6 +8,7 @@ from typing import Any
 from msgspec import Struct, structs
 
 from flowctl.model.cluster.reports import WorkerBeat
+from flowctl.state.calls.worker_reports import forget_reports
 from flowctl.state.db.bulk_sql import insert_rows
 from flowctl.state.db.database import Database
 from flowctl.state.db.rows import (
@@ -20,7 +21,6 @@ from flowctl.state.db.rows import (
     write_events,
 )
 from flowctl.state.db.tables import DeploymentRow, WorkerRow, columns
-from flowctl.state.fleet.worker_reports import forget_reports
 
 _NO_REQUESTS = {"doomed": 0, "superseded": 0}
 """The requests to end a worker; they apply to one process only."""
