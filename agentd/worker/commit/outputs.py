@@ -250,7 +250,7 @@ class Outputs:
         kept = []
         diverted = []
         for output in outputs:
-            if _is_cyclic_step(output, self._cyclic):
+            if _awaits_its_sender(output, self._cyclic):
                 diverted.append(output)
             else:
                 kept.append(output)
@@ -348,15 +348,16 @@ def _part(output: Output) -> _Part:
     return outgoing.queue, rank_of(outgoing.message.priority)
 
 
-def _is_cyclic_step(output: Output, cyclic: set[SenderWait]) -> bool:
-    """Return whether a message is a step or comes from one, and its queue depends on its sender."""
+def _awaits_its_sender(output: Output, cyclic: set[SenderWait]) -> bool:
+    """Return whether a message is for the queue of its sender, or in a cycle of steps."""
     batch, outgoing = output
     if not batch.items:
         return False
     sender = batch.items[0]
-    if not (outgoing.message.canvas or sender.message.canvas):
-        return False
-    return outgoing.queue == sender.route.socket.queue or (batch.socket, outgoing.queue) in cyclic
+    if outgoing.queue == sender.route.socket.queue:  # a join sends its combinations there, too
+        return True
+    is_of_step = outgoing.message.canvas or sender.message.canvas
+    return bool(is_of_step) and (batch.socket, outgoing.queue) in cyclic
 
 
 def _disown(outputs: Sequence[Output]) -> None:
