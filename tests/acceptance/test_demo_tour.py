@@ -44,7 +44,7 @@ def test_the_tour_repairs_the_shop_and_the_demo_removes_itself(tmp_path: Path) -
         terminal.type_line("price")
         terminal.until("Press e, add", "KeyError: 'mug'")
         terminal.type("e")
-        terminal.until("return PRICES[item]", "KeyError: 'mug'")
+        terminal.until("Ctrl-S save", "return PRICES[item]", "KeyError: 'mug'")
         terminal.type(*["Up"] * 6, "End", "Left")
         terminal.write(', "mug": 7')
         terminal.type("C-s")
