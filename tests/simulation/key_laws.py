@@ -59,8 +59,11 @@ class KeyLaws:
         """Return whether more than `per_turn` calls start in each turn, after `burst` at once."""
         starts = enumerate(sorted(attempt.start for attempt in attempts))
         interval = self._seconds["turn"] / per_turn
+        # A rate counts a value when it enters its batch, and the ledger when that batch starts.
+        batches = [self._flow.nodes[attempt.socket].keys.get("batch") for attempt in attempts]
+        wait = max((self._seconds[batch["wait"]] for batch in batches if batch), default=0)
         return any(
-            late - early < (last - first + 1 - burst) * interval - self._slack
+            late - early < (last - first + 1 - burst) * interval - wait - self._slack
             for (first, early), (last, late) in combinations(starts, 2)
         )
 
