@@ -181,6 +181,20 @@ def test_the_scheduler_starts_the_handler_after_a_person_has_cancelled(
     assert team.owner.traffic.runs.state("run").has_ended
 
 
+@pytest.mark.parametrize("person", PEOPLE)
+@pytest.mark.parametrize("body", [step(), parallel(step())], ids=["step", "list"])
+@pytest.mark.parametrize("succeeds", [True, False])
+def test_each_person_learns_whether_it_is_too_late_to_cancel(team, person, body, succeeds) -> None:
+    guard = Guard(body=body, handler=step("b.mark"), always=True)
+    (sent,) = commit(team, "h1", returned_commit(guard))
+    (handler,) = commit(team, "h2", success_commit(sent) if succeeds else rejection_commit(sent))
+    with team.store(person) as store:
+        assert store.traffic.cancels.cancel_run(RunId("run")).had_succeeded is succeeds
+    commit(team, "h2", success_commit(handler))
+    expected = CallStatus.FINISHED if succeeds else CallStatus.CANCELLED
+    assert team.owner.traffic.calls.get("task").status is expected
+
+
 def test_hidden_payloads_refuse_to_cancel_calls_that_may_clean_up(team: Team) -> None:
     (body,) = commit(team, "h1", returned_commit(Guard(body=step(), handler=step("b.mark"))))
     (handler,) = commit(team, "h2", rejection_commit(body))

@@ -102,7 +102,8 @@ def test_a_removed_socket_that_find_ignores_is_noticed(monkeypatch):
     obstacle = found_runs.obstacle_of
 
     def ignore_socket(*arguments):
-        return obstacle(*arguments).replace("its socket was removed", "")
+        reason = obstacle(*arguments)
+        return "" if reason in ("its socket was removed", "its task was removed") else reason
 
     monkeypatch.setattr(found_runs, "obstacle_of", ignore_socket)
     assert "find reports RunPlace" in failed_assertions(14)

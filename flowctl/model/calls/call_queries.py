@@ -130,8 +130,7 @@ class Cancelled(Struct, frozen=True, kw_only=True):
     was_done: bool = False
     """The run had finished, so nothing was cancelled."""
     had_succeeded: bool = False
-    """The composition of its first call had only its `always` handler left, and keeps its result.
-    """
+    """Its compositions had only their last `always` handlers left, and keep their results."""
 
 
 class CancelledCall(Struct, frozen=True, kw_only=True):

@@ -204,6 +204,8 @@ class Cancels(Repository):
         values = self._let_go(CallRow.select(CallRow.id).where(*in_scope))
         drop(self.database, [run_id])
         rows = CanvasRows(self.database)
+        trees = rows.trees(canvases).values()
+        outermost = {tree.id for tree in trees if not (tree.nest or tree.cleans_up)}
         kept = close_for_handlers(rows, canvases)
         rows.forget(sorted(set(canvases) - kept))
         self._end_waiting(in_scope, kept)
@@ -223,7 +225,7 @@ class Cancels(Repository):
             calls=len(self.database.rows(query)),
             values=values,
             canvases=len(canvases),
-            had_succeeded=bool(_succeeded(rows, kept & {CallId(run_id)})),
+            had_succeeded=bool(outermost) and _succeeded(rows, outermost & kept) == outermost,
         )
 
     @writing

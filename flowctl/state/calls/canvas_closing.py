@@ -14,14 +14,13 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 
 from flowctl.model.calls.call_events import BY_USER
-from flowctl.model.calls.canvas import Canvas, Guard, place_id
+from flowctl.model.calls.canvas import BODY, Canvas, Guard, place_id
 from flowctl.model.calls.messages import Failure
 from flowctl.model.calls.pointers import Path, Pointer, path_text, read_pointer
 from flowctl.model.ids import CallId, alone, steps_of, with_dropped_steps
 from flowctl.model.states import CallStatus
 from flowctl.planning.canvas import at, last_position, part_of
 from flowctl.state.calls import previous_release, returning_steps
-from flowctl.state.calls.canvas_guards import holds_result
 from flowctl.state.calls.canvas_rows import (
     AFTER_DEADLINE,
     CANCELLED,
@@ -173,7 +172,10 @@ def has_succeeded(rows: CanvasRows, canvas: LockedCanvas) -> bool:
         tree = canvas.tree
         path = last_position(tree.program)
         if isinstance(at(tree.program, path), Guard):
-            return holds_result(rows.database, tree.id, path)
+            # The held outcome is a payload, which not every account may read.
+            is_body = CallRow.id == place_id(tree.id, (*path, BODY))
+            records = select(rows.database, [CallRow.status], is_body)
+            return any(status is CallStatus.FINISHED for (status,) in records)
         positions = _inner_canvases(rows, tree.id, path)
         returned = rows.lock([id_ for id_, position in positions.items() if position == path])
         if len(returned) != 1:

@@ -10,7 +10,7 @@ from msgspec import UNSET, structs
 from flowctl import decoding
 from flowctl.model.calls.canvas import BODY, FAILURE, Canvas, Guard
 from flowctl.model.calls.messages import Failure
-from flowctl.model.calls.pointers import Path, path_text
+from flowctl.model.calls.pointers import path_text
 from flowctl.model.calls.values import Value
 from flowctl.model.ids import CallId
 from flowctl.planning.canvas import Hold, at, pointer_of
@@ -48,12 +48,6 @@ def after_handler(database: Database, canvas: Canvas, step: StepEnd) -> StepEnd 
     delete(database, CanvasSlotRow, is_held)
     outcome = held_outcome(rows[0][0]) if guard.always or step.reraises else step.outcome
     return replace(step, pointer=pointer_of(canvas, path), outcome=outcome)
-
-
-def holds_result(database: Database, canvas: CallId, guard: Path) -> bool:
-    """Return whether the body of a guard has succeeded, and its handler has yet to end."""
-    rows = select(database, [CanvasSlotRow.body], CanvasSlotRow.id == slot_id(canvas, guard, BODY))
-    return any(isinstance(held_outcome(body), Value) for (body,) in rows)
 
 
 def _body(outcome: Value | Failure) -> bytes:
