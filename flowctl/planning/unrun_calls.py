@@ -93,6 +93,12 @@ class UnrunCall(Struct, frozen=True, kw_only=True):
         is_needed = message.gathers or message.canvas or message.reply_to or destination.error_plugs
         return destination.track is not Track.NONE or bool(is_needed) or message.attempt > 1
 
+    @property
+    def awaits_backoff(self) -> bool:
+        """Whether it is a retry that no worker has received; a lease is then of a past attempt."""
+        message = self.message
+        return message.attempt > 1 and message.delayed_until is not None and not message.again
+
     def ends(self, record: Call) -> bool:
         """Return whether a recorded call waits for this message, not a later attempt or send."""
         sent_at = self.message.sent_at

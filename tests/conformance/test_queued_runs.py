@@ -9,7 +9,7 @@ import pytest
 
 from flowctl.config.settings import load
 from flowctl.model.calls.call_queries import CallFilter
-from flowctl.model.calls.messages import SendOptions
+from flowctl.model.calls.messages import Outgoing, SendOptions
 from flowctl.model.calls.run_folding import Unfolding
 from flowctl.model.calls.run_queries import OPEN, RunFilter, WaitKind
 from flowctl.model.calls.runs import RunStatus
@@ -130,3 +130,16 @@ def test_an_opened_run_does_not_search_rabbitmq_at_each_refresh(stage):
     assert locate.call_count == (2 if stage.is_embedded else 1)
     run_cancellations.cancel_run(stage.control, sent)
     assert reader.read(stage.control, Unfolding()).state.status is RunStatus.CANCELLED
+
+
+def test_a_purged_retry_ends_although_a_dead_worker_has_leased_its_call(stage):
+    store = stage.control.store
+    id_ = new_id()
+    place = {"run_id": id_, "network": stage.network, "socket": "a.work"}
+    failed = stores.finished_commit(id_, status=CallStatus.RETRYING, result=None, **place)
+    store.traffic.recorder.commit([failed])
+    store.traffic.owners.lease("dead", [id_], 60)
+    retry = stores.message(id_, run_id=id_, attempt=2, keyed=True)
+    store.timers.add([Outgoing(queue=stage.queue, message=retry, delay=3600)])
+    queues.purge(stage.control, stage.queue)
+    assert store.traffic.runs.state(id_).status is RunStatus.CANCELLED

@@ -85,7 +85,13 @@ class StateLaws:
         found = []
         for (run, view), claim in self._claims.items():
             own = [attempt for attempt in observed.attempts if attempt.run == run]
-            late = [attempt for attempt in own if attempt.start > claim.at]
+            # Without a record, the duplicate of a finished call runs after a crash; see guarantees.md.
+            untracked = {
+                a.call
+                for a in self._trial.ledger.lost()
+                if a.end <= claim.at and not self._flow.nodes[a.socket].records_all
+            }
+            late = [a for a in own if a.start > claim.at and a.call not in untracked]
             done = {a.call for a in own if a.succeeded and a.start <= claim.at}
             if new := [attempt for attempt in late if attempt.call not in done]:
                 detail = f'{new[0].socket} ran after {view} had reported "{claim.text}"'

@@ -145,7 +145,7 @@ class UnrunCalls(Repository):
         if not repeats:
             return calls
         leased = repeats & {id_ for (id_,) in self.database.rows(leased_ids(self.database))}
-        return [unrun for unrun in calls if unrun.message.id not in leased]
+        return [unrun for unrun in calls if unrun.message.id not in leased or unrun.awaits_backoff]
 
     def _forget_purged(self, calls: Sequence[UnrunCall]) -> None:
         """Delete purged messages from the outbox: if their sender has died, they would return."""
@@ -166,6 +166,7 @@ class UnrunCalls(Repository):
         records = self._with_decided_as_queued(records)
         is_leased = CallRow.id.in_(leased_ids(self.database))
         running = {id_ for (id_,) in select(self.database, [CallRow.id], chosen, is_leased)}
+        running -= {id_ for id_, unrun in calls.items() if unrun.awaits_backoff}
         ended = [id_ for id_, unrun in calls.items() if id_ not in known and unrun.is_awaited]
         ended += [
             record.id
