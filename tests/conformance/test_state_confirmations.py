@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import pytest
 
+from flowctl.model.calls.messages import PURGED, Failure
 from flowctl.model.cluster.placement import Create
 from flowctl.model.cluster.reports import Confirmation, WorkerBeat
 from flowctl.model.ids import CallId, alone
 from flowctl.model.states import AgentStatus, WorkerStatus
+from flowctl.planning.unrun_calls import Destination, UnrunCall
 from flowctl.state.store import Store
-from tests.stores import apply, beat, shop
+from tests.stores import apply, beat, message, shop
 
 WORKER = "host.shop.parse.worker.1"
 
@@ -94,6 +96,24 @@ def test_a_worker_need_not_confirm_the_cancellations_of_other_networks(
     cancels.revoke(CallId("c3"), True, "shop")
     assert store.worker_reports.unconfirmed_workers(foreign) == []
     assert store.worker_reports.unconfirmed_workers(cancels.last_cancellation()) == [WORKER]
+
+
+@pytest.mark.quick
+@pytest.mark.usefixtures("cancelled")
+def test_a_purge_ends_a_leased_call_only_after_its_worker_has_ended(store: Store) -> None:
+    report(store, pid=9)
+    confirm(store, 0)
+    store.traffic.owners.lease(WORKER, ["c1"], 60)
+    purged = UnrunCall(
+        message=message("c1", keyed=True),
+        destination=Destination(queue="shop.a.work", network="shop", socket="a.work"),
+        failure=Failure(type=PURGED, message="a user removed it"),
+    )
+    store.traffic.unrun_calls.end_unrun([purged])
+    assert not store.traffic.calls.find(["c1"])
+    report(store, pid=0, status=WorkerStatus.FAILED)
+    store.traffic.unrun_calls.end_unrun([purged])
+    assert [call.is_unrun for call in store.traffic.calls.find(["c1"])] == [True]
 
 
 def test_a_silent_worker_is_awaited_until_its_agent_is_lost(store: Store, cancelled: int) -> None:

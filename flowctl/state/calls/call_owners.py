@@ -28,7 +28,7 @@ from flowctl.state.db.database import Database, Repository, idempotent_writing, 
 from flowctl.state.db.fields import encode, micros
 from flowctl.state.db.rows import delete, load, select, server_time, update, write_events
 from flowctl.state.db.tables import AgentRow, WorkerRow
-from flowctl.state.db.traffic_tables import IS_UNFINISHED, CallOwnerRow, CallRow
+from flowctl.state.db.traffic_tables import IS_UNFINISHED, CallOwnerRow, CallRow, WorkerReportRow
 
 _LEASE = ("call_id", "worker", "expires_at")
 _CLAIM = (*_LEASE, "queue", "message")
@@ -145,6 +145,16 @@ def leased_ids(database: Database) -> Any:
     """Return the query for the IDs of all calls that have an owner."""
     is_live = CallOwnerRow.expires_at > server_time(database)
     return CallOwnerRow.select(CallOwnerRow.call_id).where(is_live)
+
+
+def attended_ids(database: Database) -> Any:
+    """Return `leased_ids` without the calls whose worker has ended and left no claim.
+
+    Its report is deleted with its process, but its leases stay until its successor starts.
+    """
+    reporting = WorkerReportRow.select(WorkerReportRow.worker)
+    ended = WorkerRow.select(WorkerRow.name).where(WorkerRow.name.not_in(reporting))
+    return leased_ids(database).where(_IS_CLAIMED | CallOwnerRow.worker.not_in(ended))
 
 
 def end_claims(database: Database, *where: Any) -> int:

@@ -23,7 +23,7 @@ from flowctl.model.states import CallStatus
 from flowctl.planning.unrun_calls import UnrunCall, outcome
 from flowctl.state.calls import previous_release
 from flowctl.state.calls.approvals import released_ids
-from flowctl.state.calls.call_owners import leased_ids
+from flowctl.state.calls.call_owners import attended_ids
 from flowctl.state.calls.call_rows import write_omissions
 from flowctl.state.calls.canvas import Canvases
 from flowctl.state.calls.commit import write_commit
@@ -144,7 +144,7 @@ class UnrunCalls(Repository):
         }
         if not repeats:
             return calls
-        leased = repeats & {id_ for (id_,) in self.database.rows(leased_ids(self.database))}
+        leased = repeats & {id_ for (id_,) in self.database.rows(attended_ids(self.database))}
         return [unrun for unrun in calls if unrun.message.id not in leased or unrun.awaits_backoff]
 
     def _forget_purged(self, calls: Sequence[UnrunCall]) -> None:
@@ -164,7 +164,7 @@ class UnrunCalls(Repository):
         chosen = CallRow.id.in_(sorted(known))
         records = load(self.database, Call, CallRow, chosen, order=(CallRow.id,), locked=True)
         records = self._with_decided_as_queued(records)
-        is_leased = CallRow.id.in_(leased_ids(self.database))
+        is_leased = CallRow.id.in_(attended_ids(self.database))
         running = {id_ for (id_,) in select(self.database, [CallRow.id], chosen, is_leased)}
         running -= {id_ for id_, unrun in calls.items() if unrun.awaits_backoff}
         ended = [id_ for id_, unrun in calls.items() if id_ not in known and unrun.is_awaited]
