@@ -212,7 +212,7 @@ def test_held_calls_fill_the_max_length_of_their_plug(net: Stage, flow: Flow) ->
     until(lambda: held() >= 50 and net.ready("bounded") >= 50, "the queue is full")
     with pytest.raises(TimedOut):
         seen.extend(islice(handle.stream(2), MAX_WAITING))
-    assert held() <= 150
+    assert held() <= 100
     handle.cancel()
     net.command("queue", "purge", "bounded", "--for-good", "-y")
 

@@ -510,6 +510,7 @@ class Committer:
         check_held_keys(self._control, (call for call, _ in holds))
         if limited := [hold for hold in holds if hold[1].reason is not HoldReason.APPROVAL]:
             self._reply(replies_from_record(self._held.hold(limited)))
+        full_queues = self._held.follow_intake()
         approvals = [hold for hold in holds if hold[1].reason is HoldReason.APPROVAL]
         held, decided = store_approvals(self._control, approvals) if approvals else ([], [])
         reach("worker.held")
@@ -520,7 +521,11 @@ class Committer:
         requests = {
             request.held.message.id: self._without_timers(request.outgoing) for request in held
         }
-        self._publish_each(calls, requests)
+        if full_queues:
+            # The main thread must first stop consuming, or the broker would deliver further calls.
+            self._callbacks.post(partial(self._publish_each, calls, requests))
+        else:
+            self._publish_each(calls, requests)
         if decided:
             self.commit(decided)
 

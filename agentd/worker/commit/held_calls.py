@@ -161,7 +161,9 @@ class HeldCallFeed:
         if demand.assignment is not self._assignment and demand.assignment:
             self._assign(demand.assignment)
         self._intake.update(demand, now, is_storing=is_storing)
-        self.due = min(self._intake.due, self._unread.count(now), self._follow_intake(now))
+        self.due = min(self._intake.due, self._unread.count(now))
+        if self.follow_intake():
+            self.due = min(self.due, now + BUSY_POLL)
         if self._has_returns and (specs := self._known_sockets()):
             self._control.store.traffic.partitions.give_back(specs, self._lease, self._taken)
             self._has_returns = False
@@ -179,11 +181,8 @@ class HeldCallFeed:
         specs = {socket.queue: socket.spec for socket in assigned}
         return {**{name: specs.get(name) for name in self._former_sockets}, **self._sockets}
 
-    def _follow_intake(self, now: float) -> float:
-        """Consume the queues of the intake, except those at their `max_length`.
-
-        Return when to check again.
-        """
+    def follow_intake(self) -> set[QueueName]:
+        """Consume the queues of the intake, except those at their `max_length`; return those."""
         queues = self._intake.queues if self._intake.is_open else frozenset()
         full: set[QueueName] = set()
         if queues and self._max_lengths:
@@ -192,7 +191,7 @@ class HeldCallFeed:
         if queues != self._consumed_queues:
             self._consumed_queues = queues
             self._set_intake(queues)
-        return now + BUSY_POLL if full else inf
+        return full
 
     def close(self) -> None:
         """End the leases."""
