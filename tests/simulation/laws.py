@@ -41,7 +41,13 @@ def after_cancellation(trial: Trial, before: Observed, observed: Observed) -> It
     later = observed.attempts[len(before.attempts) :]
     if added := [attempt for attempt in later if not trial.flow.nodes[attempt.socket].cleans_up]:
         yield Violation("call in a cancelled run", listed((a.socket, a.input) for a in added))
-    if left := observed.joins | {name for name in WAITING_WORK if observed.rows.get(name)}:
+    left = observed.joins | {name for name in WAITING_WORK if observed.rows.get(name)}
+    latest = {
+        name for name in observed.joins if trial.flow.nodes[name].join.get("mode") == "latest"
+    }
+    if latest and trial.has_uncancelled_run:  # later runs use its values
+        left -= {*latest, "slot"}
+    if left:
         yield Violation("wait in a cancelled run", ", ".join(sorted(left)))
 
 
