@@ -13,14 +13,19 @@ import pytest
 from flowctl.broker.base import Broker, Depth, QueueSpec
 from flowctl.config.settings import load
 from flowctl.errors import NotFound
+from flowctl.model.calls.messages import Outgoing
+from flowctl.model.calls.run_folding import Unfolding
+from flowctl.model.calls.runs import RunStatus
 from flowctl.model.cluster.access import Role
 from flowctl.model.ids import new_id
+from flowctl.presenters import kinds
 from flowctl.services.calls import queued
 from flowctl.services.control import Control, LazyBroker, open_control
 from flowctl.services.requested_queues import RequestedQueues
+from flowctl.services.runs.traced_runs import RunReader
 from flowctl.tui.commands.rights import denied_actions
 from tests import stores
-from tests.accounts import Team
+from tests.accounts import OWNER, Team
 from tests.servers.postgres import PostgresServer
 
 QUEUE = "shop.parse.rows"
@@ -32,6 +37,8 @@ def team(shared_postgres: PostgresServer) -> Iterator[Team]:
     stores.apply(made.owner, stores.shop())
     made.add("queued_viewer", Role.VIEWER)
     made.add("queued_blind", Role.OPERATOR, hides_payloads=True)
+    made.add("queued_limited", Role.VIEWER, networks=("shop",))
+    made.add("queued_foreign", Role.VIEWER, networks=("other",))
     yield made
     made.close()
 
@@ -86,3 +93,33 @@ def test_without_a_record_the_error_names_the_reason(team: Team, tmp_path: Path)
     with account as control, pytest.raises(NotFound) as error:
         queued.find(control, new_id())
     assert "may still be queued" in str(error.value.remedy)
+
+
+@pytest.mark.parametrize("name", ["queued_viewer", "queued_blind", "queued_limited"])
+@pytest.mark.parametrize("is_embedded", [True, False])
+def test_a_listed_run_opens_without_its_payload(
+    team: Team, tmp_path: Path, name: str, is_embedded: bool
+) -> None:
+    def connect(account: str):
+        settings = load({"FLOWCTL_HOME": str(tmp_path), "FLOWCTL_STATE": team.url(account)})
+        settings.paths.make()
+        return open_control(settings) if is_embedded else control_of(team, account, tmp_path)
+
+    with control_of(team, OWNER, tmp_path) as owner:
+        sent = new_id()
+        message = stores.message(sent, run_id=sent, body=b'"confidential"')
+        owner.broker.publish([Outgoing(queue=QUEUE, message=message)])
+    if not is_embedded:
+        team.owner.tags.add([(sent, "to", "", "7", "shop", "parse.rows", sent)], stores.NOON)
+    with connect(name) as control:
+        traced = RunReader(sent).read(control, Unfolding())
+        sheet = kinds.sheet(control, "run", sent)
+    assert (sheet.name, traced.state.status) == (sent, RunStatus.QUEUED)
+    assert (traced.details.call.socket, traced.details.given) == ("parse.rows", None)
+    assert traced.waits[sent].startswith(f"in {QUEUE}")
+    assert "confidential" not in repr((traced, sheet))
+    with team.store("queued_foreign") as store:
+        assert store.traffic.run_search.tagged_send(sent) is None
+    if is_embedded:
+        with connect("queued_foreign") as control, pytest.raises(NotFound):
+            queued.run(control, sent)

@@ -6,14 +6,21 @@ message exists.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 
 from msgspec import Struct, structs
 
-from flowctl.broker.base import QueuePosition
+from flowctl.broker.base import Envelope, QueuePosition
 from flowctl.errors import Denied, NotFound, StateDenied, TimedOut
-from flowctl.model.addresses import NO_QUEUE, QueueName, is_trash, network_of, queue_prefix
+from flowctl.model.addresses import (
+    NO_QUEUE,
+    QueueName,
+    is_trash,
+    network_of,
+    queue_of,
+    queue_prefix,
+)
 from flowctl.model.calls.call_columns import call_of
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call, Result
@@ -22,7 +29,8 @@ from flowctl.model.calls.messages import Failure, Message, Timer
 from flowctl.model.calls.values import Value
 from flowctl.model.calls.waits import held_text
 from flowctl.model.cluster.access import Role
-from flowctl.model.ids import CallId, is_id
+from flowctl.model.ids import CallId, RunId, is_id
+from flowctl.model.networks.flow import Socket
 from flowctl.model.states import CallStatus
 from flowctl.model.summaries import CallRecords, QueueRow
 from flowctl.services import waiting
@@ -82,6 +90,55 @@ def find(control: Control, name: str) -> QueuedCall:
     if timer := _timer_of(control, name):
         return _find_delayed(control, timer)
     return _find_held(control, name) or _search(control, name)
+
+
+def find_first(control: Control, name: str) -> QueuedCall:
+    """Do the same as `find`; a user who may not read messages also gets the listed queued runs."""
+    try:
+        control.may_read_messages(*control.limits())
+    except Denied:
+        with suppress(Denied):  # an account that may only call
+            if listed := _find_listed(control, RunId(name)):
+                return listed
+    return find(control, name)
+
+
+def _find_listed(control: Control, run_id: RunId) -> QueuedCall | None:
+    """Return the first call of a run that `queued_runs.py` names, without its input."""
+    if not is_id(run_id) or control.store.traffic.run_search.known([run_id]):
+        return None
+    sockets = {socket.queue: socket for socket in control.store.flows.sockets()}
+    if control.settings.broker.startswith("embedded:"):
+        place = backlog.locate_envelope(control, run_id, sockets)
+    else:
+        place = _locate_by_tag(control, run_id, sockets)
+    if place is None:
+        return None
+    queue, envelope = place
+    if envelope.run_id != run_id:
+        return None
+    empty = Message.first(CallId(run_id), Value(b"", ""))
+    message = structs.replace(empty, sent_at=envelope.sent_at)
+    position = QueuePosition(queue=queue, message=message, delivered=envelope.delivered)
+    first = _describe_queued(control, position, None)
+    if first.call.status is not CallStatus.QUEUED or envelope.delivered:
+        return QueuedCall(call=first.call, waits=first.waits)
+    why = _unserved_reason(control, first.call.network, first.call.socket)
+    return QueuedCall(call=first.call, waits=f"in {queue}" + (f": {why}" if why else ""))
+
+
+def _locate_by_tag(
+    control: Control, run_id: RunId, sockets: Mapping[QueueName, Socket]
+) -> tuple[QueueName, Envelope] | None:
+    """Return the queue to which a run without a record was sent, unless it may have left it."""
+    sent = control.store.traffic.run_search.tagged_send(run_id)
+    if sent is None:
+        return None
+    queue = control.store.renaming.history().present(queue_of(sent.network, sent.socket), sent.at)
+    if queue not in sockets or not calls.is_recorded(control, sockets[queue]):
+        return None
+    depth = backlog.due_depths(control, [queue]).get(queue)
+    return (queue, Envelope(run_id, "", sent.at)) if depth and depth.ready else None
 
 
 def _find_held(control: Control, name: str) -> QueuedCall | None:
@@ -210,7 +267,7 @@ def run(control: Control, name: str) -> list[Call]:
     try:
         return waits.with_held(control, calls.trace(control, name))
     except NotFound:
-        return [find(control, name).call]
+        return [find_first(control, name).call]
 
 
 def _await_record(control: Control, name: str, timeout: float) -> Call | None:

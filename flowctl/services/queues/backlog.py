@@ -122,6 +122,17 @@ def locate(control: Control, call_id: str, queues: Iterable[QueueName]) -> Queue
     return None
 
 
+def locate_envelope(
+    control: Control, call_id: str, queues: Iterable[QueueName]
+) -> tuple[QueueName, Envelope] | None:
+    """Return the queue of a message at the broker, and what `newest` shows of that message."""
+    place = control.broker.locate(call_id, queues)
+    if place is None:
+        return None
+    sent = place.message
+    return place.queue, Envelope(sent.run_id, sent.parent, sent.sent_at, place.delivered)
+
+
 def move(
     control: Control,
     source: QueueName,

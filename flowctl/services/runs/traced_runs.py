@@ -130,7 +130,7 @@ class RunReader:
             call = self._first.call
             if call.status in TERMINAL or not calls.is_dropped(control, [call.id]):
                 return self._first
-        self._first = queued.find(control, self._name)
+        self._first = queued.find_first(control, self._name)
         is_queued = run_states.of_call(control, self._first.call).status not in _IN_DATABASE
         if is_queued and not control.settings.broker.startswith("embedded:"):
             self._first_expires_at = now + _QUEUES_SEARCHED_EVERY

@@ -170,6 +170,14 @@ class RunSearch(Repository):
             if history.present(queue_of(network, socket), at) == queue
         ]
 
+    @reading
+    def tagged_send(self, run_id: str) -> Match | None:
+        """Return where and when a run has got its first tag; None if it has none."""
+        tag = RunTagRow
+        fields = [tag.run_id, tag.network, tag.socket, tag.at]
+        rows = select(self.database, fields, tag.run_id == run_id)
+        return min((Match(*row) for row in rows), key=lambda match: match.at, default=None)
+
     @snapshot
     def count_queued(self, queues: Sequence[QueueName]) -> Counter[QueueName]:
         """Return for these queues of sockets how many ready messages belong to known runs."""
