@@ -8,7 +8,7 @@ guard holds while its handler runs.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Container, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 
 import msgspec
@@ -349,13 +349,23 @@ def is_last_step(program: Node, path: Path) -> bool:
     return True
 
 
-def last_position(program: Node) -> Path:
-    """Return the step, list or guard with which a program ends."""
-    path: Path = ()
-    while isinstance(program, Pipeline | Deadline) and (inner := children(program)):
-        path = (*path, len(inner) - 1)
-        program = inner[-1]
-    return path
+def last_positions(
+    program: Node, lengths: Mapping[Path, int], arrived: Container[Path]
+) -> Iterator[Path]:
+    """Yield the steps, guards and unstarted lists with which a program ends.
+
+    `lengths` has the started lists. Their branches whose values have `arrived` are left out.
+    """
+    paths: list[Path] = [()]
+    while paths:
+        path = paths.pop()
+        node = at(program, path)
+        if isinstance(node, Pipeline | Deadline | Funnel) and (inner := children(node)):
+            paths.append((*path, len(inner) - 1))
+        elif length := lengths.get(path):
+            paths += [(*path, index) for index in range(length) if (*path, index) not in arrived]
+        else:
+            yield path
 
 
 def completed_branch(program: Node, path: Path) -> Path | None:

@@ -195,6 +195,16 @@ def test_each_person_learns_whether_it_is_too_late_to_cancel(team, person, body,
     assert team.owner.traffic.calls.get("task").status is expected
 
 
+@pytest.mark.parametrize("person", PEOPLE)
+def test_each_person_learns_that_it_is_too_late_for_a_list(team: Team, person: str) -> None:
+    guard = Guard(body=step(), handler=step("b.mark"), always=True)
+    plain, body = commit(team, "h1", returned_commit(parallel(step(), guard)))
+    commit(team, "h2", success_commit(plain))
+    commit(team, "h2", success_commit(body))
+    with team.store(person) as store:
+        assert store.traffic.cancels.cancel_run(RunId("run")).had_succeeded
+
+
 def test_hidden_payloads_refuse_to_cancel_calls_that_may_clean_up(team: Team) -> None:
     (body,) = commit(team, "h1", returned_commit(Guard(body=step(), handler=step("b.mark"))))
     (handler,) = commit(team, "h2", rejection_commit(body))

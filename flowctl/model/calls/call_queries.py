@@ -132,6 +132,11 @@ class Cancelled(Struct, frozen=True, kw_only=True):
     had_succeeded: bool = False
     """Its compositions had only their last `always` handlers left, and keep their results."""
 
+    @property
+    def outcome(self) -> str:
+        """What the event of the run and the history record."""
+        return "too late to cancel" if self.had_succeeded else "cancelled"
+
 
 class CancelledCall(Struct, frozen=True, kw_only=True):
     """The result of cancelling a call."""

@@ -68,6 +68,7 @@ from flowctl.state.networks.call_ends import record_cancelled
 from flowctl.state.networks.collectors import read_collectors
 from flowctl.state.networks.removal import reopen_left_values
 
+_KEEPS_RESULT = "its composition keeps its result; any other calls are cancelled by a user"
 _CLEANS_UP = '%"cleans_up":true%'
 """Matches a stored `Message` with that flag; `**` is peewee's ILIKE."""
 _WAITING_VALUES = f"""SELECT id, network FROM call WHERE run_id = {{0}} AND {IS_OPEN_CALL}
@@ -181,8 +182,8 @@ class Cancels(Repository):
             return False
         if has_succeeded(rows, canvas):
             raise Refused(
-                f"it is too late to cancel call {canvas_id}: only its `always` handler is left",
-                remedy=f"to stop the handler, cancel its own call: flowctl trace {canvas_id}",
+                f"it is too late to cancel call {canvas_id}: only `always` handlers are left",
+                remedy=f"to stop a handler, cancel its own call: flowctl trace {canvas_id}",
             )
         Closing(rows, CANCELLED).cancel(canvas)
         if previous_release.has_daemons(self.database):
@@ -210,23 +211,27 @@ class Cancels(Repository):
         rows.forget(sorted(set(canvases) - kept))
         self._end_waiting(in_scope, kept)
         query = CallRow.select(CallRow.id).where(in_run, CallRow.status.in_(list(ACTIVE)))
-        event = Event(
-            id=0,
-            at=self.database.clock.now(),
-            kind="run",
-            object=run_id,
-            action="cancelled",
-            note=BY_USER.message,
-            run_id=run_id,
-        )
-        write_events(self.database, [event])
-        return Cancelled(
+        gone = Cancelled(
             run_id=run_id,
             calls=len(self.database.rows(query)),
             values=values,
             canvases=len(canvases),
             had_succeeded=bool(outermost) and _succeeded(rows, outermost & kept) == outermost,
         )
+        self._write_event(gone)
+        return gone
+
+    def _write_event(self, gone: Cancelled) -> None:
+        event = Event(
+            id=0,
+            at=self.database.clock.now(),
+            kind="run",
+            object=gone.run_id,
+            action=gone.outcome,
+            note=_KEEPS_RESULT if gone.had_succeeded else BY_USER.message,
+            run_id=gone.run_id,
+        )
+        write_events(self.database, [event])
 
     @writing
     def find_succeeded(self, ids: Collection[CallId]) -> set[CallId]:

@@ -19,7 +19,7 @@ from flowctl.model.calls.messages import Failure
 from flowctl.model.calls.pointers import Path, Pointer, path_text, read_pointer
 from flowctl.model.ids import CallId, alone, steps_of, with_dropped_steps
 from flowctl.model.states import CallStatus
-from flowctl.planning.canvas import at, last_position, part_of
+from flowctl.planning.canvas import at, last_positions, part_of
 from flowctl.state.calls import previous_release, returning_steps
 from flowctl.state.calls.canvas_rows import (
     AFTER_DEADLINE,
@@ -31,6 +31,7 @@ from flowctl.state.calls.canvas_rows import (
 )
 from flowctl.state.calls.dropped import drop
 from flowctl.state.calls.kept_places import free_unless_needed
+from flowctl.state.db.bulk_sql import chunks
 from flowctl.state.db.canvas_tables import CanvasRow
 from flowctl.state.db.rows import bump_revision, select
 from flowctl.state.db.traffic_tables import CallRow
@@ -164,24 +165,45 @@ def has_final_failure(canvas: LockedCanvas) -> bool:
 
 
 def has_succeeded(rows: CanvasRows, canvas: LockedCanvas) -> bool:
-    """Return whether a canvas has its result, and waits only for the handler of its last `always`.
+    """Return whether each open branch of a canvas waits only for the handler of its last `always`.
 
-    It is too late to close it then: that handler got no failure, so nothing would undo the work.
+    It is too late to close it then: these handlers got no failure, so nothing would undo the work.
     """
-    while not canvas.closed:
-        tree = canvas.tree
-        path = last_position(tree.program)
-        if isinstance(at(tree.program, path), Guard):
-            # The held outcome is a payload, which not every account may read.
-            is_body = CallRow.id == place_id(tree.id, (*path, BODY))
-            records = select(rows.database, [CallRow.status], is_body)
-            return any(status is CallStatus.FINISHED for (status,) in records)
-        positions = _inner_canvases(rows, tree.id, path)
-        returned = rows.lock([id_ for id_, position in positions.items() if position == path])
-        if len(returned) != 1:
-            break
-        (canvas,) = returned.values()
-    return False
+    unread = [canvas.tree.id]
+    while unread:
+        id_ = unread.pop()
+        locked = rows.lock([id_]).get(id_)
+        inner = _last_canvases(rows, locked) if locked else None
+        if inner is None:
+            return False
+        unread += inner
+    return True
+
+
+def _last_canvases(rows: CanvasRows, canvas: LockedCanvas) -> list[CallId] | None:
+    """Return the canvases that the last steps of one have returned.
+
+    Returns None if anything is left besides these and the clean-up of successes.
+    """
+    tree = canvas.tree
+    returned = {path: id_ for id_, path in _inner_canvases(rows, tree.id, ()).items()}
+    inner = []
+    bodies = []
+    for path in last_positions(tree.program, rows.patterns(tree.id, ()), rows.arrived(tree.id)):
+        body = (*path, BODY)
+        if isinstance(at(tree.program, path), Guard) and not canvas.is_closed_at(body):
+            bodies.append(place_id(tree.id, body))
+        elif path in returned and not canvas.is_closed_at(path):
+            inner.append(returned[path])
+        else:
+            return None
+    # The held outcomes are payloads, which not every account may read.
+    return inner if all(_have_finished(rows, some) for some in chunks(bodies)) else None
+
+
+def _have_finished(rows: CanvasRows, ids: Sequence[CallId]) -> bool:
+    records = select(rows.database, [CallRow.status], CallRow.id.in_(ids))
+    return sum(status is CallStatus.FINISHED for (status,) in records) == len(ids)
 
 
 def close_for_handlers(rows: CanvasRows, ids: Sequence[CallId]) -> set[CallId]:

@@ -91,7 +91,8 @@ class Deadlines(Repository):
         fields = (row.canvas, row.path)
         due = select(self.database, fields, *is_due, order=[row.due_at], limit=_BATCH)
         rows = CanvasRows(self.database)
-        canvases = rows.lock({id_ for id_, _ in due})
+        locked = rows.lock({id_ for id_, _ in due})
+        canvases = {id_: one for id_, one in locked.items() if not has_succeeded(rows, one)}
         for id_, text in due:
             path = read_path(text) or ()
             is_pending = update(self.database, row, [*_is_at(id_, path), *is_due], due_at=None)
@@ -110,7 +111,7 @@ def _is_running(rows: CanvasRows, canvas: LockedCanvas, path: Path) -> bool:
     is_waiting = [CallRow.id == place_id(id_, path), CallRow.status == CallStatus.WAITING]
     if canvas.is_closed_at(path) or not select(rows.database, [CallRow.id], *is_waiting):
         return False
-    return rows.has_open_steps(id_, path) and not has_succeeded(rows, canvas)
+    return rows.has_open_steps(id_, path)
 
 
 def renew_deadlines(rows: CanvasRows, canvas: Canvas, steps: Sequence[Path]) -> None:

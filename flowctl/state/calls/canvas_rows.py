@@ -217,6 +217,12 @@ class CanvasRows:
         rows = select(self.database, fields, *inside(CanvasNodeRow, canvas, part))
         return {read_path(text) or (): total for text, total in rows}
 
+    def arrived(self, canvas: CallId) -> set[Path]:
+        """Return the positions whose outcomes wait in a list or a guard."""
+        fields = (CanvasSlotRow.path, CanvasSlotRow.position)
+        rows = select(self.database, fields, CanvasSlotRow.canvas == canvas)
+        return {(*(read_path(text) or ()), index) for text, index in rows}
+
     def steps(self, canvas: Canvas, part: Path) -> Iterator[Path]:
         """Yield the positions of the steps in the started patterns of a part."""
         if isinstance(at(canvas.program, part), Step):
