@@ -13,7 +13,7 @@ from __future__ import annotations
 
 import json
 import sys
-from contextlib import nullcontext, suppress
+from contextlib import nullcontext
 from traceback import walk_stack
 from typing import Any
 
@@ -163,8 +163,10 @@ class Channel(channel.Channel):
 
         def revoke(call_id: CallId, interrupts: bool) -> None:
             control.refuse_readonly()
-            with suppress(Refused):  # it has ended
+            try:
                 cancellations.request(control, call_id, interrupts=interrupts)
+            except Refused:  # no error if it has ended
+                cancellations.check_locks(control, call_id)
 
         network = CLUSTER.network(self.application(""))
         return celery_control.answer(control, network, command, revoke)

@@ -5,14 +5,16 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack
 from dataclasses import dataclass
+from functools import partial
 from itertools import count
 from typing import Any
+from unittest.mock import patch
 
 import pytest
 from msgspec import structs
 
 from flowctl.config.settings import load
-from flowctl.errors import Denied, NotFound, Refused
+from flowctl.errors import BrokerUnavailable, Denied, NotFound, Refused
 from flowctl.model.addresses import DEAD
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.cluster.access import RIGHTS, Right, Role
@@ -28,7 +30,7 @@ from flowctl.services.cluster import fleet, locks, processors
 from flowctl.services.control import Control, open_control
 from flowctl.services.networks import network_requests, recipes, renaming, undo
 from flowctl.services.operations import OPERATIONS, find
-from flowctl.services.queues import queues, trash
+from flowctl.services.queues import backlog, queues, trash
 from flowctl.services.records import call_changes, retention
 from flowctl.services.runs import removed_failures
 from tests import stores
@@ -398,3 +400,21 @@ def test_tokens_and_accounts_follow_a_renamed_network(
     assert ("flowctl user update" in left) is (renamer != "owner")
     undo.undo(control)
     assert limits() == [{shop.name, other}, {shop.name}]
+
+
+@pytest.mark.parametrize("name", ["request", "request_run"])
+def test_a_lock_holds_for_those_who_cannot_search(people: People, shop: Shop, name: str) -> None:
+    cancel = getattr(cancellations, name)
+    blind = people.account(f"may_{shop.name}", Role.OPERATOR, hides_payloads=True)
+    locks.lock(shop.owner, "processor", f"{shop.name}/parse", "audit")
+    before = shop.state()
+    with pytest.raises(Refused, match="audit"):
+        cancel(blind, shop.waiting)
+    cancel_as_operator = partial(cancel, people.accounts[Role.OPERATOR])
+    with patch.object(backlog, "locate", side_effect=BrokerUnavailable("down")):
+        with pytest.raises(Refused, match=r"cannot find out .*: audit"):
+            cancel_as_operator(shop.waiting)
+        assert shop.state() == before
+        cancel(shop.owner, shop.waiting)
+        cancel(people.accounts[Role.ADMIN], shop.waiting)
+    cancel_as_operator(new_id())

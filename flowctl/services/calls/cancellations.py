@@ -23,7 +23,7 @@ from flowctl.model.calls.calls import Call
 from flowctl.model.cluster.access import Right
 from flowctl.model.ids import CallId, RunId, is_id
 from flowctl.model.states import TERMINAL, CallStatus
-from flowctl.services import waiting
+from flowctl.services import change_log, waiting
 from flowctl.services.calls import calls
 from flowctl.services.control import Control
 from flowctl.services.queues import stored_calls
@@ -106,12 +106,32 @@ def _find_queued(control: Control, name: str) -> list[Call]:
 
     control.may_write(Right.SEND, *control.limits())
     try:
-        return [queued.find(control, name).call]
-    except (NotFound, BrokerUnavailable):
+        return [queued.find_first(control, name).call]
+    except (NotFound, BrokerUnavailable) as error:
         # The cancellation of a token applies to all networks, that of an account only to its own.
         if control.networks:
             raise
+        # A search of RabbitMQ misses delivered messages, and those at the end of a long queue.
+        is_embedded = control.settings.broker.startswith("embedded:")
+        if not (is_embedded and error.remedy == queued.EXPIRED):
+            _check_all_locks(control, name)
         return []
+
+
+def _check_all_locks(control: Control, name: str) -> None:
+    """Refuse to cancel a call that may wait anywhere, if another person has locked anything."""
+    try:
+        for lock in control.store.flows.locks():
+            change_log.check_locks(control, [lock.key], lock.network)
+    except Refused as error:
+        message = f"cannot find out where call {name} waits, and {error.message}"
+        raise Refused(message, remedy=error.remedy) from error
+
+
+def check_locks(control: Control, call_id: str) -> None:
+    """Raise the refusal of a `request` again if a lock protects its call, which has not ended."""
+    affected = control.store.traffic.calls.find([call_id]) or _find_queued(control, call_id)
+    call_changes.check_locks(control, [call for call in affected if call.status not in TERMINAL])
 
 
 def _cancel_and_record(
@@ -125,9 +145,9 @@ def _cancel_and_record(
 
     def work() -> T:
         value = act()
-        call_changes.record(
-            control, "cancel", f"flowctl cancel {subject}", affected, subject, "cancelled"
-        )
+        result = value.outcome if isinstance(value, Cancelled) else "cancelled"
+        command = f"flowctl cancel {subject}"
+        call_changes.record(control, "cancel", command, affected, subject, result)
         return value
 
     return control.store.journal.run_locked(work)

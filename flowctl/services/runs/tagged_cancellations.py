@@ -217,6 +217,7 @@ def _request_calls(control: Control, run: OpenRun, every: Sequence[OpenRun]) -> 
         try:
             ids.append(cancellations.request(control, id_))
         except Refused:  # it has just ended, only its clean-up is left, or it waits in a join
+            cancellations.check_locks(control, id_)
             record = control.store.traffic.calls.get(id_)
             left += record.status not in TERMINAL and not record.started_at
     return Cancelled(

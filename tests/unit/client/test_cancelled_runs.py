@@ -2,13 +2,17 @@
 
 from __future__ import annotations
 
-import pytest
+from dataclasses import replace
 
-from flowctl import LocalFlow
+import pytest
+from msgspec import structs
+
+from flowctl import LocalFlow, parallel
 from flowctl.errors import Refused
 from flowctl.model.calls.runs import RunStatus
 from flowctl.render.calls.call_tables import describe_cancellation
 from flowctl.services.calls import cancellations, replays, run_states
+from flowctl.services.cluster import locks
 from flowctl.services.queues import queues
 from flowctl.services.runs import run_cancellations, tagged_cancellations
 from tests.scoped_app import (
@@ -19,6 +23,7 @@ from tests.scoped_app import (
     entry,
     flow,
     inner,
+    recover,
     retry,
     review,
     tidy,
@@ -90,6 +95,44 @@ def test_it_is_too_late_to_cancel_during_the_clean_up_of_a_success(
     assert run_states.read(flow._control, handle.id).status is RunStatus.DONE
 
 
+def guarded():
+    return work.s("pay").always(tidy, "slow")
+
+
+@pytest.mark.parametrize(
+    ("parts", "is_too_late"),
+    [
+        (lambda: parallel(guarded(), guarded()), True),
+        (lambda: parallel(work.s("done"), work.s("first") | parallel(guarded())), True),
+        (lambda: inner.map(["guarded", "guarded"]), True),
+        (lambda: inner.map(["broken", "guarded"], on_failure="keep"), True),
+        (lambda: parallel(work.map(["bad", "good"]).catch(recover, "it"), guarded()), True),
+        (lambda: parallel(guarded(), review.s("open")), False),
+        (lambda: parallel(guarded(), work.s("bad")), False),
+        (lambda: parallel(guarded(), guarded() | after), False),
+        (lambda: parallel(guarded(), guarded().catch(undo, "pay")), False),
+        (lambda: guarded() | parallel(guarded()), False),
+    ],
+)
+def test_it_is_too_late_for_a_list_with_only_its_clean_up_left(flow, parts, is_too_late) -> None:
+    BROKEN.add("bad")
+    PLANS["slow"] = lambda: review.s("unlock")
+    PLANS["broken"] = lambda: work.s("bad")
+    PLANS["guarded"] = guarded
+    handle = (work.s("start") | parts()).send()
+    flow.failures()
+    control = flow._control.for_user("cli")
+    assert run_cancellations.cancel_run(control, handle.id).had_succeeded is is_too_late
+    flow.advance("1m")
+    for approval in flow.approvals(review):
+        approval.approve()
+    assert handle.status == ("finished" if is_too_late else "cancelled")
+    logged = ["too late to cancel" if is_too_late else "cancelled"]
+    assert [e["action"] for e in control.store.dump()["event"] if e["kind"] == "run"] == logged
+    entries = control.store.journal.entries()
+    assert [entry.result for entry in entries if f"run/{handle.id}" in entry.objects] == logged
+
+
 def test_a_success_keeps_its_result_for_the_retry_of_its_clean_up(flow: LocalFlow) -> None:
     BROKEN.add("unlock")
     PLANS["guarded"] = lambda: work.s("pay").always(tidy, "unlock")
@@ -115,6 +158,21 @@ def test_the_cancellation_of_tagged_calls_spares_their_clean_up(flow: LocalFlow)
     flow.advance("1m")
     waiting(flow)["unlock"].approve()
     assert RAN == ["pay", "tidy slow: none", "unlock"]
+
+
+def test_a_lock_refuses_the_cancellation_of_tagged_calls(flow: LocalFlow) -> None:
+    def send_and_wait():
+        inner.options(tags={"order": 1}).send("slow")
+        return review.s("other")
+
+    PLANS["slow"] = lambda: review.s("unlock")
+    PLANS["top"] = send_and_wait
+    inner.send("top")
+    control = flow._control.for_user("cli")
+    other = replace(control, author=structs.replace(control.author, who="auditor"))
+    locks.lock(other, "network", "scopes")
+    with pytest.raises(Refused, match="locked by auditor"):
+        tagged_cancellations.cancel(control, ("order=1",), only_tagged=True)
 
 
 def test_a_success_inside_another_guard_is_cancelled_and_undone(flow: LocalFlow) -> None:
