@@ -24,7 +24,15 @@ from flowctl.model.states import WorkerStatus
 from flowctl.planning.rollout_reports import sentence
 from flowctl.services.access import secret_values
 from flowctl.services.control import Control, open_control
-from flowctl.services.networks import applying, canaries, recipes, renaming, undo, versions
+from flowctl.services.networks import (
+    applying,
+    canaries,
+    recipes,
+    renaming,
+    rollouts,
+    undo,
+    versions,
+)
 from flowctl.state.store import Store
 from tests import stores
 from tests.accounts import Team
@@ -55,10 +63,15 @@ def deployed(control: Control) -> Control:
     return control
 
 
-def apply(control: Control, code: str, share: float = 0.0, **keys: Any) -> Any:
+def plan(control: Control, code: str, **keys: Any) -> recipes.Plan:
     values = {"source": {"code": code}, "sockets": {"f": {}}, **keys}
     text = json.dumps({"network": "n", "processors": {"p": values}})
     (planned,) = applying.plan(control, [recipes.parse_recipe(text, "n.yaml", Path("/"))])
+    return planned
+
+
+def apply(control: Control, code: str, share: float = 0.0, **keys: Any) -> Any:
+    planned = plan(control, code, **keys)
     return applying.apply(control, canaries.with_canary(control, planned, share)).rollout
 
 
@@ -238,3 +251,21 @@ def test_the_scheduler_may_only_return_to_the_previous_code(
                 assert end(scheduler, rollout, "verdict")
             assert [side[0] for side in sides(owner)] == [code]
             assert ("p.g" in socket_names(owner)) == (code == WITH_G)
+
+
+@pytest.mark.quick
+def test_another_share_or_time_for_an_active_canary_is_warned_of(me: Control) -> None:
+    def is_warned(share: str | None, within: float = 0.0, **keys: Any) -> bool:
+        (planned,) = rollouts.with_canaries(me, [plan(me, NEW, **keys)], share, within)
+        return any("canary n@2 keeps its share of 10%" in text for text in planned.warnings)
+
+    rollout = apply(me, NEW, 10)
+    assert is_warned("50%")
+    assert is_warned("10%", 7)
+    assert is_warned("0", concurrency=3)
+    assert is_warned(None, canary="50%")
+    assert not is_warned("10%")
+    assert not is_warned(None, canary="10%")
+    assert not is_warned(None, concurrency=3)
+    canaries.promote(me, rollout, "as good")
+    assert not is_warned("50%")

@@ -8,6 +8,8 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
 
+from msgspec.structs import replace
+
 from flowctl.errors import InvalidInput, NotFound, Refused, Undecided, Withdrawn
 from flowctl.model.addresses import Address, address_of, split_address
 from flowctl.model.cluster.rollouts import Rollout, RolloutState
@@ -23,7 +25,7 @@ from flowctl.services.control import Control
 from flowctl.services.networks import canaries
 from flowctl.services.networks.recipes import Plan
 from flowctl.services.object_names import refuse_unknown, scope
-from flowctl.text.formatting import first_of
+from flowctl.text.formatting import duration, first_of
 
 _LISTED = 200
 _LATE = 60.0
@@ -53,6 +55,7 @@ def with_canaries(
     if percent == 0:
         for planned in plans:
             _refuse_active(control, planned)
+    plans = [_warn_of_kept_settings(control, planned, percent, within) for planned in plans]
     if percent is None:
         return [_with_default(control, planned, within) for planned in plans]
     return [
@@ -67,6 +70,32 @@ def _refuse_active(control: Control, planned: Plan) -> None:
         for rollout in control.store.rollouts.active(planned.changes.network):
             promote = f"flowctl rollout promote {rollout.name} gives it all runs"
             raise Refused(sentence(rollout), remedy=promote)
+
+
+def _warn_of_kept_settings(
+    control: Control, planned: Plan, percent: float | None, within: float
+) -> Plan:
+    """Return a plan with a warning if an active canary has another share or time limit."""
+    for rollout in control.store.rollouts.active(planned.changes.network):
+        share, limit = _default_settings(planned, rollout)
+        requested = share if percent is None else percent, within or limit
+        if requested != (rollout.share, rollout.within):
+            warning = (
+                f"canary {rollout.name} keeps its share of {rollout.share:g}% and its time limit "
+                f"of {duration(rollout.within)}; to change them, run "
+                f"`flowctl rollout abort {rollout.name}` and apply again"
+            )
+            return replace(planned, warnings=(*planned.warnings, warning))
+    return planned
+
+
+def _default_settings(planned: Plan, rollout: Rollout) -> tuple[float, float]:
+    """Return the share and time limit that a recipe has for a rollout, or else the present ones."""
+    specs = (spec for spec in planned.recipe.spec.processors if spec.name in rollout.previous)
+    defaults = [spec.canary for spec in specs if spec.canary]
+    share = min((canary.share for canary in defaults), default=rollout.share)
+    within = max((canary.within for canary in defaults), default=rollout.within)
+    return share, within
 
 
 def _parse_percent(share: str) -> float:
