@@ -21,7 +21,7 @@ from flowctl.model.calls.messages import Message
 from flowctl.services.control import Control
 
 log = logging.getLogger(__name__)
-_CANCELLED = "a send with the key of the cancelled call %s is dropped; send it again"
+_CANCELLED = "a send with the key of the cancelled or removed call %s is dropped; send it again"
 
 
 def check_keys(control: Control, run: Sequence[ActiveCall], dropped: Sequence[ActiveCall]) -> None:

@@ -111,8 +111,10 @@ class ReusedKeys(Repository):
         ends = {
             id_: [cancelled_at[key] for key in keys[id_] if key in cancelled_at] for id_ in keys
         }
+        present = self.present(network, list(keys))
         for id_, status, finished_at in look_up(self.database, _END, [(id_,) for id_ in keys]):
-            if status == CallStatus.CANCELLED and finished_at:
+            is_released = present[id_] != id_
+            if (status == CallStatus.CANCELLED or is_released) and finished_at:
                 ends[id_].append(finished_at)
             elif status in TERMINAL:  # it has run, and only the rest of its run was cancelled
                 ends[id_] = []

@@ -147,6 +147,20 @@ def test_only_a_send_after_the_cancellation_is_late(shop: Flow) -> None:
     assert traffic.keys.sent_after_cancellation("shop", [queued, *later]) == later[:2]
 
 
+@pytest.mark.parametrize("status", [CallStatus.FAILED, CallStatus.JOINED])
+def test_a_send_with_the_first_id_of_a_released_key_is_late(shop: Flow, status: CallStatus) -> None:
+    """`errors rm` keeps the records of compositions and of joined values as they are."""
+    control, socket = shop._session.control, shop._session.socket("tasks.charge")
+    traffic = control.store.traffic
+    (first,) = calls.messages(control, socket, [Payload(body=b"1")], SendOptions(key="k"))
+    ended = finished_commit(first.id, status=status, finished_at=control.clock.now())
+    traffic.recorder.commit([ended])
+    later = structs.replace(first, sent_at=control.clock.now())
+    assert traffic.keys.sent_after_cancellation("shop", [later]) == []
+    traffic.keys.release("shop", [ended.call])
+    assert traffic.keys.sent_after_cancellation("shop", [first, later]) == [later]
+
+
 def test_accounts_that_read_no_inputs_send_with_keys(
     shared_postgres: PostgresServer, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
