@@ -37,7 +37,7 @@ from flowctl.state.calls.previous_release import NOT_RELAY
 from flowctl.state.db.bulk_sql import chunks
 from flowctl.state.db.database import Repository, reading, snapshot
 from flowctl.state.db.fields import micros, moment
-from flowctl.state.db.rows import count, load, select
+from flowctl.state.db.rows import among, count, load, select
 from flowctl.state.db.tables import columns
 from flowctl.state.db.traffic_tables import (
     IS_UNFINISHED,
@@ -252,7 +252,8 @@ class Calls(Repository):
         """Return the calls that repeat one of these, oldest first."""
         repeats: list[Call] = []
         for chunk in chunks(ids):
-            repeats += self._list_calls(SQL("replays <> ''"), CallRow.replays.in_(chunk))
+            is_repeat = among(self.database, CallRow.replays, chunk)
+            repeats += self._list_calls(SQL("replays <> ''"), is_repeat)
         return repeats
 
     @reading
@@ -269,7 +270,8 @@ class Calls(Repository):
         is_replay = (EventRow.action == "replayed") & EventRow.note.startswith(AS_NEW_CALL)
         fields = [EventRow.object, EventRow.note]
         for chunk in chunks(ids):
-            notes = select(self.database, fields, EventRow.object.in_(chunk), is_replay)
+            of_calls = among(self.database, EventRow.object, chunk)
+            notes = select(self.database, fields, of_calls, is_replay)
             pairs += [(old, note.removeprefix(AS_NEW_CALL)) for old, note in notes]
         runs: dict[str, list[str]] = {}
         for old, new in dict.fromkeys(pairs):
@@ -378,7 +380,8 @@ class Calls(Repository):
     def _run_totals(self, ids: Sequence[str]) -> list[RunRow]:
         long = find_long(self.database, ids)
         short = [run_id for run_id in ids if run_id not in long]
-        totals = self._sum_runs(CallRow.run_id.in_(short), NOT_RELAY) if short else []
+        is_short = among(self.database, CallRow.run_id, short)
+        totals = self._sum_runs(is_short, NOT_RELAY) if short else []
         is_uncounted = SQL(IS_UNFINISHED) | (CallRow.id == CallRow.run_id)
         for run_id, run in long.items():
             is_unfinished = (CallRow.run_id == run_id) & CallRow.status.in_(_UNFINISHED)

@@ -129,7 +129,7 @@ class Tags(Repository):
         tags: dict[str, list[Tag]] = {}
         for chunk in chunks(sorted(run_ids)):
             most = limit * len(chunk)
-            query = row.select(*fields).where(row.run_id.in_(chunk)).distinct()
+            query = row.select(*fields).where(among(self.database, row.run_id, chunk)).distinct()
             rows = list(self.database.rows(query.order_by(*fields).limit(most)))
             if len(rows) == most:  # the many tags of one run may have displaced those of others
                 tags |= {run_id: self.of_run(run_id, limit) for run_id in chunk}
