@@ -72,6 +72,21 @@ def test_a_retry_behind_an_error_plug_needs_a_confirmation(ran: Home) -> None:
     ran.play(play, size=(80, 24))
 
 
+def test_a_running_call_shows_for_how_long_and_where(home: Home) -> None:
+    running = stores.finished_commit(
+        FIRST, socket="parse.do", status=CallStatus.RUNNING, finished_at=None, duration=None
+    )
+    home.control.store.traffic.recorder.commit([running])
+    home.clock.pass_by(42)
+
+    async def play(screen: Screen) -> None:
+        screen.main_screen.run_command(f"call call/{FIRST}")
+        await screen.until_shows("Input")
+        assert "running for 42s on host" in screen.heading
+
+    home.play(play, size=(80, 24))
+
+
 def test_failure_traceback_and_input_are_on_the_first_page_of_a_call(ran: Home) -> None:
     async def play(screen: Screen) -> None:
         screen.main_screen.run_command(f"call call/{THIRD}")

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Sequence
+from datetime import datetime
 from typing import Any
 
 from msgspec.structs import replace
@@ -12,6 +13,7 @@ from textual.message import Message
 
 from flowctl.errors import FlowError
 from flowctl.model.calls.call_queries import MOST_COUNTED, CallFilter
+from flowctl.model.calls.calls import Call
 from flowctl.model.calls.replay_plans import ReplayPlan
 from flowctl.model.calls.values import Value
 from flowctl.model.states import TERMINAL, CallStatus
@@ -31,7 +33,7 @@ from flowctl.services.operations import Danger
 from flowctl.services.records.call_selectors import selecting
 from flowctl.services.runs import removed_failures, replay_plans
 from flowctl.services.values.edited_inputs import with_marks
-from flowctl.text.formatting import plural
+from flowctl.text.formatting import age, plural, printable
 from flowctl.tui.core.actions import Action, Effect, Group, change, command, on
 from flowctl.tui.core.background_reads import Read
 from flowctl.tui.core.confirmation import warning_lines
@@ -238,7 +240,7 @@ class CallsView(ListView, Repeating):
 
     word = "calls"
     also = ()
-    none = "no calls on record; press `J` on a processor in the graph, or enter `:send SOCKET JSON`"
+    none = "no calls on record; press `J` on a card in the graph, or enter `:send TASK JSON`"
     words = "Recent calls: status, duration and errors"
     key = "9"
     kind = "call"
@@ -383,6 +385,12 @@ def _about(which: CallFilter, about: Target) -> CallFilter:
             return which
 
 
+def _running_note(call: Call, now: datetime) -> Span:
+    since = f" for {age(call.started_at, now)}" if call.started_at else ""
+    host = f" on {printable(call.agent)}" if call.agent else ""
+    return Span(f"  running{since}{host}", Tone.GOOD)
+
+
 class CallView(TextView, Repeating):
     """Everything about one call."""
 
@@ -416,6 +424,14 @@ class CallView(TextView, Repeating):
     def lines(self, value: Any) -> Sequence[Line]:
         """Return the page as lines."""
         return call_lines(value)
+
+    def heading(self) -> list[Span]:
+        """Add for how long, and on which host, a running call has been running."""
+        title, *notes = super().heading()
+        records: CallRecords | None = self.reading.value
+        if records and records.call.status is CallStatus.RUNNING and self.reading.at:
+            notes.insert(0, _running_note(records.call, self.reading.at))
+        return [title, *notes]
 
     def target(self) -> Target | None:
         """Return the call, as it was read."""
