@@ -28,6 +28,7 @@ from flowctl.features.editor.views.settings_editor import SettingsEditor
 from flowctl.features.editor.views.trial_runner import TrialRunner
 from flowctl.features.monitoring.views.alert_notifier import AlertNotifier
 from flowctl.model.local_run import Trial
+from flowctl.model.networks.words import Words
 from flowctl.render.basics.lines import Line
 from flowctl.render.basics.tones import Tone
 from flowctl.services.editing.draft_store import DraftStore, folder_of
@@ -134,9 +135,14 @@ class MainScreen(Screen[None], inherit_bindings=False):
         return self._view
 
     @property
+    def words(self) -> Words:
+        """The words for the selected network, or for all."""
+        return self.alert_notifier.words
+
+    @property
     def context(self) -> str:
         """The network that is shown, or a word for all."""
-        return header.selection(self.network, self.alert_notifier.words.network)
+        return header.selection(self.network, self.words.network)
 
     def now(self) -> datetime:
         """Return the current time."""
@@ -253,7 +259,7 @@ class MainScreen(Screen[None], inherit_bindings=False):
         cockpit = self.cockpit
         view = self.view
         trail = self.history.trail
-        words = self.alert_notifier.words
+        words = self.words
         return header.State(
             trail=[place.crumb_in(words) for place in trail],
             network=self.network,
@@ -349,7 +355,7 @@ class MainScreen(Screen[None], inherit_bindings=False):
             self.run(action)
             return
         known = [action for action in self.cockpit.registry if key in keymap.of(action)]
-        self.show_message(no_use(key, known, self.scopes, target), Tone.WARN)
+        self.show_message(no_use(key, known, self.scopes, target, self.words), Tone.WARN)
 
     def run(self, action: Action) -> None:
         """Run an action on the selection."""
@@ -452,7 +458,12 @@ class MainScreen(Screen[None], inherit_bindings=False):
         """Return what decides whether an action is possible."""
         view = self.view
         return ActionState(
-            targets, hidden, view.link(), view.reading.age(self.now()), self.cockpit.readonly
+            targets,
+            hidden,
+            view.link(),
+            view.reading.age(self.now()),
+            self.cockpit.readonly,
+            self.words,
         )
 
     def do_full(self) -> None:

@@ -98,7 +98,7 @@ def test_view_opens_by_each_of_its_aliases(words: Words) -> None:
         assert parse(f"{word} /a.x 1", words, NAMES) == Open(view, "a.x 1"), word
         if word != "top" and view not in ("logs", "errors"):
             assert parse(f"{word} shop /dead", words, NAMES) == Open(view, "dead", "shop"), word
-            with pytest.raises(InvalidInput, match="invalid network name"):
+            with pytest.raises(InvalidInput, match="invalid name"):
                 parse(f"{word} a.x 1", words, NAMES)
 
 

@@ -13,10 +13,13 @@ A change of the selection removes its marks, except those of the targets for whi
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from dataclasses import replace
 from functools import partial
 
 from flowctl.errors import FlowError
 from flowctl.model.cluster.journal import Entry
+from flowctl.model.networks.words import Words
+from flowctl.presenters import wording
 from flowctl.render.basics.lines import Line, line
 from flowctl.render.basics.tones import Tone
 from flowctl.services.control import Control
@@ -124,7 +127,9 @@ class ActionRunner:
         screen = self._screen
         action, _, argument = orders[0]
         targets = [target for _, target, _ in orders]
-        question = confirmation.question(action, targets, hidden, screen.cockpit.cluster)
+        question = confirmation.question(
+            action, targets, hidden, screen.cockpit.cluster, screen.words
+        )
         if left_out := screen.view.left_out():
             question[1:1] = confirmation.warning_lines(f"not included: {left_out}")
         if skipped:
@@ -213,7 +218,9 @@ class ActionRunner:
         screen.repaint_bars()
         orders = [(action, change.target, str(change.desired)) for change in staged]
         if ended := [change.target for change in staged if change.desired == 0]:
-            question = confirmation.question(action, ended, (), screen.cockpit.cluster)
+            question = confirmation.question(
+                action, ended, (), screen.cockpit.cluster, screen.words
+            )
             command = screen.in_shell(confirmation.commands(action, ended, "0")[0])
             screen.confirm(
                 question, lambda: self.do(orders), screen.cockpit.guard, commands=[command]
@@ -260,7 +267,7 @@ class ActionRunner:
                 self.shift(verb, command, reversal_of(due.entries))
 
             is_of_session = due.made.interface == "ui" and due.made.at >= screen.cockpit.begun
-            question = confirmation.reversal(verb, due, control.clock.now())
+            question = confirmation.reversal(verb, due, control.clock.now(), screen.words)
             guard = screen.cockpit.guard
             # `due.over` is a later change that cannot be undone; the user may mean that one.
             then = (
@@ -294,7 +301,7 @@ class ActionRunner:
             began = control.clock.now()
             notes: list[str] = []
             entries = act(control, report=notes.append)
-            parts = [f"{entry.action} {' '.join(entry.objects)}" for entry in entries]
+            parts = [_change_text(entry, self._screen.words) for entry in entries]
             return "; ".join([*parts, *notes, *renamed_queues.order_warnings(control, began)])
 
         lead = "redone: " if verb == "redo" else "undone: "
@@ -337,8 +344,8 @@ class ActionRunner:
         if not orders:
             return
         action, target, argument = orders[0]
-        effect = action.effect
-        assert effect is not None
+        assert action.effect is not None
+        effect = _reporting_in(self._screen.words, action.effect)
         unmark = self._unmarking(orders)
         if len(orders) > 1:
             self._do_several(effect, orders, unmark)
@@ -375,7 +382,7 @@ class ActionRunner:
         """Show only the progress and a total, since each report makes the view read again."""
         screen = self._screen
         commands = [effect.command(target, argument) for _, target, argument in orders]
-        title = f"{effect.label} {plural(len(orders), orders[0][1].kind)}"
+        title = f"{effect.label} {plural(len(orders), screen.words.of(orders[0][1].kind))}"
         number = self.pending_changes.begin(title, screen.now(), len(orders))
 
         def advance() -> None:
@@ -403,6 +410,22 @@ class ActionRunner:
 
     def _unable(self, error: FlowError) -> None:
         self._screen.report(sentence(error), Tone.BAD)
+
+
+def _reporting_in(words: Words, effect: Effect) -> Effect:
+    """Return an effect whose report, such as `network shop deleted`, has the user's word."""
+
+    def act(control: Control, target: Target, argument: str) -> str:
+        report = effect.act(control, target, argument)
+        names_kind = report.startswith(f"{target.kind} {target.address} ")
+        return wording.sentence(report, words) if names_kind else report
+
+    return replace(effect, act=act)
+
+
+def _change_text(entry: Entry, words: Words) -> str:
+    objects = (wording.sentence(name, words) for name in entry.objects)
+    return f"{entry.action} {' '.join(objects)}"
 
 
 def _act_on_all(

@@ -251,7 +251,8 @@ class CommandLine:
         for kind, _name in change.names:
             fitting = [a for a in known if not kind or a.applies(kind)]
             if not fitting:
-                raise InvalidInput(f"{change.verb} does not apply to {with_article(kind)}")
+                noun = with_article(screen.words.of(kind))
+                raise InvalidInput(f"{change.verb} does not apply to {noun}")
         kinds = {kind for kind, _ in change.names if kind}
         action = next(a for a in known if not kinds or a.applies(next(iter(kinds))))
         targets = [
@@ -297,7 +298,9 @@ class CommandLine:
 
     def _show_keymap(self) -> None:
         cockpit = self._screen.cockpit
-        lines = every_key(cockpit.registry, cockpit.keymap, cockpit.folder / keymap.FILE)
+        lines = every_key(
+            cockpit.registry, cockpit.keymap, cockpit.folder / keymap.FILE, self._screen.words
+        )
         self._screen.open_panel(TextSheet("All actions with their IDs and keys", lines))
 
     def _context(self, name: str) -> None:

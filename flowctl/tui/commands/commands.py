@@ -220,9 +220,7 @@ def _open(view: str, rest: str) -> Open:
     network, slash, filter_text = rest.partition("/")
     network = network.strip()
     if network and not _NETWORK.fullmatch(network):
-        raise InvalidInput(
-            f'invalid network name "{network}"', remedy=f"{view} [NETWORK] [/FILTER]"
-        )
+        raise InvalidInput(f'invalid name "{network}"', remedy=f"{view} [APP] [/FILTER]")
     return Open(view, filter_text if slash else "", network)
 
 

@@ -12,19 +12,20 @@ from functools import partial
 from itertools import groupby
 from pathlib import Path
 
+from flowctl.model.networks.words import Words
 from flowctl.render.basics.filters import parse
 from flowctl.render.basics.lines import Line, line
 from flowctl.render.basics.tones import Tone
 from flowctl.services.operations import Danger
 from flowctl.text.formatting import with_article
-from flowctl.tui.core.actions import Action, Group
+from flowctl.tui.core.actions import Action, Group, worded
 from flowctl.tui.core.header import Tab
 from flowctl.tui.core.keymap import Keymap, format_key
 from flowctl.tui.core.protocols import Application
 from flowctl.tui.core.screen_protocols import PartScreen
 from flowctl.tui.core.targets import Target
 from flowctl.tui.core.view import View
-from flowctl.tui.core.view_history import ViewPlace
+from flowctl.tui.core.view_history import ViewPlace, view_name
 
 TABS = ("overview", "graph", "tasks", "runs", "errors", "queues", "hosts", "logs")
 """The views that the header names. Their keys are older than their order."""
@@ -64,6 +65,7 @@ def help_lines(
         return (_ORDER.index(group) if group in _ORDER else len(_ORDER), group, position)
 
     keymap = keymap.among(actions)
+    words = view.main_screen.words
     lines = []
     for group, members in groupby(sorted(actions, key=rank), key=lambda a: a.group):
         refused = readonly and group is Group.CHANGE
@@ -74,11 +76,11 @@ def help_lines(
                 shown = "  ".join(format_key(key) for key in keys)
                 tone = Tone.WARN if action.danger >= Danger.MODERATE else Tone.PLAIN
                 under = Tone.DIM if refused else Tone.KEY
-                description = (action.words, Tone.DIM if refused else tone)
+                description = (action.description(words), Tone.DIM if refused else tone)
                 lines.append(line((f"  {shown:<16} ", under), description))
         lines.append(line(""))
         if group is Group.VIEWS and view.signs:
-            signs = (line(f"  {sign:<16} ", meaning) for sign, meaning in view.signs)
+            signs = (line(f"  {sign:<16} ", worded(meaning, words)) for sign, meaning in view.signs)
             lines += [line(("Symbols", Tone.HEAD)), *signs, line("")]
     lines += [line(text) for text in _FOOT]
     return lines
@@ -101,7 +103,7 @@ def tabs(cockpit: Application, active: Sequence[Action], current: str) -> list[T
     return [Tab(keymap.key_label(cockpit.registry[entry[1]]), *entry) for entry in entries]
 
 
-def every_key(actions: Iterable[Action], keymap: Keymap, file: Path) -> list[Line]:
+def every_key(actions: Iterable[Action], keymap: Keymap, file: Path, words: Words) -> list[Line]:
     """Return all actions with their IDs and current keys, as needed for `keymap.toml`."""
     known = sorted(actions, key=lambda action: action.id)
     room = max(len(action.id) for action in known)
@@ -109,7 +111,7 @@ def every_key(actions: Iterable[Action], keymap: Keymap, file: Path) -> list[Lin
         line(
             (f"{action.id:<{room}}  ", Tone.NAME),
             (f"{'  '.join(map(format_key, keymap.of(action))) or '-':<14}  ", Tone.KEY),
-            action.words,
+            action.description(words),
         )
         for action in known
     ]
@@ -140,17 +142,21 @@ _MOVING = frozenset({"global", "picture"})
 
 
 def no_use(
-    key: str, actions: Sequence[Action], scopes: frozenset[str], target: Target | None
+    key: str, actions: Sequence[Action], scopes: frozenset[str], target: Target | None, words: Words
 ) -> str:
     """Return why a key has no effect here; `actions` are all actions with this key."""
     shown = format_key(key)
     if here := [action for action in actions if action.scope in scopes]:
-        kinds = ", ".join(sorted({kind for action in here for kind in action.kinds}))
-        whom = f"on {with_article(target.kind)}" if target else "without a selection"
-        return f"{shown} does nothing {whom}; on {with_article(kinds)}: {here[0].words}"
+        kinds = ", ".join(sorted({words.of(kind) for action in here for kind in action.kinds}))
+        whom = f"on {with_article(words.of(target.kind))}" if target else "without a selection"
+        return (
+            f"{shown} does nothing {whom}; on {with_article(kinds)}: {here[0].description(words)}"
+        )
     if actions:
-        places = dict.fromkeys(_PLACES.get(action.scope, action.scope) for action in actions)
-        return f"{shown} does nothing here; in {', '.join(places)}: {actions[0].words}"
+        places = dict.fromkeys(
+            _PLACES.get(action.scope) or view_name(action.scope, words) for action in actions
+        )
+        return f"{shown} does nothing here; in {', '.join(places)}: {actions[0].description(words)}"
     return f"{shown} does nothing; ? shows the keys"
 
 
@@ -224,7 +230,9 @@ def _actions(screen: PartScreen, actions: Sequence[Action]) -> list[Option]:
         key = keymap.key_label(action)
         command = action.effect.command(target, "N") if action.effect and target else ""
         shown = line(
-            (f"{key:>6}  ", Tone.KEY), f"{action.words}  ", (command or action.id, Tone.DIM)
+            (f"{key:>6}  ", Tone.KEY),
+            f"{action.description(screen.words)}  ",
+            (command or action.id, Tone.DIM),
         )
         options.append((shown, partial(screen.run, action)))
     return options
@@ -241,6 +249,8 @@ def view_options(screen: PartScreen) -> dict[str, Option]:
             continue
         action = cockpit.registry.get(f"view.{word}")
         key = keymap.key_label(action) if action else ""
-        shown = line((f"{key:>6}  ", Tone.KEY), f"{word:<14}", (view.words, Tone.DIM))
+        name = view_name(word, screen.words)
+        description = worded(view.words, screen.words)
+        shown = line((f"{key:>6}  ", Tone.KEY), f"{name:<14}", (description, Tone.DIM))
         options[word] = (shown, partial(screen.navigation.go, ViewPlace(word)))
     return options

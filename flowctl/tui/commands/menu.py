@@ -46,7 +46,7 @@ class ObjectMenu(Chooser):
 
     def __init__(self, screen: CommandScreen) -> None:
         target = screen.view.target()
-        title = f"Actions for {target.kind} {target.name}" if target else "Actions"
+        title = f"Actions for {screen.words.of(target.kind)} {target.name}" if target else "Actions"
         super().__init__(title, lambda text: object_options(screen, text))
 
 
@@ -68,7 +68,11 @@ def _others(screen: CommandScreen) -> list[Option]:
     target = screen.view.target()
     selected = "the selected object"
     if target:  # the name of a socket names a task just as well
-        selected = target.name if target.kind == "socket" else f"{target.kind} {target.name}"
+        selected = (
+            target.name
+            if target.kind == "socket"
+            else f"{screen.words.of(target.kind)} {target.name}"
+        )
     return [
         _option(
             key["actions"],

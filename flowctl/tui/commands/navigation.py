@@ -19,7 +19,7 @@ from flowctl.tui.core import messages
 from flowctl.tui.core.background_reads import FeedReading
 from flowctl.tui.core.screen_protocols import NavigationScreen
 from flowctl.tui.core.targets import Target
-from flowctl.tui.core.view_history import FORMER_LIFE, Stop, ViewPlace
+from flowctl.tui.core.view_history import FORMER_LIFE, Stop, ViewPlace, view_name
 from flowctl.tui.widgets.panels import TextSheet
 from flowctl.tui.widgets.prompt import Question
 
@@ -235,7 +235,8 @@ class Navigation:
             screen.active(), screen.cockpit.keymap, screen.view, readonly=screen.cockpit.readonly
         )
         foot = "j k PgDn G scroll   / search   Esc close"
-        screen.open_panel(TextSheet(f"Keys in {screen.view.word}", lines, foot))
+        title = f"Keys in {view_name(screen.view.word, screen.words)}"
+        screen.open_panel(TextSheet(title, lines, foot))
 
     def do_messages(self) -> None:
         """Show all messages, the newest last."""

@@ -11,6 +11,7 @@ from flowctl.errors import FlowError
 from flowctl.render.basics.lines import line
 from flowctl.render.basics.tones import Tone
 from flowctl.services.access import contexts
+from flowctl.text.formatting import with_article
 from flowctl.tui.commands.helping import Option
 from flowctl.tui.core.screen_protocols import CommandScreen
 from flowctl.tui.widgets.panels import Chooser
@@ -33,7 +34,8 @@ def choose(screen: CommandScreen, networks: Callable[[], Iterable[str]]) -> None
             named.sort(key=lambda pair: (pair[0].lower() != typed, typed not in pair[0].lower()))
         return [option for _, option in named if typed in option[0].text.lower()]
 
-    screen.open_panel(Chooser("Choose a cluster or a network", options))
+    title = f"Choose a cluster or {with_article(screen.words.network)}"
+    screen.open_panel(Chooser(title, options))
 
 
 def move(screen: CommandScreen, name: str) -> None:
@@ -65,7 +67,8 @@ def _cluster(screen: CommandScreen, context: Context) -> Option:
 
 def _network(screen: CommandScreen, name: str) -> Option:
     star = "*" if name == screen.network else " "
-    shown = line(("network  ", Tone.DIM), (star, Tone.GOOD), f" {name or 'all networks'}")
+    noun = screen.words.network
+    shown = line((f"{noun:<9}", Tone.DIM), (star, Tone.GOOD), " ", name or f"all {noun}s")
     return shown, partial(screen.navigation.set_network, name)
 
 

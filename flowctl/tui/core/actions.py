@@ -11,20 +11,47 @@ and those for its shape or state, such as `list`, `text`, `picture` (a graph) an
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from enum import StrEnum
 from typing import Any, TypeVar
 
 from flowctl.errors import FlowError
+from flowctl.model.networks.words import OF_RECIPES, Words
 from flowctl.render.basics.lines import Line
 from flowctl.services.control import Control
 from flowctl.services.operations import Danger
+from flowctl.text.formatting import with_article
 from flowctl.tui.core.targets import Target, line
 
 T = TypeVar("T")
 ActOnAll = Callable[[Control, Sequence[Target], Callable[[], None]], Sequence[str | FlowError]]
 """Returns a report or an error for each target, and calls its last argument after each."""
+_KIND = re.compile(r"\b(a )?(networks?|sockets?)\b")
+_PLUG = re.compile(r"\bplug(?=s?\b)")
+_REPEATED = re.compile(r"\b(\w+) (?:and|or) \1\b")
+
+
+def worded(description: str, words: Words) -> str:
+    """Return a built-in description in the user's words. It must not contain names of objects.
+
+    >>> apps = Words("app", "task")
+    >>> worded("delete a network, its sockets and plugs", apps)
+    'delete an app, its tasks and connections'
+    >>> worded("All apps and networks", apps)
+    'All apps'
+    """
+    if words == OF_RECIPES:
+        return description
+
+    def noun(match: re.Match[str]) -> str:
+        article, kind = match.groups()
+        return with_article(words.of(kind)) if article else words.of(kind)
+
+    description = _KIND.sub(noun, description)
+    description = _PLUG.sub("connection", description)
+    return _REPEATED.sub(r"\1", description)
 
 
 class Group(StrEnum):
@@ -99,7 +126,7 @@ class Action:
     keys: tuple[str, ...]
     """Default keys, as characters or names; presets and `keymap.toml` may replace them."""
     words: str
-    """Its description in the help and in menus."""
+    """Its description in the words of recipes; show it with `description`."""
     group: Group
     scope: str = "global"
     """Where it is available."""
@@ -112,6 +139,10 @@ class Action:
     """Selects between two actions on one key by the state of the object."""
     switches_view: bool = False
     """Whether it opens another view without needing the data of the present one."""
+
+    def description(self, words: Words) -> str:
+        """Return its description in the user's words; that of a plugin is the user's own text."""
+        return self.words if self.group is Group.PLUGINS else worded(self.words, words)
 
     def applies(self, kind: str) -> bool:
         """Return whether it applies to a kind."""

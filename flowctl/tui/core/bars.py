@@ -65,7 +65,7 @@ _HINTED = {
     "queue.requeue": "retry",
     "processor.retry": "retry",
     "version.restore": "restore",
-    "library.insert": "add to the network",
+    "library.insert": "add to the draft",
     "source.run": "run this commit",
     "look.open": "open",
     "runs.preset": "next list",

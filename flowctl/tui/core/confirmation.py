@@ -7,6 +7,8 @@ from dataclasses import dataclass
 from datetime import datetime
 
 from flowctl.errors import FlowError, OutcomeUnknown, Unavailable
+from flowctl.model.networks.words import OF_RECIPES, Words
+from flowctl.presenters import wording
 from flowctl.render.basics.lines import Line, line, wrap_words
 from flowctl.render.basics.tones import Tone
 from flowctl.services.networks.undo import Due
@@ -33,6 +35,7 @@ class ActionState:
     link: Link = Link.CONNECTED
     age: float = 0.0
     readonly: bool = False
+    words: Words = OF_RECIPES
 
 
 def applicable_targets(action: Action, targets: Sequence[Target]) -> list[Target]:
@@ -60,7 +63,7 @@ def refusal(action: Action, action_state: ActionState) -> str:
     return (
         ""
         if applicable_targets(action, action_state.targets)
-        else _not_applicable(action, action_state.targets[0])
+        else _not_applicable(action, action_state.targets[0], action_state.words)
     )
 
 
@@ -71,10 +74,10 @@ def no_target_reason(hidden: Sequence[Target]) -> str:
     return "nothing is selected"
 
 
-def _not_applicable(action: Action, target: Target) -> str:
+def _not_applicable(action: Action, target: Target, words: Words) -> str:
     verb = action.effect.label if action.effect else action.id
     if not action.applies(target.kind):
-        return f"{verb} does not apply to {with_article(target.kind)}"
+        return f"{verb} does not apply to {with_article(words.of(target.kind))}"
     if target.is_caught:
         return f"cannot {verb} {target.address}: its composition has caught the failure"
     state = target.document.get("requested_status") or target.document.get("status")
@@ -90,14 +93,14 @@ def needs_confirmation(action: Action, targets: Sequence[Target], argument: str 
     return action.danger >= Danger.MODERATE or len(targets) > 1 or to_nothing
 
 
-def place_of(targets: Sequence[Target], cluster: str) -> str:
+def place_of(targets: Sequence[Target], cluster: str, words: Words) -> str:
     """Return the network, or the number of networks, and the cluster of the targets."""
     names = {target.network for target in targets if target.network}
     network = ""
     if len(names) == 1:
         network = names.pop()
     elif names:
-        network = plural(len(names), "network")
+        network = plural(len(names), words.network)
     return " of ".join(filter(None, (network, cluster)))
 
 
@@ -107,13 +110,13 @@ def warning_lines(warning: str) -> list[Line]:
 
 
 def question(
-    action: Action, targets: Sequence[Target], hidden: Sequence[Target], cluster: str
+    action: Action, targets: Sequence[Target], hidden: Sequence[Target], cluster: str, words: Words
 ) -> list[Line]:
     """Return the text of a confirmation: operation, objects, place, and hidden marks."""
     effect = action.effect
-    verb = effect.label if effect else action.words
-    kind = targets[0].kind
-    place = place_of(targets, cluster)
+    verb = effect.label if effect else action.description(words)
+    kind = words.of(targets[0].kind)
+    place = place_of(targets, cluster, words)
     lines = [
         line(
             (verb, Tone.STRONG),
@@ -121,7 +124,7 @@ def question(
             " in " if place else "",
             (place, Tone.NOTE),
         ),
-        line((action.words, Tone.DIM)),
+        line((action.description(words), Tone.DIM)),
         line(""),
     ]
     for target in targets[:SHOWN]:
@@ -157,17 +160,18 @@ def hidden_warning(hidden: int) -> list[Line]:
     )
 
 
-def reversal(verb: str, due: Due, now: datetime) -> list[Line]:
+def reversal(verb: str, due: Due, now: datetime, words: Words) -> list[Line]:
     """Return the text of the confirmation before an undo or redo."""
     title = verb.capitalize()
     lines = [line((f"{title} the change made {age(due.made.at, now)} ago?", Tone.STRONG))]
     if due.over:
-        why = f"a later change cannot be undone: {due.over.action}, {due.over.result}"
+        result = wording.sentence(due.over.result, words)
+        why = f"a later change cannot be undone: {due.over.action}, {result}"
         lines.append(line((why, Tone.WARN)))
     lines.append(line(""))
     for entry in due.entries[:SHOWN]:
         lines += [
-            line(f"  {entry.action}  ", (entry.result, Tone.NAME)),
+            line(f"  {entry.action}  ", (wording.sentence(entry.result, words), Tone.NAME)),
             line(("  $ ", Tone.DIM), (entry.command, Tone.NOTE)),
         ]
     if len(due.entries) > SHOWN:

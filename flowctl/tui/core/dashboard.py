@@ -225,9 +225,13 @@ class Dashboard(View):
 
     def _title(self, tile: Tile) -> tuple[Span, ...]:
         tabs = self.tabs(tile)
+        name = self.main_screen.words.of
         if len(tabs) == 1:
-            return tuple(tile.title) or (Span(tile.name),)
-        labels = [Span(f"[{t.name}]") if t is tile else Span(t.name, Tone.DIM) for t in tabs]
+            return tuple(tile.title) or (Span(name(tile.name)),)
+        labels = [
+            Span(f"[{name(tab.name)}]") if tab is tile else Span(name(tab.name), Tone.DIM)
+            for tab in tabs
+        ]
         return tuple(span for label in labels for span in (Span(_BETWEEN, Tone.FRAME), label))[1:]
 
     @property

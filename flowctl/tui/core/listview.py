@@ -179,7 +179,7 @@ class ListView(View):
         """Return why nothing is listed."""
         grid = self.grid
         keys = self.main_screen.cockpit.keymap
-        hidden = plural(len(grid.board.rows), self.kind)
+        hidden = plural(len(grid.board.rows), self.main_screen.words.of(self.kind))
         if grid.filter.note:
             return f"{grid.filter.note}; `Esc` clears the filter"
         if grid.board.rows and grid.filter.text:
@@ -193,14 +193,16 @@ class ListView(View):
 
     def headline(self) -> list[Span]:
         """Return the heading; before the layout, when rows cannot be counted, the description."""
-        return super().headline() if self.grid.size.width else [Span(self.words, Tone.DIM)]
+        return super().headline() if self.grid.size.width else [Span(self.description, Tone.DIM)]
 
     def heading(self) -> list[Span]:
         """Return the number of objects, the filter and other settings of the list."""
         grid = self.grid
         total = len(grid.board.rows)
         shown = len(grid.rows)
-        many = plural(total, self.kind) if total == shown else f"{shown:,} of {total:,} {self.word}"
+        words = self.main_screen.words
+        some = f"{shown:,} of {total:,} {words.of(self.word)}"
+        many = plural(total, words.of(self.kind)) if total == shown else some
         spans = [Span(many, Tone.STRONG)]
         if grid.filter.text:
             spans += [Span("  /"), Span(grid.filter.text, Tone.MATCH)]

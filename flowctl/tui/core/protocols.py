@@ -15,6 +15,7 @@ from flowctl.clock import Clock
 from flowctl.config.settings import Settings
 from flowctl.model.cluster.journal import Entry
 from flowctl.model.local_run import Trial
+from flowctl.model.networks.words import Words
 from flowctl.render.basics.layouts import Layouts
 from flowctl.render.basics.lines import Line
 from flowctl.render.basics.tones import Tone
@@ -219,6 +220,10 @@ class ViewScreen(Protocol):
     @property
     def cockpit(self) -> Application:
         """The application."""
+
+    @property
+    def words(self) -> Words:
+        """The words for the selected network, or for all."""
 
     @property
     def typeahead(self) -> TypeAheadQueue:

@@ -95,7 +95,7 @@ class TextView(SearchableView):
         """Return the name of the object, the position in the text, and the search."""
         pager = self.pager
         last = min(pager.top + pager.page, len(pager.shown))
-        spans = [Span(self.place.crumb, Tone.STRONG)]
+        spans = [Span(self.place.crumb_in(self.main_screen.words), Tone.STRONG)]
         if len(pager.shown) > pager.page:
             spans.append(Span(f"  {last}/{len(pager.shown)}", Tone.DIM))
         if self._searched:

@@ -18,7 +18,7 @@ from textual.widget import Widget
 from flowctl.render.basics.boxes import box, centered, inside, with_scroll_bar
 from flowctl.render.basics.lines import Span
 from flowctl.render.basics.tones import Tone
-from flowctl.tui.core.actions import Action, Group, Handler, on
+from flowctl.tui.core.actions import Action, Group, Handler, on, worded
 from flowctl.tui.core.background_reads import FeedReading, Link, PeriodicReader, Read, is_outage
 from flowctl.tui.core.protocols import ViewScreen
 from flowctl.tui.core.targets import Target
@@ -113,9 +113,14 @@ class View(Widget, inherit_bindings=False):
     def show(self, value: Any, *, stale: bool) -> None:
         """Show data; `stale` if it may be outdated."""
 
+    @property
+    def description(self) -> str:
+        """What it shows, in the user's words."""
+        return worded(self.words, self.main_screen.words)
+
     def headline(self) -> list[Span]:
         """Return the heading; before the first data, the description."""
-        return self.heading() if self.reading.at is not None else [Span(self.words, Tone.DIM)]
+        return self.heading() if self.reading.at is not None else [Span(self.description, Tone.DIM)]
 
     def target(self) -> Target | None:
         """Return the object under the cursor."""
@@ -139,7 +144,7 @@ class View(Widget, inherit_bindings=False):
 
     def heading(self) -> list[Span]:
         """Return the title of the frame and, from a span that begins with two spaces, its note."""
-        return [Span(self.words)]
+        return [Span(self.description)]
 
     def command(self) -> str:
         """Return the equivalent command; empty if there is none."""

@@ -49,12 +49,17 @@ class ViewPlace:
     def crumb_in(self, words: Words) -> str:
         """Return its text in the breadcrumbs."""
         if self.about is None:
-            return self.view
+            return view_name(self.view, words)
         name = _ID.sub(lambda match: match[0][:12], self.about.address)
         view = "" if self.view == self.about.kind else self.view
         # The address of a socket names a task just as well.
         kind = "" if self.about.kind == "socket" else words.of(self.about.kind)
         return f"{kind} {name} {view}".strip()
+
+
+def view_name(view: str, words: Words) -> str:
+    """Return a name that opens a view, in the user's words; `tasks` does not open `sockets`."""
+    return words.of(view) if view == "networks" else view
 
 
 @dataclass

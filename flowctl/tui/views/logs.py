@@ -187,9 +187,10 @@ class Logs(SearchableView):
 
     def _whose(self) -> str:
         about = self.place.about
+        screen = self.main_screen
         if about is not None:
-            return f"{about.kind} {about.address}"
-        return f"network {self.main_screen.network}" if self.main_screen.network else "all logs"
+            return f"{screen.words.of(about.kind)} {about.address}"
+        return f"{screen.words.network} {screen.network}" if screen.network else "all logs"
 
     def _pace(self) -> list[Span]:
         behind = self.behind()

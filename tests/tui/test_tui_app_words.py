@@ -1,0 +1,85 @@
+"""The user of an App reads app and task in the help, in menus, in dialogs and in messages."""
+
+import re
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from flowctl.model.networks.words import OF_APPS, OF_RECIPES
+from flowctl.tui.commands import menu
+from flowctl.tui.commands.helping import help_lines, option_lines
+from flowctl.tui.core.actions import Action, Group
+from flowctl.tui.registry import registry
+from tests import sample_applications
+from tests import screen as screens
+from tests.screen import Home, Screen
+
+RECIPE_WORD = re.compile(r"\b(?:network|socket|plug)s?\b")
+
+
+@pytest.fixture
+def home(tmp_path: Path) -> Iterator[Home]:
+    with screens.home(tmp_path / "home") as made:
+        sample_applications.orders(made.control)
+        yield made
+
+
+async def open_view(screen: Screen, view: str) -> None:
+    await screen.until_shows("all apps")
+    screen.main_screen.run_command(view)
+    await screen.ready()
+
+
+def test_only_recipes_have_their_words_in_descriptions() -> None:
+    for action in registry():
+        assert not RECIPE_WORD.search(action.description(OF_APPS))
+        assert action.description(OF_RECIPES) == action.words
+
+
+def test_description_of_a_plugin_is_unchanged() -> None:
+    plugin = Action("plugin.ping", (), "test the network", Group.PLUGINS)
+    assert plugin.description(OF_APPS) == "test the network"
+
+
+def test_help_palette_and_menu(home: Home) -> None:
+    async def play(screen: Screen) -> None:
+        await open_view(screen, "graph")
+        main = screen.main_screen
+        for row in help_lines(list(registry()), screen.app.keymap, main.view):
+            assert not RECIPE_WORD.search(row.text)
+        assert "choose the cluster and the app" in option_lines(main, "choose the")[0][0].text
+        assert "apps          All apps: " in menu.options(main, "apps")[0][0].text
+        await screen.press("@")
+        await screen.until_shows("Choose a cluster or an app")
+        assert not RECIPE_WORD.search(screen.text)
+
+    home.play(play)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "view", ["overview", "logs orders", "describe app/orders", "calls", "schedules"]
+)
+def test_titles_of_views(home: Home, view: str) -> None:
+    async def play(screen: Screen) -> None:
+        await open_view(screen, view)
+        assert not RECIPE_WORD.search(screen.text.lower()), screen.text
+
+    home.play(play, size=(80, 24))
+
+
+def test_confirmation_and_report(home: Home) -> None:
+    async def play(screen: Screen) -> None:
+        await open_view(screen, "apps")
+        assert "▸ apps" in screen.text
+        assert "1 app" in screen.heading
+        await screen.press("X")
+        assert "X does nothing on an app" in screen.message
+        await screen.press("D")
+        await screen.until_shows("delete 1 app")
+        assert "delete the app and everything in it" in screen.text
+        await screen.press(*"orders", "enter")
+        await screen.until_shows("app orders deleted")
+
+    home.play(play)
