@@ -174,14 +174,16 @@ def _secrets(
 def _unpaced_plugs(database: Database, network: str, sockets: Sequence[Socket]) -> frozenset[str]:
     """Return `unpaced` for the plugs from these sockets' streams and into their shared limits."""
     own_streams = {socket.name for socket in sockets if socket.spec.stream}
-    sharing = _shared_limits(sockets)
-    if not (own_streams or sharing):
+    own_limits = _named_limits(sockets)
+    if not (own_streams or own_limits):
         return frozenset()
     all_sockets = flow_queries.sockets(database, SocketRow.network == network)
     streams = {socket.name for socket in all_sockets if socket.spec.stream}
     plugs = flow_queries.plugs(database, PlugRow.network == network)
     specs = [plug.spec for plug in plugs]
-    limits = _shared_limits(all_sockets)
+    limits = _named_limits(all_sockets)
+    users = Counter(limits.values())
+    sharing = {socket for socket, limit in own_limits.items() if users[limit] > 1}
     relevant = [
         plug for plug in plugs if plug.spec.source in own_streams or plug.spec.target in sharing
     ]
@@ -190,7 +192,7 @@ def _unpaced_plugs(database: Database, network: str, sockets: Sequence[Socket]) 
     )
 
 
-def _shared_limits(sockets: Sequence[Socket]) -> dict[str, str]:
+def _named_limits(sockets: Sequence[Socket]) -> dict[str, str]:
     """Return the names of the limits with places that other sockets may have, by socket."""
     limits = ((socket.name, socket.spec.limit) for socket in sockets)
     return {
