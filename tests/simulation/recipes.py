@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sysconfig
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
@@ -57,10 +58,11 @@ PROCESSORS: dict[str, Document] = {
 }
 _TYPES = ("gate", "router", "approval", "schema", "data")
 _DURATION_KEYS = ("wait", "max", "per", "backoff", "cap", "timeout", "ttl", "duration", "every")
+_IMPORT_PATHS = (str(Path(__file__).parents[2]), sysconfig.get_path("purelib"))
+"""Where the executors of daemons find these tests and Django."""
 _HEADER = f"""\
 import sys
-if {str(Path(__file__).parents[2])!r} not in sys.path:
-    sys.path.append({str(Path(__file__).parents[2])!r})
+sys.path += [path for path in {_IMPORT_PATHS!r} if path not in sys.path]
 from tests.simulation.expressions import Steps
 from tests.simulation.functions import Function, given
 from tests.simulation.graph import Part
