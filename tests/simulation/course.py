@@ -104,7 +104,10 @@ def run(runtime: Runtime, flows: Sequence[Flow]) -> list[Outcome]:
     if any(course.trial.flow.ending == "unstream" for course in going):
         apply(runtime.control, documents(list(map(repaired, flows)), runtime.layout))
         runtime.reload()
-    for course in going:
+    for position, course in enumerate(going):
+        # On daemons, all retries together take longer than an approval waits.
+        for retried in going[:position]:
+            retried.trial.act()
         with course.noting_errors():
             course.end()
     if going:
