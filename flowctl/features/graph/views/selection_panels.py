@@ -23,6 +23,7 @@ from flowctl.features.monitoring.rules.live import ProcessorLive
 from flowctl.features.monitoring.services import metrics
 from flowctl.features.monitoring.text import overview
 from flowctl.model.addresses import SocketName, processor_of
+from flowctl.model.calls.waits import JOIN
 from flowctl.model.cluster.charts import Chart
 from flowctl.model.cluster.fleet import Agent
 from flowctl.model.networks.flow import Topology
@@ -198,7 +199,8 @@ class SelectionPanels:
             description = drafted_graph.describe_item(view.draft, item)
             head = [*wrap_words(line(name, mark, "  ", description), width), EMPTY]
         if target.kind == "network":
-            return wrap_words(line((f"{item.name} is in another network", Tone.DIM)), width)
+            noun = view.main_screen.words.network
+            return wrap_words(line((f"{item.name} is in another {noun}", Tone.DIM)), width)
         known = self.feeds["calls"].value if target == self._target else None
         now = view.main_screen.cockpit.clock.now()
         selected = Selected(
@@ -283,7 +285,8 @@ class SelectionPanels:
 
 def _ending_with(chart: Chart, numbers: ProcessorLive) -> Chart:
     """Return a chart whose counts end at those of the card: its last sample is some seconds old."""
-    counts = {"waiting": numbers.waiting, "dead letters": numbers.dead_letters}
+    held = sum(wait.count for wait in numbers.waits if wait.reason != JOIN)
+    counts = {"waiting": numbers.waiting + held, "dead letters": numbers.dead_letters}
     series = (
         replace(curve, values=(*curve.values[:-1], counts[curve.name]))
         if curve.name in counts

@@ -260,6 +260,16 @@ def _plugs(
     return plugs
 
 
+def _recounted(wait: Wait, meter: FlowMeter) -> Wait:
+    """Return a stored wait with the present count, which the lines and the bottleneck show."""
+    count = meter.held.get((wait.socket, wait.reason), wait.count)
+    groups = tuple(
+        structs.replace(group, count=count) if group.count >= min(count, wait.count) else group
+        for group in wait.groups
+    )
+    return structs.replace(wait, count=count, groups=groups)
+
+
 def _socket(
     meter: FlowMeter,
     stored: _Stored,
@@ -274,6 +284,7 @@ def _socket(
     retrying = by_reason.pop(HoldReason.RETRY, None)
     if not socket.spec.join.field:
         by_reason.pop(JOIN, None)  # such joins count as `incomplete`
+    held = [_recounted(wait, meter) for wait in by_reason.values()]
     return structs.replace(
         task,
         history=tuple(map(sum, zip(*histories, strict=True))),
@@ -283,6 +294,6 @@ def _socket(
         gathers=socket.name in meter.gathers,
         delayed=delayed.count if delayed else 0,
         retrying=retrying.count if retrying else 0,
-        waits=tuple(sorted(by_reason.values(), key=lambda wait: -wait.count)),
+        waits=tuple(sorted(held, key=lambda wait: -wait.count)),
         measured_at=meter.now if by_reason else None,
     )

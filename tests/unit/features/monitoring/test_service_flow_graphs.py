@@ -262,6 +262,22 @@ def test_held_calls_make_a_bottleneck_unless_they_await_a_person(
         assert reading.limit is None
 
 
+def test_a_card_and_its_line_have_one_count_of_held_calls(control: Control) -> None:
+    meter = CardMeter()
+    for count in (1, 2):
+        held = HeldCall(
+            message=message(f"h{count}"),
+            socket="shop.store.save",
+            queue=QUEUE,
+            reason=HoldReason.LIMIT,
+            since=NOON,
+        )
+        hold_calls(control.store, [held])
+        overlay = meter.measure(control, control.store.flows.topology("shop")).overlay
+        (wait,) = overlay.sockets["store.save"].waits
+        assert wait.count == overlay.plugs[PLUG].waiting == count
+
+
 def test_sends_share_the_rate_of_their_receiver_and_only_a_single_one_has_its_backlog(
     control: Control,
 ) -> None:
