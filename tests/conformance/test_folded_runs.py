@@ -95,6 +95,17 @@ def test_a_map_is_one_row_and_shows_the_parts_that_failed_or_wait(flow: LocalFlo
     assert rows(flow, handle.id)[1] == "├ ▾ map inner | work: 20 of 20, 1 failed"
 
 
+@both_ways
+def test_the_last_open_part_is_shown_beside_an_approval(flow: LocalFlow) -> None:
+    PLANS.update({name: lambda name=name: work.s(name) for name in NAMES})
+    PLANS["doc5"] = lambda: review.s("doc5")
+    PLANS["doc9"] = lambda: work.options(delay="1h").s("doc9")
+    PLANS["batch"] = lambda: inner.map(NAMES)
+    *_, last, more = rows(flow, entry.send("batch").id)
+    assert "doc9: delayed" in last
+    assert more.endswith("18 more")
+
+
 @skips_time
 def test_the_first_line_names_what_took_the_time(flow: LocalFlow) -> None:
     def explanation() -> str:

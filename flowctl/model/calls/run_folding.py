@@ -20,6 +20,8 @@ _FIRST_ROWS = 24
 _FEW_BRANCHES = 6
 _PROBLEM_PARTS = 8
 """The parts with problems that a list shows beside a revealed one."""
+_LAST_PARTS = 3
+"""A list also shows its other open parts, once they are so few."""
 _QUIET_WAITS = (RunStatus.HELD, RunStatus.DELAYED, RunStatus.JOIN)
 
 
@@ -158,6 +160,9 @@ class Folding:
         """Yield the children that are shown wherever they are in a long list."""
         yield from (child for child in node.children if child.key in self._on_the_way)
         yield from [child for child in node.children if child.problems][:_PROBLEM_PARTS]
+        remaining = [child for child in node.children if child.is_open and not child.problems]
+        if len(remaining) <= _LAST_PARTS:
+            yield from remaining
         if node.kind is NodeKind.LOOP:
             yield node.children[-1]
 
