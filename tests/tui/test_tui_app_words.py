@@ -11,7 +11,7 @@ from flowctl.tui.commands import menu
 from flowctl.tui.commands.helping import help_lines, option_lines
 from flowctl.tui.core.actions import Action, Group
 from flowctl.tui.registry import registry
-from tests import sample_applications
+from tests import sample_applications, stores
 from tests import screen as screens
 from tests.screen import Home, Screen
 
@@ -67,6 +67,17 @@ def test_titles_of_views(home: Home, view: str) -> None:
         assert not RECIPE_WORD.search(screen.text.lower()), screen.text
 
     home.play(play, size=(80, 24))
+
+
+def test_page_of_a_call(home: Home) -> None:
+    finished = stores.finished_commit("c" * 32, network="orders", socket="tasks.price")
+    home.control.store.traffic.recorder.commit([finished])
+
+    async def play(screen: Screen) -> None:
+        await open_view(screen, f"call call/{finished.call.id}")
+        assert "app       orders" in screen.text
+
+    home.play(play)
 
 
 def test_confirmation_and_report(home: Home) -> None:

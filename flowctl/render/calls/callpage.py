@@ -11,6 +11,7 @@ from flowctl.model.calls.messages import Failure
 from flowctl.model.calls.run_nodes import CallDetails
 from flowctl.model.calls.tags import tags_text
 from flowctl.model.calls.values import Value
+from flowctl.model.networks.words import OF_RECIPES, Words
 from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.model.summaries import CallRecords
 from flowctl.render.basics.lines import EMPTY, Line, cut_off, line, wrap_words
@@ -29,12 +30,12 @@ _LABEL = 9
 _BRIEF_OUTPUT = 5
 
 
-def call_lines(page: CallRecords) -> list[Line]:
+def call_lines(page: CallRecords, words: Words = OF_RECIPES) -> list[Line]:
     """Return the page as lines, the failure first."""
-    return list(_page_lines(page))
+    return list(_page_lines(page, words))
 
 
-def _page_lines(page: CallRecords) -> Iterator[Line]:
+def _page_lines(page: CallRecords, words: Words) -> Iterator[Line]:
     call = page.call
     yield _title_line(call, call.socket)
     if call.failure:
@@ -52,7 +53,7 @@ def _page_lines(page: CallRecords) -> Iterator[Line]:
         yield from (line("  ", printable(row)) for row in final_text(call.output).splitlines())
     yield from section("Times")
     yield from _time_lines(call, page.sent)
-    yield from _call_details(call, tags_text(page.tags))
+    yield from _call_details(call, tags_text(page.tags), words)
     yield from _related_calls("Next calls", page.sent)
     yield from _related_calls("Replayed as", page.again)
     if page.events:
@@ -106,12 +107,12 @@ def _title_line(call: Call, task: str) -> Line:
     return line((task, Tone.NAME), "  ", status, caught, took, (attempt, Tone.WARN))
 
 
-def _call_details(call: Call, tags: str) -> Iterator[Line]:
+def _call_details(call: Call, tags: str, words: Words) -> Iterator[Line]:
     return detail_lines(
         (
             ("id", call.id),
             ("run", call.run_id),
-            ("network", call.network),
+            (words.network, call.network),
             ("worker", call.worker),
             ("plug", call.plug),
             ("parent", call.parent),

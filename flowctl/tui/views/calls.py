@@ -423,7 +423,7 @@ class CallView(TextView, Repeating):
 
     def lines(self, value: Any) -> Sequence[Line]:
         """Return the page as lines."""
-        return call_lines(value)
+        return call_lines(value, self.main_screen.words)
 
     def heading(self) -> list[Span]:
         """Add for how long, and on which host, a running call has been running."""

@@ -54,7 +54,10 @@ class MessageSender:
         processors = tuple(processor.spec for processor in snapshot.live.processors)
         running = replace(snapshot.spec, processors=processors)
         choose_socket(
-            self._screen, snapshot.spec, "Send to which socket?", partial(self._prompt, running)
+            self._screen,
+            snapshot.spec,
+            f"Send to which {self._screen.words.socket}?",
+            partial(self._prompt, running),
         )
 
     def _prompt(self, spec: NetworkSpec, socket: str, typed: str = "") -> None:

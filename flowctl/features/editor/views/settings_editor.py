@@ -94,7 +94,8 @@ class DraftSettings:
     def title(self, path: Path) -> str:
         """Return the object of a form, and the keys within it."""
         kind, name, rest = form.object_at(path)
-        return " > ".join((f"Settings of {kind} {name or self._network}", *rest))
+        noun = self._screen.words.of(kind)
+        return " > ".join((f"Settings of {noun} {name or self._network}", *rest))
 
     def fields(self, path: Path) -> Sequence[Field]:
         """Return the fields of a form, with the settings that wait.

@@ -91,7 +91,7 @@ class TrialRunner:
         choose_socket(
             self._screen,
             spec,
-            "Try which socket?",
+            f"Try which {self._screen.words.socket}?",
             lambda socket: self._prompt_input(Start(spec, socket)),
             [*self._repeat_options(spec), *self._comparison_options(spec)],
         )

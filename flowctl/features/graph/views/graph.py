@@ -242,7 +242,8 @@ class Graph(PanelledView):
         if zoom_text := _zoom_words(drawn):
             spans.append(Span(f" as {zoom_text}", Tone.DIM))
         if not self.network and snapshot.networks > 1:
-            spans.append(Span(f" (1 of {snapshot.networks} networks, @ selects)", Tone.DIM))
+            networks = plural(snapshot.networks, self.main_screen.words.network)
+            spans.append(Span(f" (1 of {networks}, @ selects)", Tone.DIM))
         if drawn.request.focus:
             distance = plural(drawn.request.hops, "step" if drawn.graph.of_tasks else "plug")
             middle = card_name(snapshot.topology, drawn.request.focus)

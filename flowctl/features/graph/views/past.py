@@ -118,7 +118,7 @@ class Past(GraphView):
         snapshot = self.seen
         item = self.graph_widget.cursor
         if not isinstance(snapshot, PastSnapshot):
-            return [Span(self.words)]
+            return [Span(self.description)]
         if self.reading.error is not None:
             return [Span(self.reading.error.message, Tone.BAD)]
         past = snapshot.past
@@ -216,7 +216,9 @@ def prompt_for_moment(screen: ViewScreen, done: Callable[[datetime], None]) -> N
             screen.show_message(sentence(error), Tone.WARN)
 
     hint = "03:10, yesterday 03:10, 2h ago or 2026-11-05T14:00"
-    screen.open_prompt(Question(sign="show the network at: ", done=check, hint=hint))
+    screen.open_prompt(
+        Question(sign=f"show the {screen.words.network} at: ", done=check, hint=hint)
+    )
 
 
 def past_moment(text: str, now: datetime) -> datetime:

@@ -14,6 +14,7 @@ from flowctl.model.networks.pages import Pin
 from flowctl.render.basics.tones import Tone
 from flowctl.services.control import Control
 from flowctl.services.networks import networks, pages
+from flowctl.text.formatting import with_article
 from flowctl.tui.core.actions import Action, Group
 from flowctl.tui.core.background_reads import Read
 from flowctl.tui.core.targets import Target, line
@@ -89,9 +90,11 @@ class Stats(chart_grid.ChartGrid):
         if not reading or not reading.charts:
             why = "there is no chart to pin"
         elif reading.pin is None:
-            why = f"the charts of this {self.about.kind} cannot be pinned; pin those of a processor"
+            noun = self.main_screen.words.of(self.about.kind)
+            why = f"the charts of this {noun} cannot be pinned; pin those of a processor"
         elif not reading.network:
-            why = f"pages belong to a network: choose one with {self.key_of('context')}"
+            owner = with_article(self.main_screen.words.network)
+            why = f"pages belong to {owner}: choose one with {self.key_of('context')}"
         else:
             chart = reading.charts[self.cursor]
             pin = structs.replace(

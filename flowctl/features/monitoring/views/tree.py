@@ -171,8 +171,12 @@ class Tree(ListView):
         grid = self.grid
         about = self.place.about
         total = len(grid.board.rows)
+        words = self.main_screen.words
         spans = [
-            Span(f"{self.title} {about.kind} {about.address}" if about else self.word, Tone.STRONG)
+            Span(
+                f"{self.title} {words.of(about.kind)} {about.address}" if about else self.word,
+                Tone.STRONG,
+            )
         ]
         spans.append(Span(f"  {plural(total, 'object')}, {count(len(grid.rows))} shown", Tone.DIM))
         if grid.filter.text:
