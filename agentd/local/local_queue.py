@@ -304,7 +304,9 @@ class LocalQueue:
         """Forget calls whose messages a worker would now acknowledge, which can be lost."""
         self._duplicates.release(call.message.id for call in calls)
         for call in calls:
-            del self._active[key_of(call.message)]
+            # A held call may have been taken while a copy of its message was active.
+            if self._active.get(key := key_of(call.message)) is call:
+                del self._active[key]
             is_recognised = call.route.processor.spec.track is Track.ALL and not call.message.again
             if is_recognised and self._delivery.is_repeated():
                 self._broker.publish_in_turn(
