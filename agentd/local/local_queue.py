@@ -309,9 +309,7 @@ class LocalQueue:
                 del self._active[key]
             is_recognised = call.route.processor.spec.track is Track.ALL and not call.message.again
             if is_recognised and self._delivery.is_repeated():
-                self._broker.publish_in_turn(
-                    [Outgoing(queue=call.route.queue, message=call.message).as_repeat()]
-                )
+                self._broker.requeue(Outgoing(queue=call.route.queue, message=call.message))
 
     def has_loaded(self) -> bool:
         """Return True: all code is loaded before the run."""

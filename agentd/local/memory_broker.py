@@ -66,6 +66,10 @@ class MemoryBroker:
             self._refused.setdefault(outgoing.queue, deque()).append(outgoing.message)
             self._fill(outgoing.queue)
 
+    def requeue(self, delivered: Outgoing) -> None:
+        """Return a message whose acknowledgement was lost, also to a full queue."""
+        self._append(delivered.queue, delivered.as_repeat().message)
+
     def _fill(self, queue: QueueName) -> None:
         waiting = self._refused.get(queue)
         while waiting and self._has_room(queue):
