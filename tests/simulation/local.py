@@ -56,8 +56,9 @@ AND run_id NOT IN (SELECT substr(id, -length(run_id)) FROM dropped)"""
 _EXCESS_COUNTS = """SELECT total(calls) FROM (
     SELECT run_id, calls FROM finished_count
     UNION ALL SELECT run_id, -1 FROM call WHERE status = 'finished' AND id <> run_id
+    AND plug <> '(result)'
 ) GROUP BY run_id"""
-"""For each run, by how much its count exceeds its finished records."""
+"""For each run, by how much its count exceeds its finished records; relays are not counted."""
 
 
 def simulate(flow: Flow) -> Outcome:

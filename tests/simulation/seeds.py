@@ -82,7 +82,12 @@ TESTED = (
     Seeds("repaired-histories", _repaired_history, (23, 1006, 1007)),
     Seeds("retried-keys", SERIES["histories"], (), (200175,)),
     Seeds("repaired-disturbances", SERIES["disturbances"], (111, 139, 1386), (695, 200173)),
-    Seeds("repaired-guards", SERIES["guards"], (576, 1402, 1618, 2005, 3052), _REPAIRED_GUARDS),
+    Seeds(
+        "repaired-guards",
+        SERIES["guards"],
+        (576, 1402, 1618, 2005, 2379, 2401, 2471, 3052),
+        _REPAIRED_GUARDS,
+    ),
     Seeds("repaired-workers", SERIES["workers"], (0, 44, 1047, 2104), (200047,)),
     Seeds(
         "repaired-disturbed-workers",
