@@ -179,7 +179,7 @@ class Committer:
         return self._outputs.waits()
 
     def check_waits(self, waits: Sequence[QueueWait]) -> None:
-        """Free the senders of steps from those of these long waits that would never end."""
+        """Free the senders from those of these long waits that would never end."""
         now = self._control.clock.monotonic()
         if waits and now >= self._cycles_due:
             self._cycles_due = now + CHECK_INTERVAL
@@ -340,10 +340,10 @@ class Committer:
         self._queue.add(self._store_diverted, outputs)
 
     def _store_diverted(self, outputs: list[Output]) -> None:
-        """Move steps from the outbox to the timers, which fire until their queue has room."""
+        """Move outputs from the outbox to the timers, which fire until their queue has room."""
         # As repeats: the scheduler, or a redelivery of the sender, may have published them.
-        steps = [structs.replace(step.as_repeat(), delay=FULL_PAUSE) for _, step in outputs]
-        self._control.store.timers.adopt(steps)
+        delayed = [structs.replace(sent.as_repeat(), delay=FULL_PAUSE) for _, sent in outputs]
+        self._control.store.timers.adopt(delayed)
         reach("timer.diverted")
         self._timers.expect([FULL_PAUSE])
         self._outputs.confirm_diverted(outputs)

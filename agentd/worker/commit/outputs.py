@@ -3,7 +3,7 @@
 A full queue is retried after a few hundredths of a second, so that its consumers do not run out of
 work. A call stays unacknowledged while its own outputs wait, so its socket receives no others:
 back-pressure. That would never end if the queue depends on the sender (`cyclic_waits.py`), so the
-steps of such a sender are *diverted*: they wait as timers, and their calls are acknowledged.
+outputs of such a sender are *diverted*: they wait as timers, and their calls are acknowledged.
 
 The *outbox* is the table in which committed messages stay until the broker has confirmed them. The
 scheduler publishes old ones again, unless their call has a lease; so the committer leases the calls
@@ -116,8 +116,8 @@ class Outputs:
     ) -> None:
         """`on_waits` gets `waits` when their queues or sockets change.
 
-        `on_diverted` gets the steps to store as timers; call `confirm_diverted` afterwards. Neither
-        may block. Messages for `late_queues` wait without an attempt.
+        `on_diverted` gets the outputs to store as timers; call `confirm_diverted` afterwards.
+        Neither may block. Messages for `late_queues` wait without an attempt.
         """
         self._broker = control.broker
         self._clock = control.clock
@@ -176,7 +176,7 @@ class Outputs:
                     batch.left += 1
 
     def divert(self, cyclic: set[SenderWait]) -> None:
-        """Divert the steps of these senders that these queues refuse, from now on."""
+        """Divert the outputs of these senders that these queues refuse, from now on."""
         with self._lock:
             queues = {queue for _, queue in cyclic - self._cyclic}
             self._cyclic |= cyclic
@@ -246,7 +246,7 @@ class Outputs:
         self._confirm(batches + _ended_batches(result))
 
     def _without_diverted(self, outputs: Iterable[Output]) -> list[Output]:
-        """Divert the steps that must not wait here, and return the other messages."""
+        """Divert the outputs that must not wait here, and return the others."""
         kept = []
         diverted = []
         for output in outputs:
@@ -349,15 +349,14 @@ def _part(output: Output) -> _Part:
 
 
 def _awaits_its_sender(output: Output, cyclic: set[SenderWait]) -> bool:
-    """Return whether a message is for the queue of its sender, or in a cycle of steps."""
+    """Return whether a message is for the queue of its sender, or in a cycle of waits."""
     batch, outgoing = output
     if not batch.items:
         return False
     sender = batch.items[0]
     if outgoing.queue == sender.route.socket.queue:  # a join sends its combinations there, too
         return True
-    is_of_step = outgoing.message.canvas or sender.message.canvas
-    return bool(is_of_step) and (batch.socket, outgoing.queue) in cyclic
+    return (batch.socket, outgoing.queue) in cyclic
 
 
 def _disown(outputs: Sequence[Output]) -> None:

@@ -191,7 +191,7 @@ def test_steps_for_the_full_queue_of_their_sender_are_diverted(
     assert [step.message.id for step in made.outgoing] == ["a"], "timers reuse the outbox rows"
 
 
-def test_only_the_steps_of_a_cyclic_wait_are_diverted(done: SimpleQueue[OutputBatch]) -> None:
+def test_only_the_outputs_of_a_cyclic_wait_are_diverted(done: SimpleQueue[OutputBatch]) -> None:
     broker = Broker(q=0)
     diverted: SimpleQueue[list[Any]] = SimpleQueue()
     sender = outputs(broker, done, diverted.put)
@@ -201,13 +201,13 @@ def test_only_the_steps_of_a_cyclic_wait_are_diverted(done: SimpleQueue[OutputBa
     broker.try_again()
     assert diverted.empty()
     sender.divert({("tasks.ping", "q")})
-    assert [step.message.id for _, step in diverted.get(timeout=TIMEOUT)] == ["c"]
+    assert [step.message.id for _, step in diverted.get(timeout=TIMEOUT)] == ["c", "b"]
     sender.publish([steps_of("tasks.ping", "d", queue="q")])
     assert [step.message.id for _, step in diverted.get(timeout=TIMEOUT)] == ["d"]
     assert done.empty()
     broker.make_room("q", 9)
-    assert broker.next(2) == ["a", "b"]
-    assert [done.get(timeout=TIMEOUT) for _ in range(2)] == [sound, plain]
+    assert broker.next(1) == ["a"]
+    assert done.get(timeout=TIMEOUT) is sound
 
 
 @pytest.mark.quick
