@@ -20,6 +20,7 @@ from flowctl.model.addresses import (
     network_of,
     queue_of,
     queue_prefix,
+    trashed_queue,
 )
 from flowctl.model.calls.call_columns import call_of
 from flowctl.model.calls.call_queries import CallFilter
@@ -184,6 +185,8 @@ def _search(control: Control, name: str) -> QueuedCall:
         if held := _find_held(control, name):
             return held
         if place:
+            if stored_calls.is_purged_copy(control, place.queue, name):
+                place = structs.replace(place, queue=trashed_queue(place.queue), delivered=True)
             return _describe_queued(control, place, rows.get(place.queue))
         if call := _await_record(control, name, 0.0 if outside else timeout):
             return QueuedCall(call=call)

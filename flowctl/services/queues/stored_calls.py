@@ -12,15 +12,23 @@ from contextlib import suppress
 from datetime import datetime
 
 from flowctl.errors import StateDenied
-from flowctl.model.addresses import QueueName
+from flowctl.model.addresses import QueueName, is_trash
 from flowctl.model.calls.held_calls import HeldCall, HeldQuery, HoldReason
 from flowctl.model.calls.messages import Outgoing, Timer
 from flowctl.services.control import Control
 
 
 def timer_of(control: Control, call_id: str, *, with_payload: bool = False) -> Timer | None:
-    """Return the timer of a delayed call, also one in the trash."""
-    return control.store.timers.find(call_id, with_payload=with_payload)
+    """Return the timer of a delayed call, also one in the trash, unless that is a mere copy."""
+    timer = control.store.timers.find(call_id, with_payload=with_payload)
+    return None if timer and is_purged_copy(control, timer.queue, call_id) else timer
+
+
+def is_purged_copy(control: Control, queue: QueueName, call_id: str) -> bool:
+    """Return whether a message is in the trash although a worker has its call."""
+    with suppress(StateDenied):  # an account that may only call
+        return is_trash(queue) and control.store.traffic.owners.is_attended(call_id)
+    return False
 
 
 def find_delayed(control: Control, queue: QueueName, ids: Iterable[str]) -> set[str]:

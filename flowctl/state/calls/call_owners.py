@@ -115,6 +115,12 @@ class CallOwners(Repository):
         order = (CallOwnerRow.expires_at,)
         return load(self.database, Claim, CallOwnerRow, *where, order=order, limit=limit)
 
+    @reading
+    def is_attended(self, call_id: str) -> bool:
+        """Return whether a worker has leased a call, and so is going to run it."""
+        query = attended_ids(self.database).where(CallOwnerRow.call_id == call_id)
+        return bool(self.database.rows(query))
+
     def reset_unattended(self) -> int:
         """Reset the records of running calls whose worker has died; return their number."""
         return self._reset_unattended() if self._has_unattended() else 0
