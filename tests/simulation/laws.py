@@ -169,6 +169,10 @@ def _counted_outputs(trial: Trial, observed: Observed) -> Iterator[Violation]:
             least = len(attempt.outputs) * len(plugs)
             # The end of the stream is a further message to each gather and join.
             most = least + sum(bool(plug.gather or plug.argument) for plug in flow.reach(plugs))
+            # A gather that the values cannot reach gets an absence for each, and the end.
+            gathers = [plug for plug in flow.plugs if plug.gather == attempt.socket]
+            unreached = [plug for plug in gathers if plug not in flow.reach(plugs)]
+            most += len(unreached) * (len(attempt.outputs) + 1)
             if not least <= (found := observed.outputs[attempt.call]) <= most:
                 yield Violation(
                     "number of outputs", f"{attempt.socket}: {found} instead of {least}"

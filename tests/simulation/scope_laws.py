@@ -71,7 +71,7 @@ class ScopeLaws:
                 expected = interpreter.run([self._trial.sends_by_run()[run]])
                 self._interpreters[run] = interpreter
                 return expected
-            self._trial.refuse_later_expiries(observed)
+            self._trial.refuse_later_expiries(observed, after_purge=bool(self._purges))
             if run in self._interpreters:
                 return self._interpreters[run].retry()
         return None

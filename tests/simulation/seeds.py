@@ -55,7 +55,19 @@ _EXTENDED = (
     *(51, 58, 60, 74, 75, 80, 86, 92, 93, 95, 104, 107, 108, 109, 113, 117, 125, 126, 130),
 )
 """Of the first 130 seeds, those that reach the most logic of the engine for their CPU time."""
-_REPAIRED_GUARDS = (200047, 200084, 200113, 200190, 200196, 200242, 200253, 200265, 200282)
+_REPAIRED_GUARDS = (
+    2547,
+    2572,
+    200047,
+    200084,
+    200113,
+    200190,
+    200196,
+    200242,
+    200253,
+    200265,
+    200282,
+)
 
 TESTED = (
     Seeds("flows", SERIES["flows"], range(25), range(25, 250), _most_are_accepted),
@@ -81,18 +93,18 @@ TESTED = (
     Seeds("repaired-flows", SERIES["flows"], (358, 611, 5027), (3073,)),
     Seeds("repaired-histories", _repaired_history, (23, 1006, 1007)),
     Seeds("retried-keys", SERIES["histories"], (), (200175,)),
-    Seeds("repaired-disturbances", SERIES["disturbances"], (111, 139, 1386), (695, 200173)),
+    Seeds("repaired-disturbances", SERIES["disturbances"], (111, 139, 1386), (695, 2549, 200173)),
     Seeds(
         "repaired-guards",
         SERIES["guards"],
         (576, 1402, 1618, 2005, 2379, 2401, 2471, 3052),
         _REPAIRED_GUARDS,
     ),
-    Seeds("repaired-workers", SERIES["workers"], (0, 44, 1047, 2104), (200047,)),
+    Seeds("repaired-workers", SERIES["workers"], (0, 44, 1047, 2104, 2231), (200047,)),
     Seeds(
         "repaired-disturbed-workers",
         SERIES["disturbed-workers"],
-        (433, 612, 1010, 1228, 3044),
+        (433, 612, 1010, 1228, 2360, 3044),
         (200065,),
     ),
     Seeds("repaired-extensions", SERIES["extensions"], (136, 149), (145, 193, 196)),

@@ -240,11 +240,11 @@ class Trial:
         self.is_repaired = True
         self._outages_before_repair = len(self.outages)
 
-    def refuse_later_expiries(self, observed: Observed) -> None:
-        """Raise `Unspecified` if messages have expired after the retry, while their worker was dead."""
+    def refuse_later_expiries(self, observed: Observed, *, after_purge: bool = False) -> None:
+        """Raise `Unspecified` if messages have expired after the retry, behind a dead worker or an undone purge."""
         had_outage = self.flow.cluster and len(self.outages) > self._outages_before_repair
-        if had_outage and any(kind == "expired" for _, kind in observed.failures):
-            raise Unspecified("a message has expired during a crash after the retry")
+        if (had_outage or after_purge) and any(kind == "expired" for _, kind in observed.failures):
+            raise Unspecified("a crash or an undone purge has let a message expire after the retry")
 
     def repair_and_retry(self) -> None:
         """Do what `flowctl errors retry --all` does, for the sockets of this flow."""

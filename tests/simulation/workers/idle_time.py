@@ -89,10 +89,14 @@ class IdleTime:
         """Return when a punctual thread continues, or a rate lets a waiting call start."""
         now = micros(self._clock.now())
         query = "SELECT min(due_at) FROM held_call WHERE due_at > ?"
-        (due,) = connection_of(self._control).execute(query, (now,)).fetchone()
+        # A turn that has come during the last steps is taken after the worker's next pause.
+        recently = now - _SHORTEST * 1e6
+        (due,) = connection_of(self._control).execute(query, (recently,)).fetchone()
         seconds = [worker.seconds_to_turn() for worker in self._workers]
-        seconds.append((due - now) / 1e6 if due else inf)
-        return min(self._clock.seconds + min(seconds), self._threads.next_due(only_punctual=True))
+        if due:
+            seconds.append((due - now) / 1e6 if due > now else _SHORTEST)
+        turn = self._clock.seconds + min(seconds, default=inf)
+        return min(turn, self._threads.next_due(only_punctual=True))
 
     def _next_listed_time(self) -> float:
         """Return the next end of a delay, a debounce or a timeout, as `flowctl ls waits` shows them, or a deadline."""
