@@ -111,9 +111,7 @@ def _find_queued(control: Control, name: str) -> list[Call]:
         # The cancellation of a token applies to all networks, that of an account only to its own.
         if control.networks:
             raise
-        # A search of RabbitMQ misses delivered messages, and those at the end of a long queue.
-        is_embedded = control.settings.broker.startswith("embedded:")
-        if not (is_embedded and error.remedy == queued.EXPIRED):
+        if isinstance(error, BrokerUnavailable) or error.remedy == queued.UNSEARCHED:
             _check_all_locks(control, name)
         return []
 
