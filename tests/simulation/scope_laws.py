@@ -169,6 +169,9 @@ class ScopeLaws:
         have_returned = self._trial.is_repaired and not self._trial.sends_by_run()[run].expires
         lost = cancelled if have_returned else cancelled + purged
         unknown = unordered | adapted
+        if self._trial.is_repaired:  # after a delay in the trash, nobody has time to cancel a call
+            overdue = [t.socket for t in purged if flow.nodes[t.socket].cancels == "delayed"]
+            unknown |= influence.behind(flow, overdue)
         affected = self._affected(lost, attempts)
         found = Counter((a.socket, a.input) for a in attempts if a.succeeded)
         missing = expected.ledger - found

@@ -93,7 +93,9 @@ TESTED = (
     Seeds("repaired-flows", SERIES["flows"], (358, 611, 5027), (3073,)),
     Seeds("repaired-histories", _repaired_history, (23, 1006, 1007)),
     Seeds("retried-keys", SERIES["histories"], (), (200175,)),
-    Seeds("repaired-disturbances", SERIES["disturbances"], (111, 139, 1386), (695, 2549, 200173)),
+    Seeds(
+        "repaired-disturbances", SERIES["disturbances"], (111, 139, 1386), (695, 2549, 2892, 200173)
+    ),
     Seeds(
         "repaired-guards",
         SERIES["guards"],
