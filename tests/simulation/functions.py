@@ -19,6 +19,8 @@ from tests.simulation.values import Arguments
 
 _WORK = 0.01
 """Seconds that a function takes on real daemons, so that calls can overlap."""
+_BETWEEN_MEMBERS = 1e-5
+"""Seconds; each reading advances the simulated clock by a microsecond."""
 POLL_INTERVAL = 1700
 SEND_OPTIONS = {
     "separate": True,
@@ -73,6 +75,16 @@ class Attempt:
     parent: str = ""
     is_scheduled: bool = False
     """These three are from its context."""
+
+
+def called_at(attempt: Attempt, attempts: list[Attempt]) -> float:
+    """Return when the function of an attempt was called; the ledger has the members of a batch in turn."""
+    own = [other for other in attempts if other.socket == attempt.socket]
+    start = attempt.start
+    for _ in range(attempt.batch - 1):
+        before = (a.start for a in own if 0 <= start - a.end < _BETWEEN_MEMBERS)
+        start = next(before, start)
+    return start
 
 
 class Ledger:

@@ -16,7 +16,7 @@ from flowctl.services.calls import approvals, calls
 from tests.simulation import influence
 from tests.simulation.descent import Unspecified
 from tests.simulation.disturbances import Cancellation, Disturbances, Purge, Target
-from tests.simulation.functions import Attempt
+from tests.simulation.functions import Attempt, called_at
 from tests.simulation.graph import Flow
 from tests.simulation.guard_laws import GuardLaws
 from tests.simulation.interpreter import Expected, Interpreter
@@ -28,9 +28,6 @@ from tests.simulation.trial import Observed, Trial
 
 if TYPE_CHECKING:
     from tests.simulation.course import Runtime
-
-_BETWEEN_MEMBERS = 1e-5
-"""Seconds; each reading advances the simulated clock by a microsecond."""
 
 
 class ScopeLaws:
@@ -71,7 +68,8 @@ class ScopeLaws:
                 expected = interpreter.run([self._trial.sends_by_run()[run]])
                 self._interpreters[run] = interpreter
                 return expected
-            self._trial.refuse_later_expiries(observed, after_purge=bool(self._purges))
+            purged = (purge.socket for purge in self._purges)
+            self._trial.refuse_later_expiries(observed, influence.behind(self._flow, purged))
             if run in self._interpreters:
                 return self._interpreters[run].retry()
         return None
@@ -96,7 +94,7 @@ class ScopeLaws:
         later = (
             a
             for a in observed.attempts
-            if a.run == target.run and _start(a, all_attempts) > cancellation.returned_at
+            if a.run == target.run and called_at(a, all_attempts) > cancellation.returned_at
         )
         if late := [a for a in later if self._is_within(a.socket, a.call, target)]:
             yield Violation(law, f"{late[0].socket} within {target.socket or 'its run'}")
@@ -237,16 +235,6 @@ class ScopeLaws:
         is_caught = target.socket in influence.guarded(self._flow)
         is_loss = has_all and not is_caught and not target.is_absence
         return is_loss and self._flow.nodes[target.socket].records_all
-
-
-def _start(attempt: Attempt, attempts: list[Attempt]) -> float:
-    """Return when the function of an attempt was called; the ledger has the members of a batch in turn."""
-    own = [other for other in attempts if other.socket == attempt.socket]
-    start = attempt.start
-    for _ in range(attempt.batch - 1):
-        before = (a.start for a in own if 0 <= start - a.end < _BETWEEN_MEMBERS)
-        start = next(before, start)
-    return start
 
 
 def _follows_itself(flow: Flow, socket: str) -> bool:

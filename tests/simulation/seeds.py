@@ -106,7 +106,7 @@ TESTED = (
     Seeds(
         "repaired-disturbed-workers",
         SERIES["disturbed-workers"],
-        (433, 612, 1010, 1228, 2360, 3044),
+        (433, 612, 1010, 1228, 2360, 2522, 3044),
         (200065,),
     ),
     Seeds("repaired-extensions", SERIES["extensions"], (136, 149), (145, 193, 196)),

@@ -11,7 +11,7 @@ from random import Random
 from typing import TYPE_CHECKING, NamedTuple
 
 from tests.simulation.compositions import Composition, Entry, Failed
-from tests.simulation.functions import Attempt
+from tests.simulation.functions import Attempt, called_at
 from tests.simulation.graph import HOME, Node
 from tests.simulation.influence import behind_joins, unrepairable
 from tests.simulation.interpreter import Expected
@@ -83,6 +83,7 @@ class StateLaws:
     def early_ends(self, observed: Observed) -> list[Violation]:
         """Check the claims so far, and forget them: the user may now retry."""
         found = []
+        all_attempts = [*observed.attempts, *self._trial.ledger.lost()]
         for (run, view), claim in self._claims.items():
             own = [attempt for attempt in observed.attempts if attempt.run == run]
             # Without a record, the duplicate of a finished call runs after a crash; see guarantees.md.
@@ -91,7 +92,8 @@ class StateLaws:
                 for a in self._trial.ledger.lost()
                 if a.end <= claim.at and not self._flow.nodes[a.socket].records_all
             }
-            late = [a for a in own if a.start > claim.at and a.call not in untracked]
+            later = (a for a in own if a.start > claim.at and a.call not in untracked)
+            late = [a for a in later if called_at(a, all_attempts) > claim.at]
             done = {a.call for a in own if a.succeeded and a.start <= claim.at}
             if new := [attempt for attempt in late if attempt.call not in done]:
                 detail = f'{new[0].socket} ran after {view} had reported "{claim.text}"'

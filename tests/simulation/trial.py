@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 from collections import Counter
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import NamedTuple
@@ -240,10 +240,13 @@ class Trial:
         self.is_repaired = True
         self._outages_before_repair = len(self.outages)
 
-    def refuse_later_expiries(self, observed: Observed, *, after_purge: bool = False) -> None:
+    def refuse_later_expiries(
+        self, observed: Observed, behind_purges: Collection[str] = ()
+    ) -> None:
         """Raise `Unspecified` if messages have expired after the retry, behind a dead worker or an undone purge."""
         had_outage = self.flow.cluster and len(self.outages) > self._outages_before_repair
-        if (had_outage or after_purge) and any(kind == "expired" for _, kind in observed.failures):
+        expired = {socket for socket, kind in observed.failures if kind == "expired"}
+        if (had_outage and expired) or expired.intersection(behind_purges):
             raise Unspecified("a crash or an undone purge has let a message expire after the retry")
 
     def repair_and_retry(self) -> None:
