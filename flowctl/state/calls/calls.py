@@ -37,7 +37,7 @@ from flowctl.state.calls.previous_release import NOT_RELAY
 from flowctl.state.db.bulk_sql import chunks
 from flowctl.state.db.database import Repository, reading, snapshot
 from flowctl.state.db.fields import micros, moment
-from flowctl.state.db.rows import among, count, load, select
+from flowctl.state.db.rows import among, cached_sql, count, load, select
 from flowctl.state.db.tables import columns
 from flowctl.state.db.traffic_tables import (
     IS_UNFINISHED,
@@ -52,6 +52,9 @@ _FUNCTION_END = "started_at + CAST(duration * 1000000 AS BIGINT)"
 _LISTED = tuple(name for name in Call.__struct_fields__ if name != "output")
 _NEVER = 2**62
 """Greater than every timestamp."""
+_BEGAN = (CallRow.sent_at, CallRow.received_at, CallRow.started_at)
+_ENDED = (CallRow.finished_at, CallRow.started_at)
+_IS_OMITTED = (CallRow.status == CallStatus.CANCELLED) & CallRow.error.startswith(f"{OMITTED}:")
 _UNFINISHED = [status for status in CallStatus if status is not CallStatus.FINISHED]
 _LEAD = timedelta(minutes=1)
 _SHORT = 1000
@@ -395,23 +398,14 @@ class Calls(Repository):
     @reading
     def _sum_runs(self, in_runs: Any, counts_as_call: Any) -> list[RunRow]:
         """Return the totals of the records that meet a condition, by their runs."""
-        began = (CallRow.sent_at, CallRow.received_at, CallRow.started_at)
-        last = (CallRow.finished_at, CallRow.started_at)
-        # The first call of a run is one without a parent, or else the earliest that is recorded.
-        order = [SQL("parent <> ''"), fn.COALESCE(*began, *last, _NEVER), CallRow.at, CallRow.seq]
-        rank = fn.ROW_NUMBER().over(partition_by=[CallRow.run_id], order_by=order)
-        ranked = CallRow.select(CallRow.run_id, CallRow.network, CallRow.socket, rank.alias("rank"))
-        first = ranked.where(in_runs).select_from(SQL("run_id"), SQL("network"), SQL("socket"))
-        begins = {row[0]: row[1:] for row in self.database.rows(first.where(SQL("rank = 1")))}
-        query = CallRow.select(
-            CallRow.run_id,
-            _count_where(counts_as_call),
-            _count_where(HAS_OWN_FAILURE),
-            _count_where(CallRow.status.in_(ACTIVE)),
-            fn.MIN(fn.COALESCE(*began)),
-            fn.MAX(fn.COALESCE(*last)),
-            _count_omitted(),
-        )
+        database = self.database
+        build_first = partial(_first_calls, in_runs)
+        first = cached_sql(database, ("first calls",), [_NEVER, in_runs], build_first)
+        begins = {row[0]: row[1:] for row in database.execute(*first).fetchall()}
+        counted = [counts_as_call, HAS_OWN_FAILURE, CallRow.status.in_(ACTIVE), _IS_OMITTED]
+        build_totals = partial(_totals_by_run, counted, in_runs)
+        totals = cached_sql(database, ("run totals",), [*counted, in_runs], build_totals)
+        rows = database.execute(*totals).fetchall()
         return [
             RunRow(
                 id=run_id,
@@ -424,9 +418,7 @@ class Calls(Repository):
                 seconds=None if None in (began_at, ended_at) else max(0, ended_at - began_at) / 1e6,
                 partial=bool(omitted),
             )
-            for run_id, calls, failed, running, began_at, ended_at, omitted in self.database.rows(
-                query.where(in_runs).group_by(CallRow.run_id)
-            )
+            for run_id, calls, failed, running, omitted, began_at, ended_at in rows
             if run_id in begins
         ]
 
@@ -622,11 +614,17 @@ def _call(row: tuple[Any, ...]) -> Call:
     return Call(**dict(zip(_LISTED, row, strict=True)))
 
 
-def _count_omitted() -> Any:
-    """Return the aggregate that counts the calls with `Call.is_omitted`."""
-    is_omitted = (CallRow.status == CallStatus.CANCELLED) & CallRow.error.startswith(f"{OMITTED}:")
-    return _count_where(is_omitted)
+def _first_calls(in_runs: Any) -> Any:
+    """Return the query for the first call of each run: one without a parent, or the earliest."""
+    order = [SQL("parent <> ''"), fn.COALESCE(*_BEGAN, *_ENDED, _NEVER), CallRow.at, CallRow.seq]
+    rank = fn.ROW_NUMBER().over(partition_by=[CallRow.run_id], order_by=order)
+    ranked = CallRow.select(CallRow.run_id, CallRow.network, CallRow.socket, rank.alias("rank"))
+    first = ranked.where(in_runs).select_from(SQL("run_id"), SQL("network"), SQL("socket"))
+    return first.where(SQL("rank = 1"))
 
 
-def _count_where(condition: Any) -> Any:
-    return fn.SUM(Case(None, [(condition, 1)], 0))
+def _totals_by_run(counted: Sequence[Any], in_runs: Any) -> Any:
+    """Return the query for each run with a count for each condition, its start and its end."""
+    counts = [fn.SUM(Case(None, [(condition, SQL("1"))], SQL("0"))) for condition in counted]
+    times = fn.MIN(fn.COALESCE(*_BEGAN)), fn.MAX(fn.COALESCE(*_ENDED))
+    return CallRow.select(CallRow.run_id, *counts, *times).where(in_runs).group_by(CallRow.run_id)

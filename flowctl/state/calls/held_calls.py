@@ -89,9 +89,12 @@ class HeldCalls(Repository):
         Without its payload, a call has no partitions, and its message only its IDs, its attempt and
         an empty content type.
         """
-        selected = HeldCallRow.select(*_fields(with_payload=with_payload)).where(*_selection(query))
-        selected = selected.order_by(HeldCallRow.seq).limit(limit).offset(offset)
-        return list(map(_held_call, self.database.rows(selected)))
+        fields = _fields(with_payload=with_payload)
+        order = [HeldCallRow.seq]
+        rows = select(
+            self.database, fields, *_selection(query), order=order, limit=limit, offset=offset
+        )
+        return list(map(_held_call, rows))
 
     @reading
     def counts(

@@ -54,7 +54,7 @@ from flowctl.state.db.caught_calls import has_caught_failure
 from flowctl.state.db.database import Database, Repository, idempotent_writing, reading, snapshot
 from flowctl.state.db.fields import moment
 from flowctl.state.db.place_locks import lock_places, lock_socket_names
-from flowctl.state.db.rows import exactly, load, update
+from flowctl.state.db.rows import cached_sql, exactly, load, update
 from flowctl.state.db.traffic_tables import IS_OPEN_CALL, CallRow, GatheringRow, SlotRow
 from flowctl.state.records.retention import has_unrecorded_call
 
@@ -166,24 +166,39 @@ class Joins(Repository):
         if keys:
             where.append(SlotRow.key.in_(keys))
         try:
-            return self._piles(where, limit, fn.MIN(SlotRow.field))
+            return self._piles(where, limit, with_field=True)
         except StateDenied:  # payloads are hidden
-            return self._piles(where, limit, SQL("''"))
+            return self._piles(where, limit, with_field=False)
 
     @reading
-    def _piles(self, where: Sequence[Any], limit: int, field: Any) -> list[WaitingValues]:
-        since = fn.MIN(CallRow.at)
-        join = (SlotRow.socket, SlotRow.key, SlotRow.argument)
-        query = (
-            SlotRow.select(*join, fn.COUNT("*"), since, field)
-            .join(CallRow, on=(CallRow.id == SlotRow.call_id))
-            .where(*where, _no_gather(), _IS_VALUE)
-            .group_by(*join)
-            .order_by(since)
-        )
-        rows = self.database.rows(query.limit(limit))
-        names = WaitingValues.__struct_fields__
-        return [WaitingValues(**dict(zip(names, row, strict=True))) for row in rows]
+    def _piles(self, where: Sequence[Any], limit: int, *, with_field: bool) -> list[WaitingValues]:
+        def build() -> Any:
+            since = fn.MIN(CallRow.at)
+            field = fn.MIN(SlotRow.field) if with_field else SQL("''")
+            join = (SlotRow.socket, SlotRow.key, SlotRow.argument)
+            return (
+                SlotRow.select(*join, fn.COUNT(SQL("*")), since, field)
+                .join(CallRow, on=(CallRow.id == SlotRow.call_id))
+                .where(*where, _no_gather(), _IS_VALUE)
+                .group_by(*join)
+                .order_by(since)
+                .limit(limit)
+            )
+
+        parts = [*where, _IS_VALUE, limit]
+        statement = cached_sql(self.database, ("piles", with_field), parts, build)
+        rows = self.database.execute(*statement).fetchall()
+        return [
+            WaitingValues(
+                socket=socket,
+                key=key,
+                argument=argument,
+                count=count,
+                oldest_at=moment(at),
+                field=field,
+            )
+            for socket, key, argument, count, at, field in rows
+        ]
 
     @reading
     def incomplete(

@@ -154,12 +154,10 @@ class Timers(Repository):
     @reading
     def _page(self, queue: QueueName, after: Timer | None, limit: int, offset: int) -> list[Timer]:
         order = (*_ORDER, TimerRow.message_id)
-        query = TimerRow.select(*_FIELDS).where(TimerRow.queue == queue)
+        where = [TimerRow.queue == queue]
         if after:
-            query = query.where(
-                Tuple(*order) > Tuple(micros(after.due_at), after.place, after.message.id)
-            )
-        rows = self.database.rows(query.order_by(*order).limit(limit).offset(offset))
+            where.append(Tuple(*order) > Tuple(micros(after.due_at), after.place, after.message.id))
+        rows = select(self.database, _FIELDS, *where, order=order, limit=limit, offset=offset)
         return [Timer(*row) for row in rows]
 
     @reading

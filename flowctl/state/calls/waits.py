@@ -28,7 +28,7 @@ from flowctl.state.calls.kept_places import failed_keepers
 from flowctl.state.db.bulk_sql import chunks, look_up
 from flowctl.state.db.database import Database, Repository, reading, writing
 from flowctl.state.db.fields import moment
-from flowctl.state.db.rows import select
+from flowctl.state.db.rows import cached_sql, select
 from flowctl.state.db.traffic_tables import CallRow, HeldCallRow, SlotRow
 
 _MOST_COUNTED = 200_000
@@ -137,11 +137,18 @@ class Waits(Repository):
     def held_ids(self, queue: QueueName, limit: int = 0, offset: int = 0) -> list[str]:
         """Return the held calls that came from a queue, or the first `limit`, oldest first."""
         row = HeldCallRow
-        first = row.select(row.seq).where(row.queue == queue, SQL(_IS_HELD))
-        # The sum keeps the planner from reading all rows in their order.
-        if limit:
-            first = first.order_by(row.seq + 0).limit(limit).offset(offset)
-        rows = select(self.database, [row.call_id], row.seq.in_(first), order=[row.seq])
+        where = [row.queue == queue, SQL(_IS_HELD)]
+
+        def build() -> Any:
+            first = row.select(row.seq).where(*where)
+            # The sum keeps the planner from reading all rows in their order.
+            if limit:
+                first = first.order_by(row.seq + SQL("0")).limit(limit).offset(offset)
+            return row.select(row.call_id).where(row.seq.in_(first)).order_by(row.seq)
+
+        parts = [*where, limit, offset] if limit else where
+        statement = cached_sql(self.database, ("held IDs",), parts, build)
+        rows = self.database.execute(*statement).fetchall()
         return [call_id for (call_id,) in rows]
 
     @reading

@@ -21,6 +21,8 @@ from peewee import (
     Expression,
     Field,
     FieldAlias,
+    Function,
+    Negated,
     Node,
     NodeList,
     TextField,
@@ -45,9 +47,9 @@ S = TypeVar("S", bound=Struct)
 
 READ_ALL_FROM = 500
 """Number of names from which reading all rows is cheaper than single queries."""
-_UNCONVERTED = frozenset({TextField, TextColumn, BigIntegerField})
+_UNCONVERTED = frozenset({TextField, TextColumn, BigIntegerField, SQL})
 """Kinds of columns whose values both drivers return with the right type."""
-_MOST_CACHED_ITEMS = 4
+_MOST_CACHED_ITEMS = 12
 """Up to this number of values, an IN is cached by its length; longer ones are not cached."""
 
 
@@ -75,6 +77,7 @@ def select(
     *where: Any,
     order: Sequence[Any] = (),
     limit: int | None = None,
+    offset: int = 0,
     locked: bool = False,
 ) -> list[tuple[Any, ...]]:
     """Return columns of the rows of a table that match all conditions.
@@ -85,15 +88,18 @@ def select(
     locks = locked and bool(database.driver.lock)
 
     def build() -> Any:
-        query = table.select(*fields).order_by(*order).limit(limit)
+        query = table.select(*fields).order_by(*order).limit(limit).offset(offset or None)
         if locks:
             query = query.for_update()
         return query.where(*where) if where else query
 
-    kind = ("select", table, *[field.name for field in fields], len(order), locks)
+    names = [field.sql if isinstance(field, SQL) else field.name for field in fields]
+    kind = ("select", table, *names, len(order), limit is None, bool(offset), locks)
     parts = [*where, *order]
     if limit is not None:
         parts.append(limit)
+    if offset:
+        parts.append(offset)
     rows = database.execute(*cached_sql(database, kind, parts, build)).fetchall()
     if not rows:
         return []
@@ -394,11 +400,21 @@ def _shape(part: Any, values: list[Any], convert: Callable[[Any], Any] | None = 
         case Expression():
             convert = part.lhs.db_value if isinstance(part.lhs, Field) else None
             return _shape(part.lhs, values), part.op, part.flat, _shape(part.rhs, values, convert)
+        case Negated():
+            return Negated, _shape(part.node, values, convert)
+        case Function(_filter=None, _order_by=None):
+            return Function, part.name, _shape(part.arguments, values, convert)
         case SQL(params=None):
             return part.sql
+    return _shape_of_value(part, values, convert)
+
+
+def _shape_of_value(part: Any, values: list[Any], convert: Callable[[Any], Any] | None) -> object:
+    """Do the same for a parameter, or a collection of parts."""
+    match part:
         case Value(multi=False):
             values.append(part.converter(part.value) if part.converter else part.value)
-        case list() if len(part) <= _MOST_CACHED_ITEMS:
+        case list() | tuple() | frozenset() if len(part) <= _MOST_CACHED_ITEMS:
             return tuple([_shape(item, values, convert) for item in part])
         case str() | int() | float() | bytes() | datetime():
             values.append(convert(part) if convert else part)

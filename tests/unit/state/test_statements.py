@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from peewee import SQL
+from peewee import SQL, fn
 
 from flowctl.model.states import AgentStatus
 from flowctl.state.db.database import Database
@@ -24,7 +24,14 @@ CONDITIONS = {
     "moment": (AgentRow.heartbeat_at < stores.NOON, AgentRow.heartbeat_at > stores.NOON),
     "one of some": (AgentRow.name.in_(["h1", "h2"]), AgentRow.name.in_(["h2", "h3"])),
     "one of none": (AgentRow.name.in_(["h1"]), AgentRow.name.in_([])),
-    "one of many": (AgentRow.name.in_([*"abcdef"]), AgentRow.name.in_([*"abcde", "h1"])),
+    "one of many": (
+        AgentRow.name.in_([*"abcdefghijklm"]),
+        AgentRow.name.in_([*"abcdefghijkl", "h1"]),
+    ),
+    "one of a set": (AgentRow.name.in_(frozenset({"h1", "h2"})), AgentRow.name.in_(("h2", "h3"))),
+    "negated": (AgentRow.name == "h1", ~(AgentRow.name == "h1")),
+    "function": (fn.UPPER(AgentRow.name) == "H1", fn.LOWER(AgentRow.name) == "h2"),
+    "argument": (fn.SUBSTR(AgentRow.name, 2) == "1", fn.SUBSTR(AgentRow.name, 1) == "h2"),
     "either": (
         (AgentRow.name == "h1") | (AgentRow.slots > 8),
         (AgentRow.name == "h3") | (AgentRow.slots > 3),
@@ -62,6 +69,20 @@ def test_limit_is_not_part_of_the_cached_statement(database: Database) -> None:
         return len(select(database, [AgentRow.name], order=[AgentRow.name], limit=limit))
 
     assert [database.run(lambda: count_rows(limit), Mode.READ) for limit in (1, 2)] == [1, 2]  # noqa: B023
+
+
+def test_offset_is_not_taken_for_a_limit(database: Database) -> None:
+    def names(**page):
+        rows = select(database, [AgentRow.name], order=[AgentRow.name], **page)
+        return [name for (name,) in rows]
+
+    def run_queries() -> None:
+        assert names(limit=1) == ["h1"]
+        assert names(offset=1) == ["h2", "h3"]
+        assert names(limit=1, offset=2) == ["h3"]
+        assert names(limit=2, offset=1) == ["h2", "h3"]
+
+    database.run(run_queries, Mode.READ)
 
 
 def test_columns_get_their_own_values_in_any_order(database: Database) -> None:
