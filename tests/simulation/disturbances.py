@@ -134,6 +134,8 @@ class Disturbances:
         # A worker may have died between the commit and the acknowledgement.
         records = self._control.store.traffic.recorder.known_calls([item.id for item in messages])
         ended = {m.id for m in messages if m.id in records and records[m.id].covers(m.attempt)}
+        joined = self._control.store.traffic.waits.joins_of([item.id for item in messages])
+        ended |= {call_id for call_id, _, _ in joined}
         return [
             Target(m.run_id, socket, m.id, m.again or m.id in ended, m.content_type == ABSENT)
             for m in messages

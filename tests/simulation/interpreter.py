@@ -217,7 +217,7 @@ class Interpreter:
         if self._calls > MOST_CALLS:
             raise Unspecified("too many calls")
         node, arguments = call.node, call.arguments
-        if node.is_checked and values.field_of(arguments["x"], "part") == "p1":
+        if _is_invalid(node, arguments):
             self._fail(call, "schema", is_final=True)
         elif node.steps:
             self._start_composition(call, of_canvas(node), arguments["x"])
@@ -327,7 +327,8 @@ class Interpreter:
 
     def _choose(self, node: Node, inputs: list[Arguments], least: int, most: int) -> None:
         is_plain = node.kind == "task" and not (node.failures or node.composes)
-        if self._flow.leaving(node.name) or not is_plain:
+        can_fail = any(_is_invalid(node, arguments) for arguments in inputs)
+        if self._flow.leaving(node.name) or can_fail or not is_plain:
             raise Unspecified("what follows depends on the order of arrival")
         texts = frozenset(map(values.input_text, inputs))
         self._expected.choices.append(Choice(node.name, texts, least, most))
@@ -649,6 +650,10 @@ def _call_of(node: Node, messages: dict[str, Message]) -> Call:
     ordered = [messages[name] for name in sorted(messages)]
     arguments = {name: message.value for name, message in messages.items()}
     return Call(node, arguments, merged(ordered), ordered[0].run)
+
+
+def _is_invalid(node: Node, arguments: Arguments) -> bool:
+    return node.is_checked and values.field_of(arguments["x"], "part") == "p1"
 
 
 def _has_ttl(keys: dict[str, Any]) -> bool:

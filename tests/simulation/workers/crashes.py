@@ -92,6 +92,8 @@ class Crashes:
     def lose_outcomes(self, pid: int, held: Sequence[Key]) -> None:
         """Take those attempts out of the ledger that a dead worker has run and not recorded."""
         started = [key for key in held if key in self._starts and self._starts[key].pid == pid]
+        # An attempt that a user has retried has the key of its earlier start.
+        started = [k for k in started if self._starts[k].is_repaired == self.trial.is_repaired]
         records = self._control.store.traffic.recorder.known_calls([call for call, _ in started])
         for key in started:
             call_id, attempt = key

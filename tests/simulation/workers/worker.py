@@ -37,6 +37,9 @@ from tests.simulation.workers.crashes import Crashes
 from tests.simulation.workers.executors import Durations, Head, Host, SteppedProcess
 from tests.simulation.workers.stepping import Process, Threads
 
+_SOONEST_TURN = 1e-3
+"""Seconds by which the clock advances while a turn has come and its worker still sleeps."""
+
 
 class Supervisor(Protocol):
     """What a worker needs of the simulation; see `Agent`."""
@@ -110,7 +113,7 @@ class WorkerProcess(Process):
     def seconds_to_turn(self) -> float:
         """Return the seconds until a rate lets one of its calls start."""
         seconds = self._worker and self._worker._admission.next_start(self._threads.clock.seconds)
-        return seconds or inf
+        return max(seconds, _SOONEST_TURN) if seconds else inf
 
     def enter(self) -> None:
         # The processes share one connection to the database.
