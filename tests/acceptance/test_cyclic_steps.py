@@ -1,4 +1,4 @@
-"""Compositions end although their steps go to full queues that depend on their senders."""
+"""Compositions and loops end although their calls go to full queues that depend on their senders."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from flowctl import Flow
+from tests.cluster import until
 from tests.cluster_fixtures import BACKENDS, start_cluster
 
 CODE = """
@@ -48,4 +49,50 @@ def test_tasks_that_call_themselves_or_each_other_end(
     with Flow("trees", state=cluster.settings.state, broker=cluster.settings.broker) as flow:
         handles = [flow.tasks.walk.send(2), flow.left.ping.send(3)]
         assert [handle.result(150) for handle in handles] == [30, 30]
+    assert mark.exists()
+
+
+LOOP = """
+import os, time
+
+def step(path):
+    time.sleep(0 if os.path.exists(MARK) else 0.3)
+    for branch in range(3 if path else 20):
+        yield [*path, branch]
+
+def again(path):
+    time.sleep(0 if os.path.exists(MARK) else 0.2)
+    return len(path) < 2
+
+def leaf(path):
+    with open(LEAVES, "a") as file:
+        file.write(f"{path}\\n")
+"""
+RECIPE = """
+network: loop
+processors:
+  work: {source: {path: ., module: laps}, concurrency: 1, sockets: {step: {}, leaf: {}}}
+  test: {type: gate, source: {path: ., module: laps}, concurrency: 1, sockets: {again: {task: again}}}
+plugs:
+  - {from: work.step, to: test.again, queue: {max_length: 2}}
+  - {from: test.again, to: work.step, allow_cycle: true, queue: {max_length: 2}}
+  - {from: test.again, to: work.leaf, 'on': reject}
+"""
+
+
+@pytest.mark.parametrize("backend", BACKENDS)
+def test_a_loop_of_plugs_ends_although_its_queues_are_full(
+    request: pytest.FixtureRequest, backend: str, tmp_path: Path
+) -> None:
+    mark = tmp_path / "killed"
+    env = {"FLOWCTL_FAILPOINT": f"timer.diverted:kill:1:{mark}"}
+    cluster = start_cluster(request, backend, env=env)
+    leaves = tmp_path / "leaves"
+    (tmp_path / "laps.py").write_text(f"MARK = {str(mark)!r}\nLEAVES = {str(leaves)!r}\n{LOOP}")
+    (tmp_path / "loop.yaml").write_text(RECIPE)
+    cluster.flowctl("apply", str(tmp_path / "loop.yaml"), "-y", "--wait")
+    with Flow("loop", state=cluster.settings.state, broker=cluster.settings.broker) as flow:
+        run = flow.work.step.send([])
+        until(lambda: run.run_summary().status == "done", "the run is done", timeout=150)
+    assert len(set(leaves.read_text().splitlines())) == 60
     assert mark.exists()
