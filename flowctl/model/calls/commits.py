@@ -143,9 +143,13 @@ class Known(Struct, frozen=True, kw_only=True):
     attempt: int
     outgoing: tuple[Outgoing, ...] = ()
     """Committed outputs that may not have been published."""
+    is_unrun: bool = False
+    """Whether this attempt has ended without a worker; it runs if its message returns."""
 
-    def covers(self, attempt: int) -> bool:
+    def covers(self, attempt: int, *, keyed: bool = False) -> bool:
         """Return whether attempt number `attempt` has ended and must not run again."""
+        if self.is_unrun:  # its key is free, and a new send begins with the first attempt
+            return self.attempt > attempt and not keyed
         if self.status is CallStatus.RETRYING:
             return self.attempt >= attempt
         # The call has started a canvas, and waits for its steps.

@@ -141,14 +141,19 @@ class Recorder(Repository):
 def known_calls(database: Database, ids: Sequence[str]) -> dict[CallId, Known]:
     """Read records in the present transaction; see `Recorder.known_calls`."""
     is_reopened_retry = (CallRow.status == CallStatus.QUEUED) & (CallRow.attempt > 1)
-    is_launched = (CallRow.status == CallStatus.WAITING) & CallRow.started_at.is_null(False)
+    is_launched = (CallRow.status == CallStatus.WAITING) & SQL("started_at IS NOT NULL")
     is_known = CallRow.status.in_(_KNOWN) | is_reopened_retry | is_launched
-    where = [CallRow.id.in_(list(ids)), is_known, SQL(f"NOT {IS_UNRUN}")]
-    rows = select(database, (CallRow.id, CallRow.status, CallRow.attempt), *where)
+    where = [CallRow.id.in_(list(ids)), is_known, SQL(f"(attempt > 1 OR NOT {IS_UNRUN})")]
+    rows = select(database, (CallRow.id, CallRow.status, CallRow.attempt, SQL(IS_UNRUN)), *where)
     unsent = load_unsent(database, [row[0] for row in rows])
     return {
-        id_: Known(status=status, attempt=attempt, outgoing=tuple(unsent.get(id_, ())))
-        for id_, status, attempt in rows
+        id_: Known(
+            status=status,
+            attempt=attempt,
+            outgoing=tuple(unsent.get(id_, ())),
+            is_unrun=bool(unrun),
+        )
+        for id_, status, attempt, unrun in rows
     }
 
 

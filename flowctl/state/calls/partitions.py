@@ -362,7 +362,7 @@ def _ended_attempts(
     return {
         (message.id, message.attempt)
         for message in messages
-        if message.id in known and known[message.id].covers(message.attempt)
+        if message.id in known and known[message.id].covers(message.attempt, keyed=message.keyed)
     }
 
 
