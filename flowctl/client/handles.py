@@ -157,6 +157,11 @@ class Handle(handles.Handle[T_co]):
         """Wait until all calls of its run have ended; return the result of a task in that run."""
         from flowctl.services.runs import run_results  # its imports take time
 
+        if not hasattr(task, "app"):
+            raise InvalidInput(
+                f"`run_result` takes a task of an App, not {task!r}",
+                remedy="pass the function that has `@app.task`",
+            )
         self._await_run(timeout_seconds(timeout))
         control = self._session.control
         socket = self._session.socket(address_of(task.app.name, task.socket))
