@@ -1,6 +1,6 @@
 """Finds the calls that no worker will run, and ends them.
 
-There are six cases, which `UnrunCalls` handles in this order:
+There are seven cases, which `UnrunCalls` handles in this order:
 
 - The deadline of a part of a composition has passed.
 - A call was cancelled while nothing consumes its queue (`_CancelledCalls`).
@@ -8,6 +8,7 @@ There are six cases, which `UnrunCalls` handles in this order:
 - A message has passed its `expires` while nothing consumes its queue (`_ExpiringMessages`).
 - A daemon of 0.6.0 has recorded the last step of a failed or cancelled canvas
   (`_StalledCanvases`).
+- A message was purged while a lost worker still had the lease of its call (`_InterruptedCalls`).
 - A message has outlived the `ttl` of its queue, or its queue has lost its consumer
   (`_OrphanedQueues`). `_QueueReader` reads the dead letters and the queues that have these.
 
@@ -19,12 +20,16 @@ and not while one of them becomes shorter.
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator
+from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from math import inf
 
+from flowctl.errors import NotFound
 from flowctl.model.addresses import QueueName, is_dead
 from flowctl.model.calls.messages import Message
+from flowctl.model.cluster.journal import Trash
+from flowctl.model.ids import CallId
 from flowctl.model.networks.flow import Socket
 from flowctl.planning import socket_state
 from flowctl.process.time_scale import scaled
@@ -47,6 +52,8 @@ JOINS_INTERVAL = 60.0
 """Seconds after which a join's oldest values are read again: a restore may add older ones."""
 STALLED_INTERVAL = 30.0
 """Seconds between searches for stalled canvases."""
+INTERRUPTED_INTERVAL = 15.0
+"""Seconds between searches for calls that have lost their worker and their message."""
 _TIMEOUTS_SHARE = 3.0
 """Seconds for which one socket may delay the others while many of its values time out."""
 EXPIRED_AT_ONCE = 200
@@ -67,6 +74,7 @@ class UnrunCalls:
         self._join_timeouts = _JoinTimeouts(control)
         self._expiring_messages = _ExpiringMessages(control)
         self._stalled_canvases = _StalledCanvases(control)
+        self._interrupted_calls = _InterruptedCalls(control)
         self._orphans = _OrphanedQueues(control)
         self._reader = _QueueReader(control)
 
@@ -79,6 +87,7 @@ class UnrunCalls:
         self._join_timeouts.end_due(model)
         self._expiring_messages.end_due(model)
         self._stalled_canvases.end_due()
+        self._interrupted_calls.end_due()
         self._orphans.search_if_due(model, is_changed=is_changed)
         self._revision = model.revision
 
@@ -202,6 +211,40 @@ class _StalledCanvases:
         self._may_have_new = has_daemons
 
 
+class _InterruptedCalls:
+    """Ends the calls that a purge has left to their worker, if that turns out to be lost."""
+
+    def __init__(self, control: Control) -> None:
+        self._control = control
+        self._search_at = -inf
+        self._searched: dict[CallId, datetime] = {}
+
+    def end_due(self) -> None:
+        """Search once for each lost start, in the trash of the purges since."""
+        control = self._control
+        now = control.clock.monotonic()
+        if now < self._search_at:
+            return
+        self._search_at = now + scaled(INTERRUPTED_INTERVAL)
+        purges = control.store.journal.trash()
+        starts = control.store.traffic.owners.interrupted() if purges else {}
+        new_starts = starts.items() - self._searched.items()
+        for trash in purges:
+            if ids := {call_id for call_id, started_at in new_starts if started_at < trash.at}:
+                with suppress(NotFound):  # the trash has just been emptied or restored
+                    self._end(trash, ids)
+        self._searched = starts
+
+    def _end(self, trash: Trash, ids: set[CallId]) -> None:
+        control = self._control
+        pages = backlog.browse(control, trash.queue)
+        purged = [message for page in pages for message in page if message.id in ids]
+        only_copies = [
+            message for message in purged if not backlog.locate(control, message.id, [trash.origin])
+        ]
+        unrun_calls.end_purged(control, trash.queue, [only_copies])
+
+
 class _OrphanedQueues:
     """Finds the queues whose socket or plug was removed."""
 
@@ -296,9 +339,11 @@ class _QueueReader:
     ) -> Iterator[list[Message]]:
         """Yield the messages of a queue whose calls may have to end; add all IDs to `read_ids`.
 
-        A message that an `earlier` read has found is skipped unless its call was queued again: its
-        record may have expired or been deleted since.
+        A message that an `earlier` read has found is skipped unless its call was queued again or
+        has lost its worker: its record may have expired or been deleted since.
         """
+        if earlier:
+            earlier = earlier - self._control.store.traffic.owners.interrupted().keys()
         for page in queues.browse(self._control, name):
             read_ids.extend(message.id for message in page)
             known = [message.id for message in page if message.id in earlier]

@@ -6,6 +6,7 @@ import asyncio
 from collections.abc import Callable, Iterator
 from contextlib import closing
 from dataclasses import replace
+from datetime import timedelta
 from pathlib import Path
 from typing import Any
 
@@ -15,7 +16,8 @@ from msgspec import structs
 from flowctl.client.handles import Handle
 from flowctl.client.session import ClientSession
 from flowctl.config.settings import load
-from flowctl.errors import CallFailed, NotFound, Refused, TimedOut
+from flowctl.errors import CallFailed, InvalidInput, NotFound, Refused, TimedOut
+from flowctl.model.calls.call_columns import call_of
 from flowctl.model.calls.call_events import BY_USER
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.canvas import Parallel, Pipeline, Step
@@ -41,7 +43,7 @@ from flowctl.services.calls.run_progress import RunProgress
 from flowctl.services.control import Control, open_control
 from flowctl.services.leader.flow_cache import FlowCache
 from flowctl.services.networks import renaming, undo
-from flowctl.services.queues import backlog, queues
+from flowctl.services.queues import backlog, queues, trash
 from flowctl.services.queues.unrun_calls import destination_of, end_orphaned
 from flowctl.state.store import Store
 from schedulerd.queues import unrun_calls
@@ -224,6 +226,111 @@ def test_a_purge_does_not_end_a_call_of_which_a_worker_holds_another_copy(contro
     control.store.traffic.owners.lease("w1", [CallId("c1")], 60.0)
     queues.purge(control, WORK)
     assert [call.id for call in control.store.traffic.calls.find(["c1", "c2"])] == ["c2"]
+
+
+def start_on_lost_host(control: Control) -> tuple[str, Message]:
+    """Return a canvas and its step, which is back in its queue while its worker has the lease."""
+    set_up(control, network(ttl=3600))
+    (canvas,) = canvases.send(control, Pipeline(steps=(Step(socket="b.work"),)), ONE)
+    (step,) = queues.peek(control, WORK)
+    started_at = min(control.clock.now(), control.store.fleet.database.clock.now()) - timedelta(
+        seconds=30
+    )
+    running = call_of(
+        step,
+        network="n",
+        socket="b.work",
+        status=CallStatus.RUNNING,
+        worker="w1",
+        agent="h1",
+        outputs=0,
+    )
+    control.store.traffic.recorder.begin([structs.replace(running, started_at=started_at)])
+    control.store.traffic.owners.lease("w1", [step.id], 60.0)
+    return canvas, step
+
+
+def let_lease_expire(control: Control) -> None:
+    control.store.traffic.owners.renew("w1", -1.0)
+    assert control.store.traffic.owners.reset_unattended() == 1
+
+
+def test_a_purged_call_ends_when_its_worker_turns_out_to_be_lost(control: Control) -> None:
+    canvas, step = start_on_lost_host(control)
+    queues.purge(control, WORK)
+    scheduler(control).run()
+    assert end_of(control, step.id) == ("running", "")
+    let_lease_expire(control)
+    scheduler(control).run()
+    assert end_of(control, step.id) == ("cancelled", "purged")
+    assert end_of(control, canvas) == ("failed", "purged")
+    undo.undo(control)
+    assert end_of(control, step.id) == ("queued", "")
+    assert end_of(control, canvas) == ("waiting", "")
+
+
+def test_a_lost_call_stays_open_while_another_copy_is_queued(control: Control) -> None:
+    _, step = start_on_lost_host(control)
+    queues.purge(control, WORK)
+    control.broker.publish([Outgoing(queue=WORK, message=step)])
+    let_lease_expire(control)
+    scheduler(control).run()
+    assert end_of(control, step.id) == ("received", "")
+
+
+def test_an_expired_call_ends_when_its_worker_turns_out_to_be_lost(
+    control: Control, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(unrun_calls, "REREAD_AFTER", 0.0)
+    canvas, step = start_on_lost_host(control)
+    control.broker.purge(WORK)
+    expire(control, WORK, step)
+    leader = scheduler(control)
+    leader.run()
+    assert end_of(control, step.id) == ("running", "")
+    let_lease_expire(control)
+    leader.run()
+    assert end_of(control, canvas) == ("failed", "expired")
+
+
+def test_no_message_is_deleted_for_good_while_its_worker_may_be_lost(control: Control) -> None:
+    canvas, step = start_on_lost_host(control)
+    with pytest.raises(Refused, match="h1 has stopped answering"):
+        queues.purge(control, WORK, for_good=True)
+    with pytest.raises(Refused, match="h1 has stopped answering"):
+        queues.remove(control, WORK, [step.id], for_good=True)
+    queues.purge(control, WORK)
+    with pytest.raises(Refused, match="h1 has stopped answering"):
+        trash.empty(control)
+    undo.undo(control)
+    let_lease_expire(control)
+    assert queues.purge(control, WORK, for_good=True) == 1
+    assert end_of(control, canvas) == ("failed", "purged")
+
+
+def test_a_host_that_has_returned_prevents_no_deletion(control: Control) -> None:
+    start_on_lost_host(control)
+    stores.beat(control.store, "h1")
+    assert queues.purge(control, WORK, for_good=True) == 1
+
+
+def test_run_result_refuses_the_name_of_a_task_before_it_waits(control: Control) -> None:
+    socket = set_up(control, network())
+    pending = to_pending_call(socket, calls.send(control, socket, ONE))
+    with pytest.raises(InvalidInput, match="task of an App"):
+        Handle(open_session(control), pending, socket).run_result("b.work", 0)
+
+
+def test_a_copy_of_a_failed_attempt_does_not_run_after_its_retry_was_purged(
+    control: Control,
+) -> None:
+    set_up(control, network())
+    control.broker.publish([Outgoing(queue=WORK, message=stores.message("c1", attempt=2))])
+    queues.purge(control, WORK)
+    known = control.store.traffic.recorder.known_calls(["c1"])["c1"]
+    assert known.covers(1)
+    assert not known.covers(1, keyed=True)
+    assert not known.covers(2)
 
 
 @pytest.mark.parametrize("track", [Track.ALL, Track.NONE])

@@ -46,7 +46,7 @@ from flowctl.model.summaries import QueueRow
 from flowctl.services import change_log, object_names, task_lookup
 from flowctl.services.control import Control
 from flowctl.services.object_names import scope
-from flowctl.services.queues import backlog, hidden_messages, orphaned_queues, trash
+from flowctl.services.queues import backlog, hidden_messages, orphaned_queues, trash, unrun_calls
 from flowctl.services.queues.bulk_move import LogLine, ignore_progress, move_all
 from flowctl.services.queues.cancelled_runs import letters_to_send
 from flowctl.services.queues.letter_origins import origin_finder
@@ -272,6 +272,7 @@ def purge(
     command = f"flowctl queue purge {queue}"
     if not for_good:
         return trash.throw(control, queue, command, progress=progress)
+    unrun_calls.check_can_end(control, queue)
     number = _note(control, "purge", f"{command} --for-good", [queue], "")
     count = backlog.delete(control, queue)
     return _record_deletion(control, number, count)
@@ -289,6 +290,7 @@ def remove(
     command = f"flowctl queue rm {queue} {' '.join(ids)}"
     if not for_good:
         return trash.throw(control, queue, command, named)
+    unrun_calls.check_can_end(control, queue)
     number = _note(control, "remove", f"{command} --for-good", [queue], "")
     count = backlog.delete(control, queue, named)
     return _record_deletion(control, number, count)

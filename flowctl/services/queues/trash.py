@@ -23,7 +23,7 @@ from flowctl.model.summaries import QueueRow
 from flowctl.services import change_log
 from flowctl.services.control import Control
 from flowctl.services.object_names import scope
-from flowctl.services.queues import backlog
+from flowctl.services.queues import backlog, unrun_calls
 from flowctl.services.queues.bulk_move import LogLine, ignore_progress, move_all
 from flowctl.text.formatting import plural
 
@@ -120,6 +120,8 @@ def empty(control: Control) -> int:
     control.may_write(Right.OPERATE, *([network] if network else control.limits()))
     records = _trash_of(control, network)
     change_log.check_locks(control, (f"queue/{trash.origin}" for trash in records))
+    for origin in sorted({trash.origin for trash in records}):
+        unrun_calls.check_can_end(control, origin)
     number = change_log.note(control, "empty", "flowctl queue trash --empty", (), "")
     count = _delete(control, records)
     control.store.journal.record_result(number, f"{plural(count, 'queue')} of trash")

@@ -21,7 +21,7 @@ from typing import TYPE_CHECKING
 from msgspec.structs import replace
 
 from flowctl.broker.replies import reply_message
-from flowctl.errors import BrokerUnavailable, PublishFailed, StateDenied
+from flowctl.errors import BrokerUnavailable, PublishFailed, Refused, StateDenied
 from flowctl.failpoints import reach
 from flowctl.model.addresses import (
     QueueName,
@@ -73,6 +73,21 @@ def end_purged(control: Control, queue: QueueName, pages: Iterable[Sequence[Mess
         pages,
         Failure(type=PURGED, message=f"a user removed it from {origin} {destination}"),
     )
+
+
+def check_can_end(control: Control, queue: QueueName) -> None:
+    """Refuse to delete the messages of a queue for good while one of its workers may be lost.
+
+    Its calls count as running until their leases expire, and cannot end without their messages.
+    """
+    if is_dead(queue):
+        return
+    target = destination_of(control, trashed_queue(queue))
+    if silent := control.store.traffic.owners.silent_hosts(target.network, target.socket):
+        raise Refused(
+            f"host {min(silent)} has stopped answering during a call of {target.socket}",
+            remedy="delete the messages permanently in two minutes, or keep them in the trash",
+        )
 
 
 def end_orphaned(control: Control, queue: QueueName, pages: Iterable[Sequence[Message]]) -> None:

@@ -22,7 +22,7 @@ from flowctl.model.calls.call_events import INTERRUPTED
 from flowctl.model.calls.calls import Event
 from flowctl.model.calls.commits import Claim
 from flowctl.model.ids import CallId
-from flowctl.model.states import ALIVE, CallStatus
+from flowctl.model.states import ALIVE, AgentStatus, CallStatus
 from flowctl.state.db.bulk_sql import chunks, insert_new, insert_rows
 from flowctl.state.db.database import Database, Repository, idempotent_writing, reading
 from flowctl.state.db.fields import encode, micros
@@ -121,6 +121,29 @@ class CallOwners(Repository):
         query = attended_ids(self.database).where(CallOwnerRow.call_id == call_id)
         return bool(self.database.rows(query))
 
+    @reading
+    def silent_hosts(self, network: str, socket: str) -> set[str]:
+        """Return the hosts that send no heartbeats, but still have leases on calls of a socket."""
+        where = [
+            CallRow.id.in_(attended_ids(self.database).where(_IS_UNCLAIMED)),
+            CallRow.network == network,
+            CallRow.socket == socket,
+            CallRow.agent.not_in(_agents_with(ALIVE - {AgentStatus.SUSPECT})),
+        ]
+        return {name for (name,) in select(self.database, [CallRow.agent], _IS_RUNNING, *where)}
+
+    @reading
+    def interrupted(self) -> dict[CallId, datetime]:
+        """Return the starts of the calls that have lost their worker, and wait for a message."""
+        claimed = CallOwnerRow.select(CallOwnerRow.call_id).where(_IS_CLAIMED)
+        where = [
+            (CallRow.status == CallStatus.RECEIVED) & SQL(IS_UNFINISHED),
+            CallRow.started_at.is_null(False),
+            CallRow.id.not_in(leased_ids(self.database)),
+            CallRow.id.not_in(claimed),
+        ]
+        return dict(select(self.database, [CallRow.id, CallRow.started_at], *where))
+
     def reset_unattended(self) -> int:
         """Reset the records of running calls whose worker has died; return their number."""
         return self._reset_unattended() if self._has_unattended() else 0
@@ -135,16 +158,19 @@ class CallOwners(Repository):
         return _reset_running(self.database, *self._unattended_conditions())
 
     def _unattended_conditions(self) -> list[Any]:
-        alive = AgentRow.select(AgentRow.name).where(AgentRow.status.in_(sorted(ALIVE)))
         # The leases of living workers expire, too, while the database is unavailable.
         busy = WorkerRow.select(WorkerRow.name).where(
-            WorkerRow.busy > 0, WorkerRow.agent.in_(alive)
+            WorkerRow.busy > 0, WorkerRow.agent.in_(_agents_with(ALIVE))
         )
         return [
             CallRow.started_at < self.database.clock.now() - _LEASED_WITHIN,
             CallRow.id.not_in(leased_ids(self.database)),
             CallRow.worker.not_in(busy),
         ]
+
+
+def _agents_with(statuses: frozenset[AgentStatus]) -> Any:
+    return AgentRow.select(AgentRow.name).where(AgentRow.status.in_(sorted(statuses)))
 
 
 def leased_ids(database: Database) -> Any:
