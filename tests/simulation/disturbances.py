@@ -19,7 +19,7 @@ from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.services import change_log
 from flowctl.services.calls import calls, cancellations
 from flowctl.services.networks import undo
-from flowctl.services.queues import queues
+from flowctl.services.queues import queues, stored_calls
 from tests.simulation.graph import Flow
 from tests.simulation.interpreter import Interpreter
 from tests.simulation.trial import Trial
@@ -201,6 +201,7 @@ class Disturbances:
         if not queues.purge(self._control, queue):  # workers hold all its messages
             return False
         left = {target.call for target in self._queued(queue, filled[queue])}
+        left |= {t.call for t in targets if stored_calls.held_queue(self._control, t.call)}
         (entry,) = change_log.history(self._control, limit=1)
         self.purges.append(
             Purge(filled[queue], entry.id, [t for t in targets if t.call not in left])

@@ -49,11 +49,20 @@ class ScopeLaws:
             if not (expected := self._expected(run, attempts, observed)):
                 continue
             lost = {target.socket for targets in self._lost(run) for target in targets} - {""}
-            yield from GuardLaws(self._trial, expected, attempts).after_losses(lost)
+            repeated = self._behind_repeated_requests(run)
+            single = [attempt for attempt in attempts if attempt.socket not in repeated]
+            yield from GuardLaws(self._trial, expected, single).after_losses(lost)
             if not self._is_cancelled(run):
                 yield from self._outside(run, expected, attempts)
         for run, own in reports.items():
             yield from self._reported(run, own, observed)
+
+    def _behind_repeated_requests(self, run: str) -> set[str]:
+        """Return the sockets that run twice with one input, as a purged approval asks again after the undo."""
+        _, purged = self._lost(run)
+        restored = purged if self._trial.is_repaired else []
+        plugs = (plug for own in restored for plug in self._flow.leaving(own.socket, "request"))
+        return influence.behind(self._flow, [plug.target for plug in plugs])
 
     def _is_cancelled(self, run: str) -> bool:
         return any(item.target == Target(run) for item in self._cancellations)
@@ -68,8 +77,7 @@ class ScopeLaws:
                 expected = interpreter.run([self._trial.sends_by_run()[run]])
                 self._interpreters[run] = interpreter
                 return expected
-            purged = (purge.socket for purge in self._purges)
-            self._trial.refuse_later_expiries(observed, influence.behind(self._flow, purged))
+            self._trial.refuse_later_expiries(observed)
             if run in self._interpreters:
                 return self._interpreters[run].retry()
         return None

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 from collections import Counter
-from collections.abc import Callable, Collection
+from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import NamedTuple
@@ -240,14 +240,14 @@ class Trial:
         self.is_repaired = True
         self._outages_before_repair = len(self.outages)
 
-    def refuse_later_expiries(
-        self, observed: Observed, behind_purges: Collection[str] = ()
-    ) -> None:
-        """Raise `Unspecified` if messages have expired after the retry, behind a dead worker or an undone purge."""
+    def refuse_later_expiries(self, observed: Observed) -> None:
+        """Raise `Unspecified` if messages have expired after the retry, behind a dead worker or a rate."""
         had_outage = self.flow.cluster and len(self.outages) > self._outages_before_repair
-        expired = {socket for socket, kind in observed.failures if kind == "expired"}
-        if (had_outage and expired) or expired.intersection(behind_purges):
-            raise Unspecified("a crash or an undone purge has let a message expire after the retry")
+        for socket, kind in observed.failures:
+            keys = self.flow.nodes[socket].keys
+            has_rate = "rate" in keys or "rate" in keys.get("limit", {})
+            if kind == "expired" and (had_outage or has_rate):
+                raise Unspecified("a crash or a rate has let a message expire after the retry")
 
     def repair_and_retry(self) -> None:
         """Do what `flowctl errors retry --all` does, for the sockets of this flow."""
