@@ -14,13 +14,14 @@ from flowctl.errors import Denied
 from flowctl.model.calls.call_columns import call_of
 from flowctl.model.calls.commits import Finished
 from flowctl.model.calls.held_calls import HeldCall, HeldQuery, HoldReason, TakenCall
-from flowctl.model.calls.messages import DEFAULT_OPTIONS, Message, Outgoing, SendOptions
+from flowctl.model.calls.messages import DEFAULT_OPTIONS, Failure, Message, Outgoing, SendOptions
 from flowctl.model.calls.values import Value
 from flowctl.model.cluster.access import Role
 from flowctl.model.ids import CallId
 from flowctl.model.networks.flow import NetworkSpec, SocketSpec
 from flowctl.model.networks.limits import Debounce, Fairness, PartitionLimit, Rate
 from flowctl.model.states import CallStatus, Desired
+from flowctl.planning.unrun_calls import Destination, UnrunCall
 from flowctl.state.requests.message_spool import MessageSpool
 from flowctl.state.store import Store, open_store
 from tests import stores
@@ -102,6 +103,21 @@ def test_a_busy_partition_keeps_its_order_and_blocks_no_other(store: Store) -> N
     line.end("a2 b1")
     assert (line.run(1), line.take()) == ("a3", "")
     assert store.dump()["held_call"] == []
+
+
+@pytest.mark.parametrize("reason", ["purged", "expired"])
+def test_the_end_of_a_copy_ends_no_held_or_taken_call(store: Store, reason: str) -> None:
+    line = Line(store, limit=ONE)
+    line.send("a1 a2")
+    assert line.take() == "a1"
+    names = ["a1", "a2", "a3"]
+    destination = Destination(queue=SOCKET, network="shop", socket="p.sync")
+    failure = Failure(type=reason, message="")
+    messages = [line.held(name).message for name in names]
+    store.traffic.unrun_calls.end_unrun(
+        [UnrunCall(message=copy, destination=destination, failure=failure) for copy in messages]
+    )
+    assert [call.id for call in store.traffic.calls.find(names)] == ["a3"]
 
 
 @pytest.mark.quick

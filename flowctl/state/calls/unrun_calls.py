@@ -15,7 +15,7 @@ from flowctl.model.calls.calls import Answer, Call
 from flowctl.model.calls.commits import Committed, Finished
 from flowctl.model.calls.failed_tickets import Aftermath
 from flowctl.model.calls.joining import ExpiredValue
-from flowctl.model.calls.messages import PURGED, Message, Outgoing
+from flowctl.model.calls.messages import BROKER_REASONS, PURGED, Message, Outgoing
 from flowctl.model.ids import CallId
 from flowctl.model.networks.collectors import Collectors
 from flowctl.model.networks.flow import Plug
@@ -38,6 +38,7 @@ from flowctl.state.db.traffic_tables import CallRow
 from flowctl.state.networks import network_links
 from flowctl.state.networks.collectors import read_collectors
 
+_HELD_ATTEMPTS = "SELECT call_id, attempt FROM held_call WHERE call_id = {0} AND reason <> 'ended'"
 _RECORDED = "SELECT id FROM call WHERE id = {0}"
 
 
@@ -66,8 +67,9 @@ class UnrunCalls(Repository):
     @writing
     def end_unrun(self, calls: Sequence[UnrunCall]) -> Consequences:
         """Record these ends; messages of calls that have ended or run are ignored as duplicates."""
+        calls = self._without_copies_of_held(self._without_purged_copies(calls))
         # The copy of an attempt that has failed must not hide its retry.
-        calls = sorted(self._without_purged_copies(calls), key=lambda unrun: unrun.message.attempt)
+        calls = sorted(calls, key=lambda unrun: unrun.message.attempt)
         by_id = {unrun.message.id: unrun for unrun in calls}
         # Also those of the calls that `track` excludes, which get no record.
         queued = [unrun.message for unrun in by_id.values() if may_have_row(unrun.message)]
@@ -146,6 +148,14 @@ class UnrunCalls(Repository):
             return calls
         leased = repeats & {id_ for (id_,) in self.database.rows(attended_ids(self.database))}
         return [unrun for unrun in calls if unrun.message.id not in leased or unrun.awaits_backoff]
+
+    def _without_copies_of_held(self, calls: Sequence[UnrunCall]) -> Sequence[UnrunCall]:
+        """Omit the purged or expired copies of attempts that are held, or were taken from there."""
+        gone = {
+            unrun.message.id for unrun in calls if unrun.failure.type in (PURGED, *BROKER_REASONS)
+        }
+        held = set(look_up(self.database, _HELD_ATTEMPTS, [(id_,) for id_ in gone]))
+        return [unrun for unrun in calls if (unrun.message.id, unrun.message.attempt) not in held]
 
     def _forget_purged(self, calls: Sequence[UnrunCall]) -> None:
         """Delete purged messages from the outbox: if their sender has died, they would return."""
