@@ -173,7 +173,10 @@ class KeyLaws:
             if not senders:
                 continue
             is_fixed = bool(delay) and "until" not in delay
-            if is_fixed and attempt.start - senders[0].start < self._seconds["delay"] * 0.99:
+            # A stream passes values on although a crash loses its outcome.
+            lost = [a for a in self._trial.ledger.lost() if attempt.input in a.outputs]
+            sent_at = min(sender.start for sender in (*senders, *lost))
+            if is_fixed and attempt.start - sent_at < self._seconds["delay"] * 0.99:
                 yield Violation("call before its delay", node.name)
             # Back-pressure, and on a cluster a worker that has fetched it, keep a message outside of the queue.
             can_expire = "ttl" in queue and "max_length" not in queue and self._is_local
