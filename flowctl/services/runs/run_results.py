@@ -6,6 +6,7 @@ from flowctl.errors import NotFound, Refused
 from flowctl.model.addresses import has_socket
 from flowctl.model.calls.calls import Call, own_failures
 from flowctl.model.calls.plug_messages import SKIPPED
+from flowctl.model.ids import CallId
 from flowctl.model.networks.flow import Socket
 from flowctl.model.states import CallStatus
 from flowctl.services.calls import calls, reported_failures, run_states
@@ -52,16 +53,23 @@ class RunEnd:
 def only_call(control: Control, name: str, socket: Socket) -> Call:
     """Return the one successful call of a socket in a run.
 
-    The runs in which a join continues that run are included.
+    The runs in which a join continues that run are included; their calls before the join only if
+    the socket has no others.
 
     Raises:
         CallFailed: another call of the socket has failed or was cancelled; or there is none, and
             any call has.
         Refused: there is none for another reason, or there are several.
     """
-    traced = calls.trace(control, name, with_senders=False)
+    own = calls.run(control, name)
+    traced = calls.with_connected(control, own, with_senders=False)
     places = renamed_queues.present_sockets(control, traced)
     of_socket = [call for call in traced if places[call.id] == (socket.network, socket.name)]
+    by_id = {call.id: call for call in traced}
+    following = [
+        call for call in of_socket if call.run_id == own[0].run_id or _follows_join(call, by_id)
+    ]
+    of_socket = following or of_socket
     results = [call for call in of_socket if call.status is CallStatus.FINISHED]
     if len(results) == 1:
         _refuse_failures([call for call in of_socket if call.failure != SKIPPED])
@@ -79,6 +87,13 @@ def only_call(control: Control, name: str, socket: Socket) -> Call:
     raise Refused(
         f"run {name} has ended without a call of {socket.name}", remedy=f"flowctl trace {name}"
     )
+
+
+def _follows_join(call: Call, by_id: dict[CallId, Call]) -> bool:
+    """Return whether a call, or one before it, has received a value for a join."""
+    while not call.argument and call.parent in by_id:
+        call = by_id[CallId(call.parent)]
+    return bool(call.argument)
 
 
 def _refuse_failures(run_calls: list[Call]) -> None:
