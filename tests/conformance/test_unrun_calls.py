@@ -346,6 +346,18 @@ def test_a_purged_message_does_not_return_from_the_outbox_of_a_dead_sender(
     assert control.store.traffic.outbox.unsent_owners([WORK]) == {"c2": "s"}
 
 
+def test_an_expired_message_does_not_return_from_the_outbox_of_a_dead_sender(
+    control: Control,
+) -> None:
+    set_up(control, network(ttl=3600))
+    published = Outgoing(queue=WORK, message=stores.message("c1"))
+    control.store.traffic.recorder.commit([stores.finished_commit("s", published)])
+    expire(control, WORK, published.message)
+    scheduler(control).run()
+    assert end_of(control, "c1") == ("failed", "expired")
+    assert control.store.traffic.outbox.unsent_owners([WORK]) == {}
+
+
 def test_undo_of_a_purge_reopens_the_call_and_its_canvas(control: Control) -> None:
     set_up(control, network())
     (canvas,) = canvases.send(control, Pipeline(steps=(Step(socket="b.work"),)), ONE)

@@ -38,6 +38,8 @@ from flowctl.state.db.traffic_tables import CallRow
 from flowctl.state.networks import network_links
 from flowctl.state.networks.collectors import read_collectors
 
+_LEFT_QUEUE = (PURGED, *BROKER_REASONS)
+"""The types of failure after which a message is no longer in its queue."""
 _HELD_ATTEMPTS = "SELECT call_id, attempt FROM held_call WHERE call_id = {0} AND reason <> 'ended'"
 _RECORDED = "SELECT id FROM call WHERE id = {0}"
 
@@ -76,7 +78,9 @@ class UnrunCalls(Repository):
         close_calls(self.database, [(message.run_id, message.id) for message in queued])
         ended, earlier = self._sort(by_id)
         untracked = [unrun for unrun in by_id.values() if not unrun.is_awaited]
-        self._forget_purged([*(by_id[id_] for id_ in ended), *untracked])
+        # Without a record, a dead letter cannot be told from its retry in the outbox.
+        purged = [unrun for unrun in untracked if unrun.failure.type == PURGED]
+        self._forget_gone([*(by_id[id_] for id_ in ended), *purged])
         joined = find_answered(self.database, sorted(Joins(self.database).find_fired(ended)))
         now = self.database.clock.now()
         outcomes = [outcome(by_id[id_], now, joined.get(id_) or ()) for id_ in ended]
@@ -151,21 +155,19 @@ class UnrunCalls(Repository):
 
     def _without_copies_of_held(self, calls: Sequence[UnrunCall]) -> Sequence[UnrunCall]:
         """Omit the purged or expired copies of attempts that are held, or were taken from there."""
-        gone = {
-            unrun.message.id for unrun in calls if unrun.failure.type in (PURGED, *BROKER_REASONS)
-        }
+        gone = {unrun.message.id for unrun in calls if unrun.failure.type in _LEFT_QUEUE}
         held = set(look_up(self.database, _HELD_ATTEMPTS, [(id_,) for id_ in gone]))
         return [unrun for unrun in calls if (unrun.message.id, unrun.message.attempt) not in held]
 
-    def _forget_purged(self, calls: Sequence[UnrunCall]) -> None:
-        """Delete purged messages from the outbox: if their sender has died, they would return."""
-        purged = [
+    def _forget_gone(self, calls: Sequence[UnrunCall]) -> None:
+        """Delete purged and expired messages from the outbox, where a dead sender leaves them."""
+        gone = [
             Outgoing(queue=unrun.destination.queue, message=unrun.message)
             for unrun in calls
-            if unrun.failure.type == PURGED
+            if unrun.failure.type in _LEFT_QUEUE
         ]
-        if purged:
-            forget(self.database, purged)
+        if gone:
+            forget(self.database, gone)
 
     def _sort(self, calls: dict[CallId, UnrunCall]) -> tuple[list[CallId], list[CallId]]:
         """Return the calls that end now, and those cancelled unrun for another reason."""
