@@ -117,11 +117,16 @@ class Disturbances:
         for item in self.cancellations:
             if item.returned_at is None and self._runtime.is_confirmed(item.position):
                 item.returned_at = self._now()
-                try:
-                    if item.target.call:
-                        cancellations.outcome(self._control, item.target.call)
-                except Refused:
-                    item.refusal = "late"
+                if item.target.call:
+                    self._read_outcome(item)
+
+    def _read_outcome(self, item: Cancellation) -> None:
+        try:
+            if cancellations.outcome(self._control, item.target.call).unconfirmed:
+                item.position = self._control.store.traffic.cancels.last_cancellation()
+                item.returned_at = None
+        except Refused:
+            item.refusal = "late"
 
     def _filled_queues(self) -> dict[str, str]:
         """Return the socket behind each queue that has messages."""

@@ -78,8 +78,8 @@ class Trial:
         self.sent_at: list[float] = []
         self.most_held: Counter[str] = Counter()
         """The most calls that were seen to wait for the limit of each socket."""
-        self.has_uncancelled_run = False
-        """Whether a run was done before `cancel_runs`."""
+        self.uncancelled_runs: set[str] = set()
+        """Those that were done before `cancel_runs`."""
         self.is_repaired = False
         self.operations = 0
         self.has_forgotten_records = False
@@ -232,7 +232,7 @@ class Trial:
         for run in {*self.runs, *(attempt.run for attempt in self.ledger.read())}:
             with suppress(Refused):  # it has ended
                 requested.append(run_cancellations.request_open_run(self._control, run))
-        self.has_uncancelled_run = any(outcome.was_done for outcome in requested)
+        self.uncancelled_runs = {outcome.run_id for outcome in requested if outcome.was_done}
         run_cancellations.run_outcomes(self._control, requested, silent=())
 
     def repair(self) -> None:

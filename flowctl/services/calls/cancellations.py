@@ -21,7 +21,7 @@ from flowctl.errors import BrokerUnavailable, NotFound, Refused, StateDenied, Ti
 from flowctl.model.calls.call_queries import Cancelled, CancelledCall
 from flowctl.model.calls.calls import Call
 from flowctl.model.cluster.access import Right
-from flowctl.model.ids import CallId, RunId, is_id
+from flowctl.model.ids import CallId, RunId, alone, is_id, steps_of
 from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.services import change_log, waiting
 from flowctl.services.calls import calls
@@ -249,7 +249,17 @@ def outcome(control: Control, call_id: CallId, silent: tuple[str, ...] = ()) -> 
         )
     if call and _is_over(control, call):
         silent = ()
+    elif call and not silent and _has_unconfirmed_steps(control, call_id):
+        position = control.store.traffic.cancels.last_cancellation()
+        silent = tuple(control.store.worker_reports.unconfirmed_workers(position))
     return CancelledCall(id=call_id, call=call, unconfirmed=silent, cleans_up=cleans_up)
+
+
+def _has_unconfirmed_steps(control: Control, call_id: CallId) -> bool:
+    """Return whether only a second request has stopped its composition, and is unconfirmed."""
+    cancels = control.store.traffic.cancels
+    keys = [alone(call_id), steps_of(call_id, "")]
+    return cancels.are_dropped(keys) == set(keys) and cancels.are_confirmed(keys) != set(keys)
 
 
 def _cleans_up(control: Control, call: Call) -> bool:
