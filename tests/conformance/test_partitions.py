@@ -213,6 +213,18 @@ def test_a_retry_keeps_the_place_of_an_ordered_partition(store: Store) -> None:
     assert line.take() == "a2"
 
 
+def test_a_retry_goes_before_an_older_call_whose_debounce_has_ended(store: Store) -> None:
+    line = Line(store, limit=ONE, debounce=Debounce(wait=10, by="key"))
+    line.send("a1")
+    step = structs.replace(line.held("a2"), reason=HoldReason.LIMIT, due_at=None)
+    line.partitions.hold(line.sockets, [step], [], line.now)
+    assert line.take() == "a2"
+    line.end("a2", CallStatus.RETRYING)
+    assert line.take(after=3600) == "a2"
+    line.end("a2")
+    assert line.take() == "a1"
+
+
 def test_a_rate_counts_starts_and_needs_no_living_worker(store: Store) -> None:
     line = Line(store, limit=PartitionLimit(by="key", concurrency=5, rate=Rate(calls=2)))
     line.send("a1 a2 a3 a4 b1")

@@ -56,6 +56,7 @@ from flowctl.state.calls.places import (
     overtake,
     paused_sockets,
     read_places,
+    return_places,
     set_numbers,
     take_places,
     unclaimed_places,
@@ -473,6 +474,7 @@ def _continue_due(
         if row.limit_name and row.reason != HoldReason.DEBOUNCE
     }
     limits = {(name, value): sockets[socket].limit for socket, name, value in limited.union(passed)}
+    return_places(database, limits, [row.seq for row in due if row.reason == HoldReason.RETRY], now)
     fill_places(database, limits, sockets, now)
     # Last: an ended row has the last turn of its partition, and the time of its next start.
     change("DELETE FROM held_call", [ENDED], f"next_start <= {now}")

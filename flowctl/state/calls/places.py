@@ -43,8 +43,8 @@ from flowctl.state.calls.outbox import put
 from flowctl.state.db.bulk_sql import Row, chunks, look_up
 from flowctl.state.db.database import Database
 from flowctl.state.db.fields import micros
-from flowctl.state.db.rows import count, select, server_time, update
-from flowctl.state.db.tables import ProcessorRow, SocketRow
+from flowctl.state.db.rows import among, count, select, server_time, update
+from flowctl.state.db.tables import ProcessorRow, SocketRow, columns
 from flowctl.state.db.traffic_tables import HeldCallRow
 from flowctl.state.networks.canvas_deletion import IS_KEPT
 from flowctl.state.networks.socket_pauses import IS_PAUSED
@@ -245,6 +245,26 @@ def fill_places(database: Database, limits: Limits, active: Collection[str], now
     places = read_places(database, limits, now)
     free = _free(limits, places, now)
     _give_places(database, _next_calls(database, free, active), places)
+
+
+def return_places(database: Database, limits: Limits, retries: Sequence[int], now: int) -> None:
+    """Give places to the retries that have kept them until now, as far as their limits allow.
+
+    Older calls may wait in a partition, after their debounce or a pause of their socket.
+    """
+    if not retries:
+        return
+    fields = columns(HeldCallRow, _Waiting._fields)
+    rows = select(database, fields, among(database, HeldCallRow.seq, retries))
+    places = read_places(database, limits, now)
+    free = Counter(_free(limits, places, now))
+    chosen = []
+    for call in sorted(map(_Waiting._make, rows), key=_BY_RANK):
+        partition = call.limit_name, call.limit_partition
+        if free[partition] > 0:
+            free[partition] -= 1
+            chosen.append(call)
+    _give_places(database, chosen, places)
 
 
 def _give_places(
