@@ -59,6 +59,7 @@ from flowctl.state.db.rows import bump_revision, delete, select, update, write_e
 from flowctl.state.db.traffic_tables import (
     IS_OPEN_CALL,
     IS_UNRUN,
+    WAITS_UNSTARTED,
     CallRow,
     DroppedRow,
     HeldCallRow,
@@ -72,7 +73,7 @@ _KEEPS_RESULT = "its composition keeps its result; any other calls are cancelled
 _CLEANS_UP = '%"cleans_up":true%'
 """Matches a stored `Message` with that flag; `**` is peewee's ILIKE."""
 _WAITING_VALUES = f"""SELECT id, network FROM call WHERE run_id = {{0}} AND {IS_OPEN_CALL}
-AND status || '' = 'waiting' AND (SELECT 1 FROM slot WHERE call_id = call.id LIMIT 1) = 1"""
+AND {WAITS_UNSTARTED} AND (SELECT 1 FROM slot WHERE call_id = call.id LIMIT 1) = 1"""
 
 
 class Cancels(Repository):

@@ -32,7 +32,7 @@ from flowctl.state.db.database import Database
 from flowctl.state.db.fields import micros
 from flowctl.state.db.rows import insert_many, select
 from flowctl.state.db.tables import columns
-from flowctl.state.db.traffic_tables import IS_UNRUN, FiringRow, SlotRow
+from flowctl.state.db.traffic_tables import IS_UNRUN, WAITS_UNSTARTED, FiringRow, SlotRow
 
 Contribution = tuple[str, Slot]
 """A value, and the call that contributed it."""
@@ -48,7 +48,7 @@ _ENDED = (
 CLOSE = (
     f"UPDATE call SET status = '{CallStatus.JOINED}', finished_at = {{}}, failure = NULL, "
     "error = ''"
-    f" WHERE (status = '{CallStatus.WAITING}' OR substr(error, 1, "
+    f" WHERE ({WAITS_UNSTARTED} OR substr(error, 1, "
     f"{len(REMOVED) + 1}) = '{REMOVED}:') AND id IN"
 )
 """Marks calls whose values another call used; the plug that gathered them may be replaced."""

@@ -55,7 +55,13 @@ from flowctl.state.db.database import Database, Repository, idempotent_writing, 
 from flowctl.state.db.fields import moment
 from flowctl.state.db.place_locks import lock_places, lock_socket_names
 from flowctl.state.db.rows import cached_sql, exactly, load, update
-from flowctl.state.db.traffic_tables import IS_OPEN_CALL, CallRow, GatheringRow, SlotRow
+from flowctl.state.db.traffic_tables import (
+    IS_OPEN_CALL,
+    WAITS_UNSTARTED,
+    CallRow,
+    GatheringRow,
+    SlotRow,
+)
 from flowctl.state.records.retention import has_unrecorded_call
 
 Place = tuple[QueueName, str]
@@ -74,7 +80,7 @@ _FIRED = "SELECT call_id FROM firing WHERE call_id = {0} AND position = 0"
 _LINKS = "SELECT id, object, note FROM event WHERE object = {0} AND action = {1} LIMIT 20"
 _PLACE = "SELECT socket, key, call_id, field FROM slot WHERE call_id = {0}"
 _QUEUE = "SELECT id, queue FROM socket WHERE id = {0}"
-_WAITING = f"SELECT id FROM call WHERE id = {{0}} AND status = '{CallStatus.WAITING}'"
+_WAITING = f"SELECT id FROM call WHERE id = {{0}} AND {WAITS_UNSTARTED}"
 _OLDEST = (
     "SELECT seq, call_id, socket, key, argument, message FROM slot"
     " WHERE socket = {0} AND key = {1} AND argument = {2} ORDER BY seq LIMIT {3}"
@@ -214,9 +220,7 @@ class Joins(Repository):
         join = Case(None, [(SlotRow.key == "", SlotRow.call_id)], SlotRow.key)
         # As a subquery, the call is found by its ID: the planner cannot start with all waiting
         # calls.
-        call = CallRow.select(CallRow.at).where(
-            CallRow.id == SlotRow.call_id, CallRow.status == CallStatus.WAITING
-        )
+        call = CallRow.select(CallRow.at).where(CallRow.id == SlotRow.call_id, SQL(WAITS_UNSTARTED))
         where = [*_inside(SlotRow, network, NO_QUEUE), SlotRow.socket.not_in(sorted(without))]
         if runs:
             where.append(fn.SUBSTR(SlotRow.key, 1, 1) != FIELD_KEY)  # saves reading their calls
@@ -317,7 +321,7 @@ def _is_in_run(state: str) -> Any:
     # Whatever waits elsewhere, as for a decision or for an answer, may continue.
     slot = SlotRow.alias("value")
     in_run = slot.select(SQL("1")).where(slot.call_id == other.id, _is_of_one_run(slot, other))
-    is_value = (status == CallStatus.WAITING.value) & fn.EXISTS(in_run)
+    is_value = SQL(WAITS_UNSTARTED) & fn.EXISTS(in_run)
     is_output = CallRow.parent != ""  # a sender's other arguments may be queued
     has_open_record = fn.EXISTS(run.columns(SQL("1")).where(SQL(IS_OPEN_CALL), ~is_value))
     return is_output & ~has_open_record & ~has_unrecorded_call(CallRow.run_id)

@@ -15,7 +15,6 @@ from flowctl.model.addresses import QueueName
 from flowctl.model.calls.joining import Slot
 from flowctl.model.calls.messages import Message, Outgoing
 from flowctl.model.calls.tickets import ABSENT, is_gathered_value
-from flowctl.model.states import CallStatus
 from flowctl.state.calls.gathers import forget_progress
 from flowctl.state.calls.join_values import load_values, take
 from flowctl.state.calls.outbox import put
@@ -24,7 +23,7 @@ from flowctl.state.db.database import Database, Repository, reading, writing
 from flowctl.state.db.place_locks import lock_places
 from flowctl.state.db.rows import among, count, select
 from flowctl.state.db.tables import SocketRow
-from flowctl.state.db.traffic_tables import SlotRow
+from flowctl.state.db.traffic_tables import WAITS_UNSTARTED, SlotRow
 from flowctl.state.networks.removal import IS_LEFT, end_waits, forget_used_values
 
 _IS_REMOVED = "NOT EXISTS (SELECT 1 FROM socket WHERE socket.queue = {0})"
@@ -32,7 +31,7 @@ _IS_REMOVED = "NOT EXISTS (SELECT 1 FROM socket WHERE socket.queue = {0})"
 _HAS_VALUES = "(SELECT MIN(socket) FROM slot WHERE socket >= {0}) = {0}"
 _REMOVED_WITH_VALUES = f"SELECT {{0}} WHERE {_IS_REMOVED} AND {_HAS_VALUES}"
 _COUNT = f"SELECT socket, COUNT(*) FROM slot WHERE socket = {{0}} AND {IS_LEFT} GROUP BY socket"
-_IS_WAITING = f"(SELECT status FROM call WHERE id = call_id) = '{CallStatus.WAITING}'"
+_IS_WAITING = f"(SELECT {WAITS_UNSTARTED} FROM call WHERE id = call_id)"
 _WAITING = (
     f"SELECT socket, COUNT(*) FROM slot WHERE socket = {{0}} AND {_IS_WAITING} GROUP BY socket"
 )

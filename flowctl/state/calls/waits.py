@@ -21,15 +21,14 @@ from flowctl.model.calls.held_calls import HoldReason
 from flowctl.model.calls.messages import Message, Outgoing
 from flowctl.model.calls.waits import DELAY, JOIN, WaitGroup
 from flowctl.model.ids import CallId
-from flowctl.model.states import CallStatus
 from flowctl.state.calls.dropped import cancelled_names
-from flowctl.state.calls.held_calls import is_waiting, release_held
+from flowctl.state.calls.held_calls import release_held
 from flowctl.state.calls.kept_places import failed_keepers
 from flowctl.state.db.bulk_sql import chunks, look_up
 from flowctl.state.db.database import Database, Repository, reading, writing
 from flowctl.state.db.fields import moment
 from flowctl.state.db.rows import cached_sql, select
-from flowctl.state.db.traffic_tables import CallRow, HeldCallRow, SlotRow
+from flowctl.state.db.traffic_tables import WAITS_UNSTARTED, CallRow, HeldCallRow, SlotRow
 
 _MOST_COUNTED = 200_000
 """Calls of a socket whose partitions are counted exactly."""
@@ -49,7 +48,7 @@ _HAS_DUE_TIME = (HoldReason.APPROVAL, HoldReason.DEBOUNCE, HoldReason.RETRY)
 _VALUES = "SELECT socket, COUNT(*) FROM slot WHERE socket = {0} GROUP BY socket"
 _UNUSED_VALUES = (
     "SELECT socket, COUNT(*) FROM slot WHERE socket = {0} AND"
-    f" (SELECT status FROM call WHERE id = call_id) = '{CallStatus.WAITING}' GROUP BY socket"
+    f" (SELECT {WAITS_UNSTARTED} FROM call WHERE id = call_id) GROUP BY socket"
 )
 _TIMERS = (
     "SELECT queue, attempt > 1, COUNT(*), MIN(due_at) FROM timer WHERE queue = {0} GROUP BY 1, 2"
@@ -155,7 +154,7 @@ class Waits(Repository):
     def oldest_joins(self, socket: QueueName, limit: int) -> list[str]:
         """Return the keys of the oldest values that wait at a socket."""
         status = CallRow.select(CallRow.status).where(CallRow.id == SlotRow.call_id)
-        where = SlotRow.socket == socket, fn.EXISTS(status.where(is_waiting()))
+        where = SlotRow.socket == socket, fn.EXISTS(status.where(SQL(WAITS_UNSTARTED)))
         rows = select(self.database, [SlotRow.key], *where, order=[SlotRow.seq], limit=limit)
         return list(dict.fromkeys(key for (key,) in rows))
 

@@ -29,6 +29,11 @@ from flowctl.state.db.tables import Table
 _UNRUN = "({0}worker = '' AND {0}started_at IS NULL AND {0}status IN ('failed', 'cancelled'))"
 IS_UNRUN, CALL_IS_UNRUN = _UNRUN.format(""), _UNRUN.format("call.")
 """The SQL condition that a call ended without a worker; if its message returns, it runs."""
+WAITS_UNSTARTED = "(status || '' = 'waiting' AND started_at IS NULL)"
+"""The SQL condition that a call waits, but not for its composition; it uses no index.
+
+A row of `slot` does not tell: a `latest` join keeps the values of calls that have run.
+"""
 STEP_MARK = "(step)"
 """Begins the `error` of a call that fails with a step; not every account may read `failure`."""
 FAILS_WITH_STEP = f"(status = 'failed' AND substr(error, 1, {len(STEP_MARK)}) = '{STEP_MARK}')"

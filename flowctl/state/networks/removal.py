@@ -27,6 +27,7 @@ from flowctl.state.db.tables import (
     SocketRow,
 )
 from flowctl.state.db.traffic_tables import (
+    WAITS_UNSTARTED,
     CallRow,
     GatheringRow,
     HeldCallRow,
@@ -52,7 +53,7 @@ value to another queue.
 def end_waits(database: Database, socket: QueueName) -> None:
     """End the calls that wait in a removed socket's join or approval, like those in its queue."""
     for ids in (_value_ids(socket), _approval_ids(socket)):
-        where = [CallRow.status == CallStatus.WAITING, CallRow.id.in_(ids)]
+        where = [SQL(WAITS_UNSTARTED), CallRow.id.in_(ids)]
         record_cancelled(database, where, _NO_SOCKET, worker="")
 
 
@@ -84,7 +85,7 @@ def reopen_left_values(database: Database, ids: Any) -> None:
 
 def forget_used_values(database: Database, is_chosen: Any) -> None:
     """Delete what `latest` joins of removed sockets have kept for further calls."""
-    is_waiting = CallRow.id == SlotRow.call_id, CallRow.status == CallStatus.WAITING
+    is_waiting = CallRow.id == SlotRow.call_id, SQL(WAITS_UNSTARTED)
     has_waiting_call = fn.EXISTS(CallRow.select(SQL("1")).where(*is_waiting))
     delete(database, SlotRow, is_chosen, SQL(f"NOT {IS_LEFT}"), ~has_waiting_call)
 
