@@ -76,4 +76,5 @@ class GuardLaws:
             return True
         functions = (step for step in guard.body if step.node.kind != "approval")
         needed = (step for step in functions if step.entry not in self._catching)
+        needed = (step for step in needed if not step.is_spare)
         return all(self._of([step], succeeded) for step in self._identifiable(needed))
