@@ -577,6 +577,21 @@ def test_the_finding_of_a_final_failure_names_the_replay_that_ends_it(
 
 
 @skips_time
+def test_a_single_failure_is_not_reported_for_both_its_call_and_its_run(flow: LocalFlow) -> None:
+    BROKEN.add("a")
+    PLANS["undone"] = lambda: work.s("a").catch(undo, "a")
+
+    def findings_after_a_failure():
+        with pytest.raises(CallFailed):
+            inner.send("undone").result()
+        findings = checks.run(checks.observe(flow._control, with_broker=False))
+        return [finding.check for finding in findings if finding.kind == "call"]
+
+    assert findings_after_a_failure() == ["failed runs"]
+    assert findings_after_a_failure() == ["calls", "failed runs"]
+
+
+@skips_time
 def test_a_handler_that_has_missed_a_deadline_is_replayed_without_its_run(flow: LocalFlow) -> None:
     PLANS["files"] = lambda: review.s("may delete").options(deadline="1h")
     handle = (work.s("a").always(tidy, "files").catch(recover, "spare") | work).send()

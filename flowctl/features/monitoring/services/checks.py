@@ -370,8 +370,16 @@ def _find_holding_run(control: Control, queue: QueueName) -> RunState | None:
     return None
 
 
-def _calls(observation: Observation) -> Iterator[Finding]:
-    return (finding for finding, _ in recent_failures(observation.control, observation.network))
+def _failures(observation: Observation) -> Iterator[Finding]:
+    """Report failed calls and runs; a single call only once, with the remedy for its run."""
+    of_runs = []
+    with suppress(Denied):
+        of_runs = [finding for finding, _ in failed_runs(observation.control, observation.network)]
+    named = {finding.name for finding in of_runs}
+    for finding, count in recent_failures(observation.control, observation.network):
+        if count > 1 or finding.name not in named:
+            yield finding
+    yield from of_runs
 
 
 def recent_failures(control: Control, network: str = "") -> list[tuple[Finding, int]]:
@@ -398,10 +406,6 @@ def _failed_calls(control: Control, calls: Sequence[Call]) -> Finding:
     has_several = len(control.store.flows.sockets(last.network, processor_of(last.socket))) > 1
     sockets = [call.socket for call in calls] if has_several else []
     return findings.failed_calls(last, len(calls), "in the last minute", sockets)
-
-
-def _runs(observation: Observation) -> Iterator[Finding]:
-    return (finding for finding, _ in failed_runs(observation.control, observation.network))
 
 
 def failed_runs(control: Control, network: str = "") -> list[tuple[Finding, int]]:
@@ -516,8 +520,7 @@ CHECKS: tuple[Callable[[Observation], Iterable[Finding]], ...] = (
     _rollouts,
     _queues,
     _queue_limits,
-    _calls,
-    _runs,
+    _failures,
     _joins,
     _webhooks,
     _schedules,
