@@ -54,7 +54,7 @@ from agentd.worker.intake.partition_demand import (
     taken_calls,
     taken_window,
 )
-from agentd.worker.intake.socket_changes import has_lost_socket, has_new_partitioned_task, new_tasks
+from agentd.worker.intake.socket_changes import has_lost_socket, needs_new_parameters, new_tasks
 from agentd.worker.intake.triage import Key, Triage, key_of
 from agentd.worker.shutdown import Shutdown
 from agentd.worker.status_report import StatusReporter, is_paused, snapshot
@@ -312,7 +312,7 @@ class Worker:
             self._reporter.set_start_error("")
             self._stable.pool.replace_all()
             self._triage.unloaded |= added
-            if before and has_new_partitioned_task(before, assignment):
+            if before and needs_new_parameters(before, assignment):
                 self._partitions.has_loaded = False  # their parameters are not known yet
         # While the agent builds the new code, the executors keep their version.
         if not self._identity.has_project(generation):
@@ -634,11 +634,16 @@ class Worker:
             self._admission.rate.window(len(running) + self._sides.extra, TICK),
             self._idle.window(assignment),
         )
+        # Without the parameters of its task, a join would be complete with its first value.
+        takes_none = idle or not self._partitions.has_loaded
         # While every executor is in a long call, further deliveries would only wait.
-        self._prefetch = 0 if idle or stuck else min(held, most)
+        self._prefetch = 0 if takes_none or stuck else min(held, most)
         waiting = self._admission.waiting
         self._is_crowded = stuck and (self._is_crowded or any(map(is_gathered, waiting)))
-        windows = {CALLS: self._prefetch, GATHERS: 0 if idle or self._is_crowded else MAX_GATHERED}
+        windows = {
+            CALLS: self._prefetch,
+            GATHERS: 0 if takes_none or self._is_crowded else MAX_GATHERED,
+        }
         for socket in self._triage.separate:
             windows[socket] = self._socket_window(socket, running, most)
         self._set_windows(windows, accepts=not idle)

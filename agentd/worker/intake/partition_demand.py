@@ -47,7 +47,7 @@ class PartitionIntake:
         self.queues: frozenset[QueueName] = frozenset()
         """The queues that this worker consumes as the intake."""
         self.has_loaded = False
-        """Whether the parameters of the tasks are known, which a path may name."""
+        """Whether the parameters of the tasks are known, which paths and joins need."""
         self.is_connected = True
         self._demand = Demand()
 

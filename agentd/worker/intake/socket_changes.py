@@ -15,9 +15,10 @@ def has_lost_socket(before: Assignment | None, after: Assignment) -> bool:
     return before is not None and not _forms(before) <= _forms(after)
 
 
-def has_new_partitioned_task(before: Assignment, after: Assignment) -> bool:
-    """Return whether the calls of a further function are held, which needs its parameters."""
-    return not _partitioned_tasks(after) <= _partitioned_tasks(before)
+def needs_new_parameters(before: Assignment, after: Assignment) -> bool:
+    """Return whether the calls of a further function are held, or a further argument is joined."""
+    has_new_partitions = not _partitioned_tasks(after) <= _partitioned_tasks(before)
+    return has_new_partitions or not _joined_arguments(after) <= _joined_arguments(before)
 
 
 def new_tasks(before: Assignment, after: Assignment) -> set[str]:
@@ -25,6 +26,11 @@ def new_tasks(before: Assignment, after: Assignment) -> set[str]:
     # Those that only a canary has stay new until its promotion.
     known = {socket.spec.task for socket in before.stable_sockets}
     return {socket.spec.task for socket in after.sockets if socket.spec.task} - known
+
+
+def _joined_arguments(assignment: Assignment) -> set[tuple[str, str]]:
+    specs = (plug.spec for plug in assignment.inbound)
+    return {(spec.target, spec.argument) for spec in specs if spec.argument}
 
 
 def _forms(assignment: Assignment) -> set[tuple[str, str, bool]]:
