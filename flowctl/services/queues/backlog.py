@@ -187,13 +187,16 @@ def expect(control: Control, target: QueueName, messages: Iterable[Message]) -> 
 def _returning_ids(control: Control, source: QueueName, target: QueueName, limit: int) -> list[str]:
     """Return the IDs of the first messages of a queue, or of all, and `expect` them.
 
-    Messages whose key was sent again since are deleted instead.
+    Messages whose key was sent again since are deleted instead, as are those in the trash whose
+    calls a copy has finished.
     """
     ids: list[str] = []
     replaced: list[str] = []
     for page in [peek(control, source, limit=limit)] if limit else browse(control, source):
         keyed = {message.id: message.sent_at for message in page if message.keyed}
         later = control.store.traffic.retries.find_sent_again(keyed) if keyed else set()
+        if is_trash(source):
+            later |= control.store.traffic.retries.find_finished([message.id for message in page])
         returning = [message for message in page if message.id not in later]
         expect(control, target, returning)
         ids += [message.id for message in returning]

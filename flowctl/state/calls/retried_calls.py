@@ -68,6 +68,12 @@ class RetriedCalls(Repository):
         return {id_ for rows in parts for (id_,) in rows}
 
     @reading
+    def find_finished(self, ids: Sequence[str]) -> set[str]:
+        """Return those of these calls that are recorded as finished."""
+        query = "SELECT id FROM call WHERE id = {0} AND status || '' = 'finished'"
+        return {id_ for (id_,) in look_up(self.database, query, [(id_,) for id_ in ids])}
+
+    @reading
     def find_retries(self, calls: Sequence[Call]) -> dict[CallId, set[CallId]]:
         """Return the new calls with which these were retried in their runs.
 
