@@ -18,7 +18,7 @@ from msgspec import Raw, Struct, json, structs
 
 from flowctl.model.addresses import QueueName, SocketName, dead_queue, queue_of
 from flowctl.model.calls.call_columns import call_of
-from flowctl.model.calls.call_events import BY_USER
+from flowctl.model.calls.call_events import BY_USER, LOST_START
 from flowctl.model.calls.calls import Call, Event
 from flowctl.model.calls.commits import Finished
 from flowctl.model.calls.failed_tickets import (
@@ -135,7 +135,7 @@ def outcome(
     failure = failure_document(
         SKIPPED if is_absence else unrun.failure, message, destination.socket, "", given
     )
-    has_failed = failure.type in (*BROKER_REASONS, JOIN_TIMEOUT)
+    has_failed = failure.type in (*BROKER_REASONS, JOIN_TIMEOUT, LOST_START.type)
     status = CallStatus.FAILED if has_failed else CallStatus.CANCELLED
     call = structs.replace(_call(destination, message, status), failure=failure, finished_at=at)
     after = _aftermath(unrun, tickets, call, given, is_absence=is_absence)

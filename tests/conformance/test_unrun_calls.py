@@ -358,6 +358,24 @@ def test_an_expired_message_does_not_return_from_the_outbox_of_a_dead_sender(
     assert control.store.traffic.outbox.unsent_owners([WORK]) == {}
 
 
+def test_a_lost_single_start_is_not_reported_as_a_mere_expiry(control: Control) -> None:
+    set_up(control, network(ttl=3600))
+    control.store.traffic.starts.record("n", [(stores.message(id_), id_) for id_ in ("c1", "c2")])
+    expire(control, WORK, stores.message("c1"))
+    expire(control, WORK, stores.message("c2", attempt=2))
+    scheduler(control).run()
+    assert end_of(control, "c1") == ("failed", "interrupted")
+    assert end_of(control, "c2") == ("failed", "expired")
+
+
+def test_undo_of_a_purge_returns_no_call_that_a_copy_has_finished(control: Control) -> None:
+    finished, other = calls.send(control, set_up(control, network()), [*ONE, *ONE])
+    queues.purge(control, WORK)
+    control.store.traffic.recorder.commit([stores.finished_commit(finished)])
+    undo.undo(control)
+    assert [message.id for message in queues.peek(control, WORK)] == [other]
+
+
 def test_undo_of_a_purge_reopens_the_call_and_its_canvas(control: Control) -> None:
     set_up(control, network())
     (canvas,) = canvases.send(control, Pipeline(steps=(Step(socket="b.work"),)), ONE)

@@ -13,11 +13,10 @@ from collections.abc import Sequence
 
 from agentd.worker.call.active_call import ActiveCall
 from flowctl.failpoints import reach
-from flowctl.model.calls.call_events import RECOVERY
+from flowctl.model.calls.call_events import LOST_START, RECOVERY
 from flowctl.model.calls.messages import Failure
 from flowctl.services.control import Control
 
-_LOST = Failure(type="interrupted", message="its worker was lost after the call had started")
 _RECOVERED = Failure(
     type="interrupted",
     message="its run was recovered from a backup, and the call may have run since",
@@ -31,7 +30,7 @@ def refuse_started(control: Control, calls: Sequence[ActiveCall]) -> None:
         tokens = control.store.traffic.starts.earlier(single[0].route.network, messages)
         for call in single:
             if token := tokens.get(call.message.id):
-                call.refusal = _RECOVERED if token == RECOVERY else _LOST
+                call.refusal = _RECOVERED if token == RECOVERY else LOST_START
 
 
 def record_starts(control: Control, calls: Sequence[ActiveCall]) -> None:
@@ -42,7 +41,7 @@ def record_starts(control: Control, calls: Sequence[ActiveCall]) -> None:
         reach("worker.started")
         for call in single:
             if tokens.get(call.message.id) != call.start_token:
-                call.refusal = _LOST
+                call.refusal = LOST_START
 
 
 def withdraw_starts(control: Control, calls: Sequence[ActiveCall]) -> None:

@@ -38,6 +38,8 @@ OUTCOMES = ("retried", "failed", "cancelled", "sent again")
 """Actions of events that reset the count of `STARTED` and `ORPHANED`."""
 BY_USER = Failure(type="cancelled", message="cancelled by a user")
 """The failure of calls that a user cancelled while they waited."""
+LOST_START = Failure(type="interrupted", message="its worker was lost after the call had started")
+"""The failure of a call with `at_most_once` that would otherwise run again, or expire."""
 MOST_DATA = 64 * 1024
 """Maximum size of a value that user code emits, in bytes of JSON."""
 

@@ -7,6 +7,7 @@ from math import inf
 
 from flowctl.errors import Denied, NotFound, Refused
 from flowctl.model.addresses import QueueName
+from flowctl.model.calls.call_events import LOST_START
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.messages import Failure
 from flowctl.model.calls.plug_messages import SKIPPED
@@ -122,7 +123,8 @@ class RunProgress:
             for call in lost
             if call.is_unrun and not (call.is_omitted or call.is_caught)
         )
-        failure = next((why for why in unrun if why and why.type != SKIPPED.type), None)
+        others = (SKIPPED.type, LOST_START.type)
+        failure = next((why for why in unrun if why and why.type not in others), None)
         return self._sentence(_outcome(state, lost), failure)
 
     def _sentence(self, outcome: str, unrun: Failure | None) -> str:

@@ -11,6 +11,7 @@ from typing import NamedTuple
 
 from msgspec import structs
 
+from flowctl.model.calls.call_events import LOST_START
 from flowctl.model.calls.calls import Answer, Call
 from flowctl.model.calls.commits import Committed, Finished
 from flowctl.model.calls.failed_tickets import Aftermath
@@ -40,6 +41,7 @@ from flowctl.state.networks.collectors import read_collectors
 
 _LEFT_QUEUE = (PURGED, *BROKER_REASONS)
 """The types of failure after which a message is no longer in its queue."""
+_STARTED = "SELECT call_id FROM call_start WHERE call_id = {0} AND attempt >= {1}"
 _HELD_ATTEMPTS = "SELECT call_id, attempt FROM held_call WHERE call_id = {0} AND reason <> 'ended'"
 _RECORDED = "SELECT id FROM call WHERE id = {0}"
 
@@ -81,6 +83,7 @@ class UnrunCalls(Repository):
         # Without a record, a dead letter cannot be told from its retry in the outbox.
         purged = [unrun for unrun in untracked if unrun.failure.type == PURGED]
         self._forget_gone([*(by_id[id_] for id_ in ended), *purged])
+        by_id |= self._as_lost_starts([by_id[id_] for id_ in ended])
         joined = find_answered(self.database, sorted(Joins(self.database).find_fired(ended)))
         now = self.database.clock.now()
         outcomes = [outcome(by_id[id_], now, joined.get(id_) or ()) for id_ in ended]
@@ -158,6 +161,17 @@ class UnrunCalls(Repository):
         gone = {unrun.message.id for unrun in calls if unrun.failure.type in _LEFT_QUEUE}
         held = set(look_up(self.database, _HELD_ATTEMPTS, [(id_,) for id_ in gone]))
         return [unrun for unrun in calls if (unrun.message.id, unrun.message.attempt) not in held]
+
+    def _as_lost_starts(self, calls: Sequence[UnrunCall]) -> dict[CallId, UnrunCall]:
+        """Return the expired calls that have started with `at_most_once`; their failures say so."""
+        expired = [unrun for unrun in calls if unrun.failure.type in BROKER_REASONS]
+        looks = [(unrun.message.id, unrun.message.attempt) for unrun in expired]
+        started = {id_ for (id_,) in look_up(self.database, _STARTED, looks)}
+        return {
+            unrun.message.id: structs.replace(unrun, failure=LOST_START)
+            for unrun in expired
+            if unrun.message.id in started
+        }
 
     def _forget_gone(self, calls: Sequence[UnrunCall]) -> None:
         """Delete purged and expired messages from the outbox, where a dead sender leaves them."""
