@@ -376,6 +376,22 @@ def test_undo_of_a_purge_returns_no_call_that_a_copy_has_finished(control: Contr
     assert [message.id for message in queues.peek(control, WORK)] == [other]
 
 
+def test_a_key_that_was_sent_twice_survives_a_second_purge_and_undo(control: Control) -> None:
+    socket = set_up(control, network())
+    for _ in range(2):
+        (call_id,) = calls.send(control, socket, ONE, SendOptions(key="k"))
+    first, _ = queues.peek(control, WORK)
+    queues.purge(control, WORK)
+    undo.undo(control)
+    control.broker.purge(WORK)  # a worker keeps the first message, and drops its repeat
+    control.broker.publish([Outgoing(queue=WORK, message=first)])
+    user = control.for_user("cli", "flowctl test")
+    queues.purge(user, WORK)
+    assert end_of(control, call_id) == ("cancelled", "purged")
+    undo.undo(user)
+    assert [message.id for message in queues.peek(control, WORK)] == [call_id]
+
+
 def test_undo_of_a_purge_reopens_the_call_and_its_canvas(control: Control) -> None:
     set_up(control, network())
     (canvas,) = canvases.send(control, Pipeline(steps=(Step(socket="b.work"),)), ONE)

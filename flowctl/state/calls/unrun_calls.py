@@ -6,6 +6,7 @@ keep no worker from running the call, and its outcome replaces them.
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from typing import NamedTuple
 
@@ -34,6 +35,7 @@ from flowctl.state.calls.outbox import forget, put
 from flowctl.state.calls.run_rows import close_calls, count_finished, may_have_row
 from flowctl.state.db.bulk_sql import look_up
 from flowctl.state.db.database import Repository, reading, writing
+from flowctl.state.db.fields import micros
 from flowctl.state.db.rows import load, select
 from flowctl.state.db.traffic_tables import CallRow
 from flowctl.state.networks import network_links
@@ -42,6 +44,7 @@ from flowctl.state.networks.collectors import read_collectors
 _LEFT_QUEUE = (PURGED, *BROKER_REASONS)
 """The types of failure after which a message is no longer in its queue."""
 _STARTED = "SELECT call_id FROM call_start WHERE call_id = {0} AND attempt >= {1}"
+_SENT_AT = "SELECT id, sent_at FROM call WHERE id = {0}"
 _HELD_ATTEMPTS = "SELECT call_id, attempt FROM held_call WHERE call_id = {0} AND reason <> 'ended'"
 _RECORDED = "SELECT id FROM call WHERE id = {0}"
 
@@ -71,10 +74,7 @@ class UnrunCalls(Repository):
     @writing
     def end_unrun(self, calls: Sequence[UnrunCall]) -> Consequences:
         """Record these ends; messages of calls that have ended or run are ignored as duplicates."""
-        calls = self._without_copies_of_held(self._without_purged_copies(calls))
-        # The copy of an attempt that has failed must not hide its retry.
-        calls = sorted(calls, key=lambda unrun: unrun.message.attempt)
-        by_id = {unrun.message.id: unrun for unrun in calls}
+        by_id = self._one_per_call(self._without_copies_of_held(self._without_purged_copies(calls)))
         # Also those of the calls that `track` excludes, which get no record.
         queued = [unrun.message for unrun in by_id.values() if may_have_row(unrun.message)]
         close_calls(self.database, [(message.run_id, message.id) for message in queued])
@@ -143,6 +143,26 @@ class UnrunCalls(Repository):
         canvases = Canvases(self.database)
         canvases.end_stalled(canvas)
         count_finished(self.database, (), canvases.finished.elements())
+
+    def _one_per_call(self, calls: Sequence[UnrunCall]) -> dict[CallId, UnrunCall]:
+        """Choose among the messages of each call: its last attempt, in the send that counts.
+
+        That is the first send of a key since its record: any earlier one is taken for outdated.
+        """
+        copies = Counter(unrun.message.id for unrun in calls)
+        repeated = [(id_,) for id_, count in copies.items() if count > 1]
+        recorded: dict[str, int | None] = dict(look_up(self.database, _SENT_AT, repeated))
+
+        def precedence(unrun: UnrunCall) -> tuple[int, bool, int]:
+            message = unrun.message
+            sent_at = micros(message.sent_at) if message.sent_at else 0
+            return message.attempt, sent_at >= (recorded.get(message.id) or 0), -sent_at
+
+        chosen: dict[CallId, UnrunCall] = {}
+        for unrun in calls:
+            call_id = unrun.message.id
+            chosen[call_id] = max(unrun, chosen.get(call_id, unrun), key=precedence)
+        return chosen
 
     def _without_purged_copies(self, calls: Sequence[UnrunCall]) -> Sequence[UnrunCall]:
         """Omit the purged repeats of calls that a worker has leased, and so is going to run."""

@@ -406,7 +406,8 @@ def _shape(part: Any, values: list[Any], convert: Callable[[Any], Any] | None = 
             return Function, part.name, _shape(part.arguments, values, convert)
         case SQL(params=None):
             return part.sql
-    return _shape_of_value(part, values, convert)
+        case _:
+            return _shape_of_value(part, values, convert)
 
 
 def _shape_of_value(part: Any, values: list[Any], convert: Callable[[Any], Any] | None) -> object:
