@@ -12,6 +12,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from flowctl.errors import NotFound
+from flowctl.model.states import CallStatus
 from flowctl.services.calls import approvals, calls
 from tests.simulation import influence
 from tests.simulation.descent import Unspecified
@@ -133,11 +134,11 @@ class ScopeLaws:
         return is_step and not is_sent_to and self._is_step_of(call, target.call)
 
     def _is_step_of(self, call: str, composition: str) -> bool:
-        """Return whether `flowctl trace` shows a call below another, with no plug between them."""
+        """Return whether `flowctl trace` shows a call below another, with no plug or join between them."""
         with suppress(NotFound):
             while call and call != composition:
                 record = calls.find(self._control, call)
-                if record.plug:
+                if record.plug or record.status is CallStatus.JOINED:
                     return False
                 call = record.parent
         return call == composition
