@@ -19,6 +19,7 @@ from flowctl.model.calls.failed_tickets import Aftermath
 from flowctl.model.calls.inputs import restore
 from flowctl.model.calls.messages import REJECTED, Failure
 from flowctl.model.calls.plug_messages import delayed_targets, without_large_input
+from flowctl.model.calls.plug_messages import with_task_input
 from flowctl.model.calls.pointers import Pointer, read_pointer
 from flowctl.model.calls.values import Value
 from flowctl.model.ids import CallId, RunId
@@ -130,6 +131,8 @@ class CanvasEnds:
             return self._send(after, owner)
         if not canvas.exit:
             return 0
+        if canvas.is_returned:  # its task was removed, and reports the failure if it returns
+            failure = with_task_input(failure, self._input(canvas))
         earlier = reports_of(self._database, canvas, CallStatus.SUPERSEDED)
         self._changes.report_failure(canvas, failure, cause, len(earlier), owner)
         return 1
