@@ -56,17 +56,8 @@ _EXTENDED = (
 )
 """Of the first 130 seeds, those that reach the most logic of the engine for their CPU time."""
 _REPAIRED_GUARDS = (
-    2547,
-    2572,
-    200047,
-    200084,
-    200113,
-    200190,
-    200196,
-    200242,
-    200253,
-    200265,
-    200282,
+    *(2547, 2572, 3961, 4118, 4999, 5283, 5619),
+    *(200047, 200084, 200113, 200190, 200196, 200242, 200253, 200265, 200282),
 )
 
 TESTED = (
@@ -92,22 +83,32 @@ TESTED = (
     Seeds("cyclic-steps", SERIES["workers"], (30,)),
     Seeds("repaired-flows", SERIES["flows"], (358, 611, 5027), (3073,)),
     Seeds("repaired-histories", _repaired_history, (23, 1006, 1007)),
+    Seeds("undone-removals", SERIES["histories"], (4066,), (2678, 3543, 3661)),
+    Seeds("lost-starts", SERIES["single-starts"], (), (2471, 2939)),
     Seeds("retried-keys", SERIES["histories"], (), (200175,)),
     Seeds(
-        "repaired-disturbances", SERIES["disturbances"], (111, 139, 1386), (695, 2549, 2892, 200173)
+        "repaired-disturbances",
+        SERIES["disturbances"],
+        (111, 139, 1386),
+        (695, 2549, 2892, 4524, 200173),
     ),
     Seeds(
         "repaired-guards",
         SERIES["guards"],
-        (576, 1402, 1618, 2005, 2379, 2401, 2471, 3052),
+        (576, 1402, 1618, 2005, 2379, 2401, 2471, 3052, 4324),
         _REPAIRED_GUARDS,
     ),
-    Seeds("repaired-workers", SERIES["workers"], (0, 44, 1047, 2104, 2231), (200047,)),
+    Seeds(
+        "repaired-workers",
+        SERIES["workers"],
+        (0, 44, 1047, 2104, 2231, 2908),
+        (2356, 2549, 2682, 200047),
+    ),
     Seeds(
         "repaired-disturbed-workers",
         SERIES["disturbed-workers"],
         (433, 612, 1010, 1228, 2360, 2522, 3044),
-        (200065,),
+        (2638, 2652, 2957, 3122, 3415, 3956, 200065),
     ),
     Seeds("repaired-extensions", SERIES["extensions"], (136, 149), (145, 193, 196)),
     Seeds("rare-flows", draw_plugs, (8471, 10092, 12909, 17709, 19319)),

@@ -18,8 +18,7 @@ from flowctl.model.calls.canvas import Canvas, answer_of, complaint_of, nodes
 from flowctl.model.calls.failed_tickets import Aftermath
 from flowctl.model.calls.inputs import restore
 from flowctl.model.calls.messages import REJECTED, Failure
-from flowctl.model.calls.plug_messages import delayed_targets, without_large_input
-from flowctl.model.calls.plug_messages import with_task_input
+from flowctl.model.calls.plug_messages import delayed_targets, with_task_input, without_large_input
 from flowctl.model.calls.pointers import Pointer, read_pointer
 from flowctl.model.calls.values import Value
 from flowctl.model.ids import CallId, RunId
