@@ -49,6 +49,8 @@ READ_ALL_FROM = 500
 """Number of names from which reading all rows is cheaper than single queries."""
 _UNCONVERTED = frozenset({TextField, TextColumn, BigIntegerField, SQL})
 """Kinds of columns whose values both drivers return with the right type."""
+_FEW_KEYS = 4
+"""Up to this number of keys, `among` writes a parameter for each."""
 _MOST_CACHED_ITEMS = 12
 """Up to this number of values, an IN is cached by its length; longer ones are not cached."""
 
@@ -137,7 +139,7 @@ def among(database: Database, column: Any, keys: Iterable[str | int]) -> Any:
     They are one parameter: with `in_`, writing the statement takes longer than running it.
     """
     keys = list(keys)
-    if len(keys) <= _MOST_CACHED_ITEMS:
+    if len(keys) <= _FEW_KEYS:
         return column.in_(keys)
     return NodeList((column, SQL(*database.driver.among(keys))))
 
