@@ -135,7 +135,7 @@ def _waiting_record(
         return structs.replace(call, status=CallStatus.RECEIVED)
     if is_used or call.status is CallStatus.JOINED:
         return structs.replace(call, status=CallStatus.JOINED, finished_at=now)
-    return structs.replace(call, status=CallStatus.WAITING)
+    return structs.replace(call, status=CallStatus.WAITING, started_at=None)
 
 
 def take(database: Database, calls: Sequence[str]) -> None:
