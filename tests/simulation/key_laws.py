@@ -164,8 +164,9 @@ class KeyLaws:
         queue, delay = plug.keys.get("queue", {}), plug.keys.get("delay", {})
         # The rounds of a loop are held too, but do not come over the plug.
         if (length := queue.get("max_length")) and not node.loop:
-            # One more may have left the queue. A worker stores up to `length` calls at once.
-            most = length + 1 if self._is_local else 2 * length
+            # One more may have left the queue. A worker stores up to `length` calls of each priority at once.
+            priorities = {send.priority or "normal" for send in self._flow.sends}
+            most = length + 1 if self._is_local else (1 + len(priorities)) * length
             if (held := self._trial.most_held[node.name]) > most:
                 yield Violation("length exceeded", f"{held} at {node.name}")
         for attempt in self._of(node.name):
