@@ -42,6 +42,7 @@ from flowctl.model.ids import CallId, RunId, alone, in_network, not_spared, spar
 from flowctl.model.networks.collectors import Collectors
 from flowctl.model.states import ACTIVE, TERMINAL, CallStatus
 from flowctl.state.calls import previous_release
+from flowctl.state.calls.approvals import released_ids
 from flowctl.state.calls.call_rows import write_omissions
 from flowctl.state.calls.canvas_closing import Closing, close_for_handlers, has_succeeded
 from flowctl.state.calls.canvas_rows import CANCELLED, CanvasRows, patterns_of
@@ -273,6 +274,7 @@ class Cancels(Repository):
         ids = {id_ for (id_,) in select(self.database, [CallRow.id], *is_waiting)}
         for some in chunks(sorted(kept)):
             ids -= {*some, *patterns_of(self.database, some)}
+        ids -= released_ids(self.database, ids)  # decided approvals end like queued calls
         for some in chunks(sorted(ids)):
             # The others are held, and end as steps must: when the scheduler has released them.
             self._close([CallRow.id.in_(some), ~_is_held(some)])
