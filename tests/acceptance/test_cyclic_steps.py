@@ -55,6 +55,7 @@ def test_tasks_that_call_themselves_or_each_other_end(
 LOOP = """
 import os, time
 
+# Long calls are not prefetched, so both queues become full.
 def step(path):
     time.sleep(0 if os.path.exists(MARK) else 0.3)
     for branch in range(3 if path else 20):

@@ -14,7 +14,7 @@ CODE = """
 import time
 from flowctl import App
 app = App("orders", calls_per_executor=10)
-time.sleep(1)
+time.sleep(1)  # a slow import, during which the worker is already connected
 
 @app.task
 def order(number: int) -> dict: return {"number": number}

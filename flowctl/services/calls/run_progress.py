@@ -123,8 +123,8 @@ class RunProgress:
             for call in lost
             if call.is_unrun and not (call.is_omitted or call.is_caught)
         )
-        others = (SKIPPED.type, LOST_START.type)
-        failure = next((why for why in unrun if why and why.type not in others), None)
+        unmentioned = (SKIPPED.type, LOST_START.type)
+        failure = next((why for why in unrun if why and why.type not in unmentioned), None)
         return self._sentence(_outcome(state, lost), failure)
 
     def _sentence(self, outcome: str, unrun: Failure | None) -> str:

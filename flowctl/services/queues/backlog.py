@@ -194,13 +194,15 @@ def _returning_ids(control: Control, source: QueueName, target: QueueName, limit
     replaced: list[str] = []
     for page in [peek(control, source, limit=limit)] if limit else browse(control, source):
         keyed = {message.id: message.sent_at for message in page if message.keyed}
-        later = control.store.traffic.retries.find_sent_again(keyed) if keyed else set()
+        outdated = control.store.traffic.retries.find_sent_again(keyed) if keyed else set()
         if is_trash(source):
-            later |= control.store.traffic.retries.find_finished([message.id for message in page])
-        returning = [message for message in page if message.id not in later]
+            outdated |= control.store.traffic.retries.find_finished(
+                [message.id for message in page]
+            )
+        returning = [message for message in page if message.id not in outdated]
         expect(control, target, returning)
         ids += [message.id for message in returning]
-        replaced += later
+        replaced += outdated
     if replaced:
         delete(control, source, replaced)
     return ids
