@@ -440,34 +440,9 @@ def _continue_due(
 ) -> list[int]:
     """Move due rows to their next state, and fill their partitions; return the expired calls.
 
-    `passed` are the socket, limit and partition of the calls whose debounce has just ended. A due
-    row has, by its reason:
-
-    - `limit`: expired, or was passed over if it is due at the time 0;
-    - `retry`: waited for its delay;
-    - `fair` or `running`: reached the next start of its rate, or its limit has changed;
-    - `ended`: left its place to the next call.
+    `passed` are the socket, limit and partition of the calls whose debounce has just ended.
     """
-
-    def change(statement: str, reasons: Collection[str], condition: str = "TRUE") -> None:
-        if selected := [row.seq for row in due if row.reason in reasons]:
-            database.execute(f"{statement} WHERE {seq_in(database, selected)} AND {condition}")
-
-    update = "UPDATE held_call SET"
-    expire = f"{update} reason = 'running', due_at = NULL, limit_name = ''"
-    change(expire, [HoldReason.LIMIT], "due_at <> 0")
-    change(f"{update} due_at = NULL", [HoldReason.LIMIT])  # it was passed over
-    # A retry stays the first of its partition, also if calls of a higher priority have arrived.
-    change(
-        f"{update} priority = {_FIRST_WAITING_RANK}",
-        [HoldReason.RETRY],
-        f"{_FIRST_WAITING_RANK} < priority",
-    )
-    change(f"{update} reason = 'limit', due_at = NULL, turn = 0", [HoldReason.RETRY])
-    change(
-        f"{update} due_at = CASE WHEN next_start > {now} THEN next_start END",
-        [HoldReason.FAIR, RUNNING],
-    )
+    _end_waits(database, due, now)
     limited = {
         (row.socket, row.limit_name, row.limit_partition)
         for row in due
@@ -477,10 +452,44 @@ def _continue_due(
     return_places(database, limits, [row.seq for row in due if row.reason == HoldReason.RETRY], now)
     fill_places(database, limits, sockets, now)
     # Last: an ended row has the last turn of its partition, and the time of its next start.
-    change("DELETE FROM held_call", [ENDED], f"next_start <= {now}")
+    _change_due(database, due, "DELETE FROM held_call", [ENDED], f"next_start <= {now}")
     if any(row.next_start > now for row in due):
-        change(f"{update} due_at = next_start", [ENDED])
+        _change_due(database, due, "UPDATE held_call SET due_at = next_start", [ENDED])
     return [row.seq for row in due if row.reason == HoldReason.LIMIT and row.due_at]
+
+
+def _end_waits(database: Database, due: Sequence[_Due], now: int) -> None:
+    """Update the due rows of open calls.
+
+    A row has, by its reason:
+
+    - `limit`: expired, or was passed over if it is due at the time 0;
+    - `retry`: waited for its delay;
+    - `fair` or `running`: reached the next start of its rate, or its limit has changed.
+    """
+
+    def assign(values: str, reasons: Collection[str], condition: str = "TRUE") -> None:
+        _change_due(database, due, f"UPDATE held_call SET {values}", reasons, condition)
+
+    assign("reason = 'running', due_at = NULL, limit_name = ''", [HoldReason.LIMIT], "due_at <> 0")
+    assign("due_at = NULL", [HoldReason.LIMIT])  # it was passed over
+    # A retry stays the first of its partition, also if calls of a higher priority have arrived.
+    is_behind = f"{_FIRST_WAITING_RANK} < priority"
+    assign(f"priority = {_FIRST_WAITING_RANK}", [HoldReason.RETRY], is_behind)
+    assign("reason = 'limit', due_at = NULL, turn = 0", [HoldReason.RETRY])
+    assign(f"due_at = CASE WHEN next_start > {now} THEN next_start END", [HoldReason.FAIR, RUNNING])
+
+
+def _change_due(
+    database: Database,
+    due: Sequence[_Due],
+    statement: str,
+    reasons: Collection[str],
+    condition: str = "TRUE",
+) -> None:
+    """Execute a statement for the due rows that were read with one of these reasons."""
+    if selected := [row.seq for row in due if row.reason in reasons]:
+        database.execute(f"{statement} WHERE {seq_in(database, selected)} AND {condition}")
 
 
 def _next_in_turn(
