@@ -17,6 +17,7 @@ from flowctl.client.handles import Handle
 from flowctl.client.session import ClientSession
 from flowctl.config.settings import load
 from flowctl.errors import CallFailed, InvalidInput, NotFound, Refused, TimedOut
+from flowctl.model.addresses import is_trash
 from flowctl.model.calls.call_columns import call_of
 from flowctl.model.calls.call_events import BY_USER
 from flowctl.model.calls.calls import Call
@@ -373,6 +374,15 @@ def test_undo_of_a_purge_returns_no_call_that_a_copy_has_finished(control: Contr
     queues.purge(control, WORK)
     control.store.traffic.recorder.commit([stores.finished_commit(finished)])
     undo.undo(control)
+    assert [message.id for message in queues.peek(control, WORK)] == [other]
+
+
+def test_a_move_from_the_trash_returns_no_call_that_a_copy_has_finished(control: Control) -> None:
+    finished, other, _ = calls.send(control, set_up(control, network()), ONE * 3)
+    queues.purge(control, WORK)
+    control.store.traffic.recorder.commit([stores.finished_commit(finished)])
+    (source,) = filter(is_trash, control.broker.queues())
+    assert queues.move(control, source, WORK, [finished, other]) == 1
     assert [message.id for message in queues.peek(control, WORK)] == [other]
 
 

@@ -152,12 +152,9 @@ def move(
     """
     if _is_requested(control) or not _is_return(control, source, target):
         return _move(control, source, target, ids, limit)
+    pages = _selected_pages(control, source, ids, limit)
     # First, so that no worker receives a message whose call counts as ended.
-    returning = ids or _returning_ids(control, source, target, limit)
-    if ids:
-        named = set(ids)
-        for page in browse(control, source):
-            expect(control, target, [message for message in page if message.id in named])
+    returning = _returning_ids(control, source, target, pages)
     control.store.traffic.retries.restore(returning)
     try:
         return _move(control, source, target, ids, limit)
@@ -184,15 +181,28 @@ def expect(control: Control, target: QueueName, messages: Iterable[Message]) -> 
     control.store.traffic.runs.expect(outgoing)
 
 
-def _returning_ids(control: Control, source: QueueName, target: QueueName, limit: int) -> list[str]:
-    """Return the IDs of the first messages of a queue, or of all, and `expect` them.
+def _selected_pages(
+    control: Control, queue: QueueName, ids: Sequence[str] | None, limit: int
+) -> Iterable[list[Message]]:
+    """Return the messages that `move` takes, in batches."""
+    if ids is None:
+        return [peek(control, queue, limit=limit)] if limit else browse(control, queue)
+    named = set(ids)
+    messages = (message for page in browse(control, queue) for message in page)
+    return [[message for message in messages if message.id in named][: limit or None]]
+
+
+def _returning_ids(
+    control: Control, source: QueueName, target: QueueName, pages: Iterable[list[Message]]
+) -> list[str]:
+    """Return the IDs of messages that are about to move, and `expect` them.
 
     Messages whose key was sent again since are deleted instead, as are those in the trash whose
     calls a copy has finished.
     """
     ids: list[str] = []
     replaced: list[str] = []
-    for page in [peek(control, source, limit=limit)] if limit else browse(control, source):
+    for page in pages:
         keyed = {message.id: message.sent_at for message in page if message.keyed}
         outdated = control.store.traffic.retries.find_sent_again(keyed) if keyed else set()
         if is_trash(source):
