@@ -37,7 +37,15 @@ from flowctl.model.calls.joining import (
     collected,
     tickets_of_values,
 )
-from flowctl.model.calls.messages import BROKER_REASONS, REMOVED, Failure, Gather, Message, Outgoing
+from flowctl.model.calls.messages import (
+    BROKER_REASONS,
+    PURGED,
+    REMOVED,
+    Failure,
+    Gather,
+    Message,
+    Outgoing,
+)
 from flowctl.model.calls.plug_messages import (
     SKIPPED,
     child_message,
@@ -88,6 +96,8 @@ class UnrunCall(Struct, frozen=True, kw_only=True):
     @property
     def is_awaited(self) -> bool:
         """Whether its end must be recorded: for users, a gather, canvas, sender or error plug."""
+        if self.failure.type == PURGED:  # no dead letter or queued message shows the loss
+            return True
         message = self.message
         destination = self.destination
         is_needed = message.gathers or message.canvas or message.reply_to or destination.error_plugs
@@ -98,6 +108,11 @@ class UnrunCall(Struct, frozen=True, kw_only=True):
         """Whether it is a retry that no worker has received; a lease is then of a past attempt."""
         message = self.message
         return message.attempt > 1 and message.delayed_until is not None and not message.again
+
+    @property
+    def is_purged_repeat(self) -> bool:
+        """Whether it was purged, and another message of its call may exist."""
+        return self.failure.type == PURGED and (self.message.keyed or self.message.again)
 
     def ends(self, record: Call) -> bool:
         """Return whether a recorded call waits for this message, not a later attempt or send."""

@@ -39,9 +39,6 @@ def at_rest(trial: Trial, expected: Expected, observed: Observed) -> Iterator[Vi
 def after_cancellation(trial: Trial, before: Observed, observed: Observed) -> Iterator[Violation]:
     """Gathers and joins end with their run, and only what cleans up still runs."""
     later = observed.attempts[len(before.attempts) :]
-    if trial.flow.disturbances and not trial.flow.records_all:
-        # The purge of a call without a record leaves its run done, and the undo continues it.
-        later = [attempt for attempt in later if attempt.run not in trial.uncancelled_runs]
     if added := [attempt for attempt in later if not trial.flow.nodes[attempt.socket].cleans_up]:
         yield Violation("call in a cancelled run", listed((a.socket, a.input) for a in added))
     left = observed.joins | {name for name in WAITING_WORK if observed.rows.get(name)}

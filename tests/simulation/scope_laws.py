@@ -242,8 +242,7 @@ class ScopeLaws:
         copies = 2 if is_sent_twice and target.call == target.run else 1
         has_all = purged.count(target) >= copies and not target.may_be_duplicate
         is_caught = target.socket in influence.guarded(self._flow)
-        is_loss = has_all and not is_caught and not target.is_absence
-        return is_loss and self._flow.nodes[target.socket].records_all
+        return has_all and not is_caught and not target.is_absence
 
 
 def _follows_itself(flow: Flow, socket: str) -> bool:

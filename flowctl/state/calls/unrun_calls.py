@@ -6,7 +6,6 @@ keep no worker from running the call, and its outcome replaces them.
 
 from __future__ import annotations
 
-from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from typing import NamedTuple
 
@@ -36,7 +35,7 @@ from flowctl.state.calls.run_rows import close_calls, count_finished, may_have_r
 from flowctl.state.db.bulk_sql import look_up
 from flowctl.state.db.database import Repository, reading, writing
 from flowctl.state.db.fields import micros
-from flowctl.state.db.rows import load, select
+from flowctl.state.db.rows import load
 from flowctl.state.db.traffic_tables import CallRow
 from flowctl.state.networks import network_links
 from flowctl.state.networks.collectors import read_collectors
@@ -46,7 +45,9 @@ _LEFT_QUEUE = (PURGED, *BROKER_REASONS)
 _STARTED = "SELECT call_id FROM call_start WHERE call_id = {0} AND attempt >= {1}"
 _SENT_AT = "SELECT id, sent_at FROM call WHERE id = {0}"
 _HELD_ATTEMPTS = "SELECT call_id, attempt FROM held_call WHERE call_id = {0} AND reason <> 'ended'"
-_RECORDED = "SELECT id FROM call WHERE id = {0}"
+
+_SendTimes = dict[CallId, int | None]
+"""`sent_at` in microseconds, for each call that has a record."""
 
 
 class Consequences(NamedTuple):
@@ -74,15 +75,15 @@ class UnrunCalls(Repository):
     @writing
     def end_unrun(self, calls: Sequence[UnrunCall]) -> Consequences:
         """Record these ends; messages of calls that have ended or run are ignored as duplicates."""
-        by_id = self._one_per_call(self._without_copies_of_held(self._without_purged_copies(calls)))
+        # Nearly all have no record, and peewee is slow with long lists.
+        ids = [(unrun.message.id,) for unrun in calls]
+        recorded: _SendTimes = dict(look_up(self.database, _SENT_AT, ids))
+        by_id = _one_per_call(self._without_copies(calls, recorded), recorded)
         # Also those of the calls that `track` excludes, which get no record.
         queued = [unrun.message for unrun in by_id.values() if may_have_row(unrun.message)]
         close_calls(self.database, [(message.run_id, message.id) for message in queued])
-        ended, earlier = self._sort(by_id)
-        untracked = [unrun for unrun in by_id.values() if not unrun.is_awaited]
-        # Without a record, a dead letter cannot be told from its retry in the outbox.
-        purged = [unrun for unrun in untracked if unrun.failure.type == PURGED]
-        self._forget_gone([*(by_id[id_] for id_ in ended), *purged])
+        ended, earlier = self._sort(by_id, by_id.keys() & recorded)
+        self._forget_gone([by_id[id_] for id_ in ended])
         by_id |= self._as_lost_starts([by_id[id_] for id_ in ended])
         joined = find_answered(self.database, sorted(Joins(self.database).find_fired(ended)))
         now = self.database.clock.now()
@@ -144,43 +145,21 @@ class UnrunCalls(Repository):
         canvases.end_stalled(canvas)
         count_finished(self.database, (), canvases.finished.elements())
 
-    def _one_per_call(self, calls: Sequence[UnrunCall]) -> dict[CallId, UnrunCall]:
-        """Choose among the messages of each call: its last attempt, in the send that counts.
+    def _without_copies(self, calls: Sequence[UnrunCall], recorded: _SendTimes) -> list[UnrunCall]:
+        """Omit the messages whose calls continue without them, because they are held or leased."""
+        gone = {(unrun.message.id,) for unrun in calls if unrun.failure.type in _LEFT_QUEUE}
+        held = set(look_up(self.database, _HELD_ATTEMPTS, sorted(gone)))
+        # Other leases do not count: if the host is lost, only a record lets the call end later.
+        leased = {*recorded, *(unrun.message.id for unrun in calls if unrun.is_purged_repeat)}
+        if leased:
+            leased &= {id_ for (id_,) in self.database.rows(attended_ids(self.database))}
 
-        That is the first send of a key since its record: any earlier one is taken for outdated.
-        """
-        copies = Counter(unrun.message.id for unrun in calls)
-        repeated = [(id_,) for id_, count in copies.items() if count > 1]
-        recorded: dict[str, int | None] = dict(look_up(self.database, _SENT_AT, repeated))
-
-        def precedence(unrun: UnrunCall) -> tuple[int, bool, int]:
+        def is_copy(unrun: UnrunCall) -> bool:
             message = unrun.message
-            sent_at = micros(message.sent_at) if message.sent_at else 0
-            return message.attempt, sent_at >= (recorded.get(message.id) or 0), -sent_at
+            is_leased = message.id in leased and not unrun.awaits_backoff
+            return is_leased or (message.id, message.attempt) in held
 
-        chosen: dict[CallId, UnrunCall] = {}
-        for unrun in calls:
-            call_id = unrun.message.id
-            chosen[call_id] = max(unrun, chosen.get(call_id, unrun), key=precedence)
-        return chosen
-
-    def _without_purged_copies(self, calls: Sequence[UnrunCall]) -> Sequence[UnrunCall]:
-        """Omit the purged repeats of calls that a worker has leased, and so is going to run."""
-        repeats = {
-            unrun.message.id
-            for unrun in calls
-            if unrun.failure.type == PURGED and (unrun.message.keyed or unrun.message.again)
-        }
-        if not repeats:
-            return calls
-        leased = repeats & {id_ for (id_,) in self.database.rows(attended_ids(self.database))}
-        return [unrun for unrun in calls if unrun.message.id not in leased or unrun.awaits_backoff]
-
-    def _without_copies_of_held(self, calls: Sequence[UnrunCall]) -> Sequence[UnrunCall]:
-        """Omit the purged or expired copies of attempts that are held, or were taken from there."""
-        gone = {unrun.message.id for unrun in calls if unrun.failure.type in _LEFT_QUEUE}
-        held = set(look_up(self.database, _HELD_ATTEMPTS, [(id_,) for id_ in gone]))
-        return [unrun for unrun in calls if (unrun.message.id, unrun.message.attempt) not in held]
+        return [unrun for unrun in calls if not is_copy(unrun)]
 
     def _as_lost_starts(self, calls: Sequence[UnrunCall]) -> dict[CallId, UnrunCall]:
         """Return the expired calls that have started with `at_most_once`; their failures say so."""
@@ -203,22 +182,15 @@ class UnrunCalls(Repository):
         if gone:
             forget(self.database, gone)
 
-    def _sort(self, calls: dict[CallId, UnrunCall]) -> tuple[list[CallId], list[CallId]]:
+    def _sort(
+        self, calls: dict[CallId, UnrunCall], recorded: set[CallId]
+    ) -> tuple[list[CallId], list[CallId]]:
         """Return the calls that end now, and those cancelled unrun for another reason."""
-        # Nearly all have no record, and peewee is slow with long lists.
-        known = {id_ for (id_,) in look_up(self.database, _RECORDED, [(id_,) for id_ in calls])}
-        chosen = CallRow.id.in_(sorted(known))
+        chosen = CallRow.id.in_(sorted(recorded))
         records = load(self.database, Call, CallRow, chosen, order=(CallRow.id,), locked=True)
         records = self._with_decided_as_queued(records)
-        is_leased = CallRow.id.in_(attended_ids(self.database))
-        running = {id_ for (id_,) in select(self.database, [CallRow.id], chosen, is_leased)}
-        running -= {id_ for id_, unrun in calls.items() if unrun.awaits_backoff}
-        ended = [id_ for id_, unrun in calls.items() if id_ not in known and unrun.is_awaited]
-        ended += [
-            record.id
-            for record in records
-            if record.id not in running and calls[record.id].ends(record)
-        ]
+        ended = [id_ for id_, unrun in calls.items() if id_ not in recorded and unrun.is_awaited]
+        ended += [record.id for record in records if calls[record.id].ends(record)]
         return ended, [record.id for record in records if calls[record.id].corrects(record)]
 
     def _with_decided_as_queued(self, records: Sequence[Call]) -> list[Call]:
@@ -229,6 +201,24 @@ class UnrunCalls(Repository):
             structs.replace(record, status=CallStatus.QUEUED) if record.id in decided else record
             for record in records
         ]
+
+
+def _one_per_call(calls: Sequence[UnrunCall], recorded: _SendTimes) -> dict[CallId, UnrunCall]:
+    """Choose among the messages of each call: its last attempt, in the send that counts.
+
+    That is the first send of a key since its record: any earlier one is taken for outdated.
+    """
+
+    def precedence(unrun: UnrunCall) -> tuple[int, bool, int]:
+        message = unrun.message
+        sent_at = micros(message.sent_at) if message.sent_at else 0
+        return message.attempt, sent_at >= (recorded.get(message.id) or 0), -sent_at
+
+    chosen: dict[CallId, UnrunCall] = {}
+    for unrun in calls:
+        call_id = unrun.message.id
+        chosen[call_id] = max(unrun, chosen.get(call_id, unrun), key=precedence)
+    return chosen
 
 
 def _outgoing(batch: Sequence[Finished], committed: Committed) -> list[Outgoing]:

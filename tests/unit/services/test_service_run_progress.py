@@ -97,7 +97,7 @@ def test_a_call_that_is_never_recorded_is_awaited_too(control: Control) -> None:
     assert RunProgress(control, "run").check().sentence == "run run is done"
 
 
-def test_a_purged_call_without_a_record_is_awaited_again_after_undo(control: Control) -> None:
+def test_a_purged_untracked_call_is_a_loss_until_the_undo(control: Control) -> None:
     spec = shop()
     log = processor("log", "line", track=Track.NONE)
     apply(control.store, shop(processors=(*spec.processors, log), plugs=(*spec.plugs, LOG)))
@@ -106,7 +106,7 @@ def test_a_purged_call_without_a_record_is_awaited_again_after_undo(control: Con
     publish(control, sent)
     user = control.for_user("cli")
     queues.purge(user, LOG_QUEUE)
-    assert RunProgress(control, "run").check().done
+    assert "1 call cancelled" in RunProgress(control, "run").check().sentence
     undo.undo(user)
     assert sentence_after_a_while(control) == "1 call not started"
 
