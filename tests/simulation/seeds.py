@@ -56,7 +56,7 @@ _EXTENDED = (
 )
 """Of the first 130 seeds, those that reach the most logic of the engine for their CPU time."""
 _REPAIRED_GUARDS = (
-    *(2547, 2572, 3961, 4118, 4999, 5283, 5619),
+    *(2040, 2547, 2572, 3961, 4118, 4999, 5283, 5619),
     *(200047, 200084, 200113, 200190, 200196, 200242, 200253, 200265, 200282),
 )
 
@@ -108,7 +108,7 @@ TESTED = (
         "repaired-disturbed-workers",
         SERIES["disturbed-workers"],
         (433, 612, 1010, 1228, 2360, 2522, 3044),
-        (2638, 2652, 2957, 3122, 3415, 3956, 200065),
+        (1624, 2638, 2652, 2957, 3122, 3415, 3956, 200065),
     ),
     Seeds("repaired-extensions", SERIES["extensions"], (136, 149), (145, 193, 196)),
     Seeds("rare-flows", draw_plugs, (8471, 10092, 12909, 17709, 19319)),

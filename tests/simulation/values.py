@@ -21,6 +21,7 @@ _LONGEST_NAME = 150
 _WITHOUT_INPUT = ("incomplete", "StepError")
 """Failures whose description may have one of several inputs; `composition_laws.py` checks those of steps."""
 _LARGEST_KEPT = 64 * 1024
+_SMALLEST_STORED = 1024 * 1024
 
 
 class Described(NamedTuple):
@@ -166,8 +167,9 @@ def described(failure: dict[str, Any]) -> Described:
 
 
 def kept(failure: dict[str, Any]) -> dict[str, Any]:
-    """Return a description as a canvas keeps it: without a large input."""
-    size = sum(len(part["padding"]) for part in _parts(failure["input"]))
+    """Return a description as a canvas keeps it: without a large input, unless that is stored separately."""
+    sizes = (len(part["padding"]) for part in _parts(failure["input"]))
+    size = sum(own for own in sizes if own < _SMALLEST_STORED)
     return failure | {"input": None} if size > _LARGEST_KEPT else failure
 
 

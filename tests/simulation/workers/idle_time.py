@@ -26,6 +26,8 @@ _LONGEST = 2.0
 _LONGEST_WAIT = RECOVERY + 3 * SIMULATED["turn"]
 """Seconds after which work that has not moved has stopped; three workers share the slowest rate."""
 _RENEWAL = 10.0
+_NEXT_ATTEMPT = 1.0
+"""Seconds after which a timer is due again if a full queue has refused it."""
 
 
 class IdleTime:
@@ -42,6 +44,8 @@ class IdleTime:
         self._listed: list[Wait] = []
         self._listed_after = -1
         """The number of changes of the database."""
+        self._moves_at_attempt = -1
+        """The number of moves when the clock last stopped for what may be such a timer."""
 
     def is_pause(self) -> bool:
         """Return whether no thread continues within a moment."""
@@ -57,7 +61,10 @@ class IdleTime:
         if self._quiet() < IDLE_LIMIT or self._has_just_closed():
             self.skip_briefly()
             return True
-        due = min(self._next_turn(), self._next_listed_time())
+        is_refused = self._threads.moves == self._moves_at_attempt and self.due_work()
+        due = min(self._next_turn(), self._next_listed_time(_NEXT_ATTEMPT if is_refused else 0.0))
+        if due <= self._clock.seconds + _NEXT_ATTEMPT:
+            self._moves_at_attempt = self._threads.moves
         if self._quiet() < _LONGEST_WAIT and self.due_work():
             self._skip_to(min(due, self._clock.seconds + self._quiet() / 2))
         elif due < inf:
@@ -98,12 +105,12 @@ class IdleTime:
         turn = self._clock.seconds + min(seconds, default=inf)
         return min(turn, self._threads.next_due(only_punctual=True))
 
-    def _next_listed_time(self) -> float:
+    def _next_listed_time(self, after: float) -> float:
         """Return the next end of a delay, a debounce or a timeout, as `flowctl ls waits` shows them, or a deadline."""
         now = self._clock.now()
         left = [(wait.due_at - now).total_seconds() for wait in self._waits() if wait.due_at]
         left.append(self._control.store.traffic.deadlines.seconds_left())
-        return self._clock.seconds + min((seconds for seconds in left if seconds > 0), default=inf)
+        return self._clock.seconds + min((seconds for seconds in left if seconds > after), default=inf)
 
     def _waits(self) -> list[Wait]:
         if self._listed_after != (changes := connection_of(self._control).total_changes):
