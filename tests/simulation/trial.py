@@ -193,7 +193,9 @@ class Trial:
     def _delayed_to_cancel(self) -> list[str]:
         """Return IDs as `flowctl queue peek` shows them: not every delayed call has a record."""
         store = self._control.store
-        targets = {plug.queue: self.name_of(plug.spec.target) for plug in store.flows.plugs()}
+        # Other plugs have timers only after a crash, or at a full queue.
+        plugs = [plug for plug in store.flows.plugs() if plug.spec.delay]
+        targets = {plug.queue: self.name_of(plug.spec.target) for plug in plugs}
         return [
             message.id
             for queue, name in targets.items()
