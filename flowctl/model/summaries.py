@@ -130,6 +130,7 @@ class NetworkRow(Struct, frozen=True):
 
     name: str
     status: str
+    sockets: int
     processors: int
     plugs: int
     concurrency: int = msgspec.field(name="cpus")

@@ -85,6 +85,7 @@ def test_confirmation_and_report(home: Home) -> None:
         await open_view(screen, "apps")
         assert "▸ apps" in screen.text
         assert "1 app" in screen.heading
+        assert "TASKS" in screen.text
         await screen.press("X")
         assert "X does nothing on an app" in screen.message
         await screen.press("D")

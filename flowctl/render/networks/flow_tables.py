@@ -450,11 +450,14 @@ def properties(
     fields: Sequence[Field], thing: object, now: datetime
 ) -> tuple[tuple[str, str], ...]:
     """Return the fields of one object as pairs; those that hold nothing are left out."""
-    shown = (
-        (field.key.removesuffix("_at").replace("_", " "), _property_text(field, thing, now))
-        for field in fields
-    )
+    shown = ((_property_label(field), _property_text(field, thing, now)) for field in fields)
     return tuple((key, text) for key, text in shown if text not in ("", NOTHING))
+
+
+def _property_label(field: Field) -> str:
+    if field.key == "sentence":  # that key names only the form of its value
+        return field.column.title.lower()
+    return field.key.removesuffix("_at").replace("_", " ")
 
 
 def row_sheet(

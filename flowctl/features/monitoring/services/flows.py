@@ -48,6 +48,7 @@ def with_queues(
             NetworkRow(
                 name=record.name,
                 status=_status(network_processors, is_ready=not reasons),
+                sockets=sum(len(processor.spec.sockets) for processor in network_processors),
                 processors=len(network_processors),
                 plugs=sum(plug.network == record.name for plug in plugs),
                 concurrency=sum(processor.spec.concurrency for processor in network_processors),

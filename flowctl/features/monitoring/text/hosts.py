@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable
 from datetime import datetime
 from typing import Any
@@ -13,6 +14,7 @@ from flowctl.render.cluster.fleet import offer_fields
 from flowctl.text.formatting import NOTHING, age, harmless, percent, size
 
 _TREND = 15
+_CONCURRENCY = re.compile(r", concurrency \d+")
 
 
 def _bar(cells: int) -> Callable[[Any, datetime], str]:
@@ -28,6 +30,11 @@ def _trend(value: Any, _now: datetime) -> str:
     return sparkline(value, _TREND, top=100.0) if value else NOTHING
 
 
+def _activity(sentence: str, now: datetime) -> str:
+    """Omit the concurrency, so that a problem at the end of the sentence has room."""
+    return short(60)(_CONCURRENCY.sub("", sentence), now)
+
+
 def _last_backup(row: HostWithRoles) -> datetime | None:
     return row.backup.good_at if row.backup else None
 
@@ -39,7 +46,7 @@ HOSTS = (
     Field("memory_percent", show=_bar(3), title="MEMORY"),
     Field("disk_percent", show=_bar(3), title="DISK"),
     Field("load", lambda row: row.agent.resources.load, lambda v, _: f"{v:.1f}", right=True),
-    Field("sentence", lambda row: row.agent.sentence, short(60), title="ACTIVITY"),
+    Field("sentence", lambda row: row.agent.sentence, _activity, title="ACTIVITY"),
     *attributes("postgres rabbitmq scheduler"),
     Field("backup_at", _last_backup, age, title="BACKUP"),
     Field("workers", right=True),

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from flowctl.features.monitoring.services import flows
 from flowctl.features.monitoring.text.network_health import flows as flows_view
+from flowctl.presenters import wording
 from flowctl.render.basics.listing import Board, board
 from flowctl.services.control import Control
 from flowctl.tui.core.background_reads import Read
@@ -24,6 +25,7 @@ class Networks(ListView):
         chosen = self.main_screen.network
 
         def read(control: Control) -> Board:
-            return board(flows_view(flows.list_flows(control, chosen), control.clock.now()))
+            table = flows_view(flows.list_flows(control, chosen), control.clock.now())
+            return board(wording.table(control, table, chosen))
 
         return read
