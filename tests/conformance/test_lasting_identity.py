@@ -418,6 +418,15 @@ def test_a_renaming_and_its_undo_warn_of_the_order(control: Control, shop: str) 
     assert renamed_queues.order_warnings(control, began)[0].startswith("calls of tasks.pay that")
 
 
+def test_a_named_plug_keeps_its_messages_when_its_target_moves() -> None:
+    before = together("shop", name="orders")
+    after = apart("shop", name="orders")
+    assert affected.abandoned_queues(diff(before, after), after) == []
+    turned = PlugSpec(name="orders", source="bank.pay", target="tasks.take")
+    other = structs.replace(after, plugs=(turned,))
+    assert affected.abandoned_queues(diff(before, other), other) == ["shop.orders"]
+
+
 def test_a_move_out_of_a_paused_processor_is_reported(control: Control, shop: str) -> None:
     processors.request(control, f"{shop}/tasks", Desired.PAUSED)
     (warning,) = affected.rule_warnings(control, diff(together(shop), apart(shop)))

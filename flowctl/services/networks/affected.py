@@ -10,7 +10,7 @@ the *present* ones. *Copies* are the processors of another network that this one
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import suppress
 
 from flowctl.errors import BrokerUnavailable, Conflict, Refused
@@ -201,10 +201,13 @@ def _with_copies(control: Control, changes: Changes) -> Changes:
 
 def abandoned_queues(changes: Changes, target: NetworkSpec) -> list[QueueName]:
     """Return the queues that have no consumer after these changes."""
-    renamed = {named_queue(changes.network, name) for name in renames(changes, target)}
+    new_names = renames(changes, target)
+    renamed = {named_queue(changes.network, name) for name in new_names}
     renamed |= set(map(dead_queue, renamed))
     names = [
-        name for change in changes.changes for name in _queues_abandoned_by(changes.network, change)
+        name
+        for change in changes.changes
+        for name in _queues_abandoned_by(changes.network, change, new_names)
     ]
     return [_present_queue(changes, name) for name in names if name not in renamed]
 
@@ -220,13 +223,15 @@ def _present_name(changes: Changes, processor: str) -> str:
     return next((old for old, new in changes.names.items() if new == processor), processor)
 
 
-def _queues_abandoned_by(network: str, change: Change) -> list[QueueName]:
+def _queues_abandoned_by(
+    network: str, change: Change, new_names: Mapping[str, str]
+) -> list[QueueName]:
     before = change.before
     after = change.after
     if isinstance(before, PlugSpec) and not leaves_network(before):
-        old = plug_queue(network, before)
-        moved = isinstance(after, PlugSpec) and after.target != before.target
-        return [old] if after is None or moved else []
+        target = new_names.get(before.target, before.target)
+        keeps_task = isinstance(after, PlugSpec) and after.target == target
+        return [] if keeps_task else [plug_queue(network, before)]
     if isinstance(before, SocketSpec) and after is None:
         queue = queue_of(network, SocketName(change.name))
         return [queue, dead_queue(queue)]
