@@ -5,8 +5,9 @@ from __future__ import annotations
 import json
 import time
 from collections.abc import Callable, Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
+from math import inf
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any, NoReturn
@@ -107,13 +108,15 @@ class Ledger:
         """Return the attempts whose outcome was lost in a crash; `read` omits them."""
         return Ledger(self._lost).read()
 
-    def lose(self, call: str, since: float) -> None:
+    def lose(self, call: str, since: float, killed_at: float = inf) -> None:
         """Move the attempts of a call that have started since a time to the lost ones."""
         attempts = self.read()
         self.path.write_text("")
         for attempt in attempts:
-            is_lost = attempt.call == call and attempt.start >= since
-            (Ledger(self._lost) if is_lost else self).append(attempt)
+            if attempt.call == call and attempt.start >= since:
+                Ledger(self._lost).append(replace(attempt, end=min(attempt.end, killed_at)))
+            else:
+                self.append(attempt)
 
 
 class Function:

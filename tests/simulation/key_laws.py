@@ -61,7 +61,9 @@ class KeyLaws:
         interval = self._seconds["turn"] / per_turn
         # A rate counts a value when it enters its batch, and the ledger when that batch starts.
         batches = [self._flow.nodes[attempt.socket].keys.get("batch") for attempt in attempts]
-        wait = max((self._seconds[batch["wait"]] for batch in batches if batch), default=0)
+        # The end of that wait is a further event that can be late.
+        waits = (self._seconds[batch["wait"]] + self._slack for batch in batches if batch)
+        wait = max(waits, default=0)
         return any(
             late - early < (last - first + 1 - burst) * interval - wait - self._slack
             for (first, early), (last, late) in combinations(starts, 2)

@@ -95,13 +95,14 @@ class Crashes:
         # An attempt that a user has retried has the key of its earlier start.
         started = [k for k in started if self._starts[k].is_repaired == self.trial.is_repaired]
         records = self._control.store.traffic.recorder.known_calls([call for call, _ in started])
+        now = self._control.clock.now().timestamp()
         for key in started:
             call_id, attempt = key
             has_outcome = call_id in records and records[call_id].covers(attempt)
             if _is_recorded(self._starts[key].call) and not has_outcome:
                 if self._starts[key].call.starts_once:
                     self._lost_single_starts.add(call_id)
-                self.trial.ledger.lose(call_id, self._starts.pop(key).at)
+                self.trial.ledger.lose(call_id, self._starts.pop(key).at, killed_at=now)
 
 
 def _is_recorded(call: ActiveCall) -> bool:

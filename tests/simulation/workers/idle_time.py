@@ -110,7 +110,9 @@ class IdleTime:
         now = self._clock.now()
         left = [(wait.due_at - now).total_seconds() for wait in self._waits() if wait.due_at]
         left.append(self._control.store.traffic.deadlines.seconds_left())
-        return self._clock.seconds + min((seconds for seconds in left if seconds > after), default=inf)
+        return self._clock.seconds + min(
+            (seconds for seconds in left if seconds > after), default=inf
+        )
 
     def _waits(self) -> list[Wait]:
         if self._listed_after != (changes := connection_of(self._control).total_changes):
