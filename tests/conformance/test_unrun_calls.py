@@ -386,6 +386,16 @@ def test_a_move_from_the_trash_returns_no_call_that_a_copy_has_finished(control:
     assert [message.id for message in queues.peek(control, WORK)] == [other]
 
 
+def test_a_call_waits_again_when_its_renamed_plug_returns(control: Control) -> None:
+    named = structs.replace(SCATTER, name="items")
+    for spec in (network(SCATTER), network(named), network()):
+        set_up(control, spec)
+    end_orphaned(control, "n.items", [[stores.message("c1", plug="a.split-b.work")]])
+    assert end_of(control, "c1") == ("cancelled", "removed")
+    set_up(control, network(named))
+    assert end_of(control, "c1") == ("queued", "")
+
+
 def test_a_key_that_was_sent_twice_survives_a_second_purge_and_undo(control: Control) -> None:
     socket = set_up(control, network())
     for _ in range(2):

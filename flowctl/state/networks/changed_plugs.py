@@ -14,7 +14,13 @@ from typing import Any
 from peewee import SQL, Case, fn
 
 from flowctl.errors import Refused
-from flowctl.model.addresses import SocketName, named_queue, processor_queue_prefix, queue_of
+from flowctl.model.addresses import (
+    SocketName,
+    named_queue,
+    processor_queue_prefix,
+    queue_of,
+    socket_of,
+)
 from flowctl.model.calls.held_calls import HoldReason
 from flowctl.model.calls.messages import REMOVED, Failure
 from flowctl.model.networks.flow import PlugSpec, ProcessorSpec, SocketSpec
@@ -36,7 +42,7 @@ from flowctl.state.db.traffic_tables import (
     HeldCallRow,
     SlotRow,
 )
-from flowctl.state.networks import flow_queries
+from flowctl.state.networks import flow_queries, name_changes
 from flowctl.state.networks.call_ends import record_cancelled, record_reopened
 from flowctl.state.networks.removal import detach_held_calls
 from flowctl.text.formatting import plural
@@ -70,8 +76,16 @@ def update_waiting_calls(database: Database, changes: Changes) -> None:
     for chunk in chunks([change.name for change in changes.of("socket", "add")]):
         where = [*ended, CallRow.plug == "", CallRow.socket.in_(chunk)]
         record_reopened(database, where, CallStatus.QUEUED)
-    for chunk in chunks([change.name for change in changes.of("plug", "add")]):
+    plugs = [change.name for change in changes.of("plug", "add")]
+    for chunk in chunks(_with_former_names(database, changes.network, plugs)):
         record_reopened(database, [*ended, CallRow.plug.in_(chunk)], CallStatus.QUEUED)
+
+
+def _with_former_names(database: Database, network: str, plugs: list[str]) -> list[str]:
+    """Return all names of some plugs: a call keeps the one with which its message was sent."""
+    queues = [named_queue(network, plug) for plug in plugs]
+    former = name_changes.history(database).former(queues) if plugs else ()
+    return sorted({*plugs, *map(socket_of, former)})
 
 
 def _protect_approvals(database: Database, changes: Changes) -> None:
@@ -101,7 +115,8 @@ def _set_gathered(database: Database, network: str, plug: str, *, is_removed: bo
     holds_value = CallRow.id.in_(
         SlotRow.select(SlotRow.call_id).where(SlotRow.key.startswith(f"{plug}:"))
     )
-    where = [SQL(IS_UNFINISHED), CallRow.network == network, CallRow.plug == plug, holds_value]
+    is_of_plug = CallRow.plug.in_(_with_former_names(database, network, [plug]))
+    where = [SQL(IS_UNFINISHED), CallRow.network == network, is_of_plug, holds_value]
     if not is_removed:
         is_cancelled = CallRow.status == CallStatus.CANCELLED
         record_reopened(database, [*where, is_cancelled], CallStatus.WAITING)
