@@ -96,7 +96,7 @@ class UnrunCall(Struct, frozen=True, kw_only=True):
     @property
     def is_awaited(self) -> bool:
         """Whether its end must be recorded: for users, a gather, canvas, sender or error plug."""
-        if self.failure.type == PURGED:  # no dead letter or queued message shows the loss
+        if self.failure.type in (PURGED, LOST_START.type):  # only a record can show these
             return True
         message = self.message
         destination = self.destination

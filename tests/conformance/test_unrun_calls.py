@@ -369,6 +369,14 @@ def test_a_lost_single_start_is_not_reported_as_a_mere_expiry(control: Control) 
     assert end_of(control, "c2") == ("failed", "expired")
 
 
+def test_a_lost_single_start_that_expires_is_recorded_despite_track(control: Control) -> None:
+    set_up(control, network(ttl=3600, track=Track.NONE))
+    control.store.traffic.starts.record("n", [(stores.message("c1"), "c1")])
+    expire(control, WORK, stores.message("c1"))
+    scheduler(control).run()
+    assert end_of(control, "c1") == ("failed", "interrupted")
+
+
 def test_undo_of_a_purge_returns_no_call_that_a_copy_has_finished(control: Control) -> None:
     finished, other = calls.send(control, set_up(control, network()), [*ONE, *ONE])
     queues.purge(control, WORK)

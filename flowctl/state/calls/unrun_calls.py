@@ -40,7 +40,7 @@ from flowctl.state.db.traffic_tables import CallRow
 from flowctl.state.networks import network_links
 from flowctl.state.networks.collectors import read_collectors
 
-_LEFT_QUEUE = (PURGED, *BROKER_REASONS)
+_LEFT_QUEUE = (PURGED, LOST_START.type, *BROKER_REASONS)
 """The types of failure after which a message is no longer in its queue."""
 _STARTED = "SELECT call_id FROM call_start WHERE call_id = {0} AND attempt >= {1}"
 _SENT_AT = "SELECT id, sent_at FROM call WHERE id = {0}"
@@ -82,9 +82,9 @@ class UnrunCalls(Repository):
         # Also those of the calls that `track` excludes, which get no record.
         queued = [unrun.message for unrun in by_id.values() if may_have_row(unrun.message)]
         close_calls(self.database, [(message.run_id, message.id) for message in queued])
+        by_id |= self._as_lost_starts(list(by_id.values()))
         ended, earlier = self._sort(by_id, by_id.keys() & recorded)
         self._forget_gone([by_id[id_] for id_ in ended])
-        by_id |= self._as_lost_starts([by_id[id_] for id_ in ended])
         joined = find_answered(self.database, sorted(Joins(self.database).find_fired(ended)))
         now = self.database.clock.now()
         outcomes = [outcome(by_id[id_], now, joined.get(id_) or ()) for id_ in ended]
