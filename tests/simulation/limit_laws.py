@@ -10,6 +10,7 @@ from collections.abc import Iterable, Iterator
 from typing import TYPE_CHECKING
 
 from flowctl.model.calls.held_calls import HeldQuery, HoldReason
+from flowctl.model.states import CallStatus
 from flowctl.services.waits import waits
 from tests.simulation.functions import Attempt
 from tests.simulation.graph import Node
@@ -90,12 +91,20 @@ class LimitLaws:
         rivals = [attempt for attempt, part in parts if part == own or None in (part, own)]
         limit = node.keys.get("limit", {})
         if "rate" in limit:
-            yield from ((a.start, a.start + self._trial.layout.durations["turn"]) for a in rivals)
+            starts = [*(attempt.start for attempt in rivals), *self._cancelled_turns(sharing)]
+            yield from ((start, start + self._trial.layout.durations["turn"]) for start in starts)
         if limit.get("concurrency") == 1:  # a call keeps this place while it waits for a retry
             calls = {attempt.call for attempt in rivals}
             yield from whole_calls([attempt for attempt in attempts if attempt.call in calls])
         elif "concurrency" in limit:
             yield from _times_with(limit["concurrency"], [(a.start, a.end) for a in rivals])
+
+    def _cancelled_turns(self, nodes: list[Node]) -> Iterator[float]:
+        """Yield when workers received cancelled steps, which may have had their turn already."""
+        steps = {node.name for node in nodes if node.is_step}
+        for call in self._trial.calls_with(CallStatus.CANCELLED) if steps else ():
+            if call.worker and call.received_at and self._trial.name_of(call.socket) in steps:
+                yield call.received_at.timestamp()
 
     def _processor(self, node: Node) -> tuple[str, str]:
         return node.network, self._trial.layout.processor(self._flow, node)

@@ -116,7 +116,7 @@ class Trial:
         node = self.layout.node(self.flow, socket)
         return node.name if node else ""
 
-    def _calls(self, status: CallStatus) -> list[Call]:
+    def calls_with(self, status: CallStatus) -> list[Call]:
         found = calls.page(self._control, CallFilter(status=(status,), limit=_ALL))[0]
         return [call for call in found if self.name_of(call.socket)]
 
@@ -224,7 +224,7 @@ class Trial:
     def cancel_waiting(self) -> None:
         """Cancel the values that wait in the join that the flow has chosen."""
         if any(node.cancels == "waiting" for node in self.flow.nodes.values()):
-            for call in self._calls(CallStatus.WAITING):
+            for call in self.calls_with(CallStatus.WAITING):
                 if self.flow.nodes[self.name_of(call.socket)].cancels == "waiting":
                     cancellations.request(self._control, call.id)
 
@@ -266,12 +266,12 @@ class Trial:
     def observe(self) -> Observed:
         failed = [
             ((self.name_of(call.socket), call.failure.type), call.failure.message)
-            for call in self._calls(CallStatus.FAILED)
+            for call in self.calls_with(CallStatus.FAILED)
             if call.failure and not (call.fails_with_step or call.is_caught)
         ]
         omitted = {
             call.run_id
-            for call in self._calls(CallStatus.CANCELLED)
+            for call in self.calls_with(CallStatus.CANCELLED)
             if call.failure and call.failure.type == "omitted"
         }
         attempts = self.ledger.read()
