@@ -5,7 +5,7 @@ from __future__ import annotations
 import io
 import json
 from collections import Counter
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import suppress
 from random import Random
 from typing import Protocol
@@ -17,7 +17,8 @@ from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.held_calls import HeldQuery, HoldReason
 from flowctl.model.cluster.retention import Age
-from flowctl.model.networks.flow import JoinMode, OnFailure
+from flowctl.model.networks.flow import JoinMode, OnFailure, PlugKind, PlugSpec
+from flowctl.model.networks.naming import plug_name
 from flowctl.model.states import TERMINAL, CallStatus, Desired
 from flowctl.services import deletions
 from flowctl.services.cluster import processors, socket_pauses
@@ -155,11 +156,13 @@ class Operations:
     def rename_processor(self) -> None:
         """Work under another name for a while."""
         address = f"{HOME}/{self._processor()}"
-        self._work_renamed(lambda: renaming.rename_processor(self._user(), address, "renamed"))
+        renaming.rename_processor(self._user(), address, "renamed")
+        self._work_and_undo()
 
     def rename_network(self) -> None:
         """Work under another name for a while."""
-        self._work_renamed(lambda: renaming.rename_network(self._user(), HOME, "renamed"))
+        renaming.rename_network(self._user(), HOME, "renamed")
+        self._work_and_undo()
 
     def move(self) -> None:
         """Let a function work in another processor for a while."""
@@ -177,12 +180,15 @@ class Operations:
         named["moved"] = named[name] | {"sockets": {socket: named[name]["sockets"].pop(socket)}}
         if not named[name]["sockets"]:
             del named[name]
+        _keep_names_of_gathers(document, f"{name}.{socket}")
         text = json.dumps(document).replace(f'"{name}.{socket}"', f'"moved.{socket}"')
-        with suppress(Refused):  # another network, or values in a join, need its name
-            self._work_renamed(lambda: trial.apply(self._user(), {HOME: json.loads(text)}))
+        try:
+            trial.apply(self._user(), {HOME: json.loads(text)})
+        except Refused:  # another network needs its name
+            return
+        self._work_and_undo()
 
-    def _work_renamed(self, rename: Callable[[], object]) -> None:
-        rename()
+    def _work_and_undo(self) -> None:
         self._stage.run_scheduler()
         self._stage.restart_workers()
         self._stage.work_a_little()
@@ -260,6 +266,20 @@ class Operations:
 
 
 NAMES = tuple(name for name in vars(Operations) if not name.startswith("_"))
+
+
+def _keep_names_of_gathers(document: Document, socket: str) -> None:
+    """Name the gathers at a socket, as `apply` advises: none is renamed while it holds values."""
+    for plug in document["plugs"]:
+        if "gather" in plug and socket in (plug["from"], plug["to"]):
+            spec = PlugSpec(
+                source=plug["from"],
+                target=plug["to"],
+                argument=plug.get("argument", ""),
+                route=plug.get("route", ""),
+                kind=PlugKind(plug.get("on", PlugKind.RESULT)),
+            )
+            plug.setdefault("name", plug_name(spec))
 
 
 def _ignore(_text: str) -> None:

@@ -56,7 +56,7 @@ _EXTENDED = (
 )
 """Of the first 130 seeds, those that reach the most logic of the engine for their CPU time."""
 _REPAIRED_GUARDS = (
-    *(2040, 2547, 2572, 3961, 4118, 4999, 5283, 5619),
+    *(2040, 2547, 2572, 3961, 4118, 4999, 5283, 5619, 6973, 7575),
     *(200047, 200084, 200113, 200190, 200196, 200242, 200253, 200265, 200282),
 )
 
@@ -83,8 +83,8 @@ TESTED = (
     Seeds("cyclic-steps", SERIES["workers"], (30,)),
     Seeds("repaired-flows", SERIES["flows"], (358, 611, 5027), (3073,)),
     Seeds("repaired-histories", _repaired_history, (23, 1006, 1007)),
-    Seeds("undone-removals", SERIES["histories"], (4066,), (2678, 3543, 3661)),
-    Seeds("lost-starts", SERIES["single-starts"], (), (2471, 2939, 3127)),
+    Seeds("undone-removals", SERIES["histories"], (4066,), (2678, 3543, 3661, 4312, 4864, 7562)),
+    Seeds("lost-starts", SERIES["single-starts"], (), (1550, 2471, 2939, 3127, 3512, 4403)),
     Seeds("retried-keys", SERIES["histories"], (), (200175,)),
     Seeds(
         "repaired-disturbances",
@@ -102,7 +102,7 @@ TESTED = (
         "repaired-workers",
         SERIES["workers"],
         (0, 44, 1047, 2104, 2231, 2908),
-        (2356, 2549, 2682, 200047),
+        (2081, 2356, 2549, 2682, 200047),
     ),
     Seeds(
         "repaired-disturbed-workers",

@@ -42,7 +42,7 @@ def late_calls(trial: Trial, since: float) -> Iterator[Violation]:
         joins_runs = any(len(node.parameters) > 1 for node in unseen)
         for index, attempt in enumerate(attempts):
             earlier = attempts[:index]
-            if attempt.socket == name and not _is_retry(trial.flow, attempt, earlier):
+            if attempt.socket == name and not _follows_backoff(trial, attempt, earlier):
                 due = _last_event(trial, attempt, earlier, in_any_run=joins_runs)
                 if any(
                     min(end, attempt.start) - max(start, due) > IDLE_LIMIT for start, end in idle
@@ -71,9 +71,15 @@ def _last_event(
     return max((at for run, at in events if in_any_run or run == attempt.run), default=inf)
 
 
-def _is_retry(flow: Flow, attempt: Attempt, earlier: Sequence[Attempt]) -> bool:
-    has_failed = any(own.call == attempt.call and not own.succeeded for own in earlier)
-    return has_failed and "retry" in flow.nodes[attempt.socket].keys
+def _follows_backoff(trial: Trial, attempt: Attempt, earlier: Sequence[Attempt]) -> bool:
+    """Return whether it is a retry, or reports a retry that was lost before it wrote a line."""
+    nodes = trial.flow.nodes
+    retried = [own for own in earlier if not own.succeeded and "retry" in nodes[own.socket].keys]
+    if any(own.call == attempt.call for own in retried):
+        return True
+    socket, kind, *_ = attempt.failure or ("", "")
+    sockets = {own.socket for own in retried if own.run == attempt.run}
+    return kind == "interrupted" and trial.name_of(socket) in sockets
 
 
 def unseen_before(flow: Flow, name: str) -> list[Node]:
