@@ -90,7 +90,7 @@ TESTED = (
         "repaired-disturbances",
         SERIES["disturbances"],
         (111, 139, 1386),
-        (695, 2549, 2892, 4524, 200173),
+        (695, 2549, 2892, 4524, 8996, 200173),
     ),
     Seeds(
         "repaired-guards",
