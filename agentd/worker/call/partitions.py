@@ -20,7 +20,7 @@ from flowctl.model.calls.commits import Finished
 from flowctl.model.calls.field_paths import text_at
 from flowctl.model.calls.held_calls import HeldCall, HoldReason
 from flowctl.model.calls.messages import Message
-from flowctl.model.networks.flow import Argument
+from flowctl.model.networks.flow import Argument, Track
 from flowctl.model.states import CallStatus
 
 
@@ -29,6 +29,9 @@ def held_call_of(call: ActiveCall, arguments: Sequence[Argument]) -> HeldCall:
     route = call.route
     spec = call.route.socket.spec
     message = _with_ttl(call)
+    if call.redelivered and route.processor.spec.track is not Track.ALL:
+        # It may have run without a record, so its outputs must be sent as repeats.
+        message = structs.replace(message, again=True)
     given = call.whole_input()
     fields = {
         path: text_at(path, given, parameters=arguments) if path else ""
