@@ -84,7 +84,7 @@ def test_alert_without_an_object_opens_its_own_description(home: Home) -> None:
         await screen.until_shows("1 alert")
         await screen.press("d")
         await screen.until_shows("alert adaptor-failing:file:///events describe")
-        await screen.until_shows("sentence  file:///events has accepted no events")
+        await screen.until_shows("what      file:///events has accepted no events")
 
     home.play(play)
 
