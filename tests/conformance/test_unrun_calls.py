@@ -404,23 +404,6 @@ def test_a_call_waits_again_when_its_renamed_plug_returns(control: Control) -> N
     assert end_of(control, "c1") == ("queued", "")
 
 
-@pytest.mark.parametrize("status", [CallStatus.WAITING, CallStatus.FAILED])
-def test_a_repeated_absence_does_not_run_its_gather_again(
-    control: Control, status: CallStatus
-) -> None:
-    set_up(control, network(SCATTER, GATHER))
-    last = structs.replace(value(1, "b.work-a.collect"), body=b"", content_type=ABSENT)
-    arrive(control, value(0, "b.work-a.collect"))
-    assert arrive(control, last)
-    assert arrive(control, last)
-    outcome = stores.finished_commit(last.id, status=status, started_at=control.clock.now())
-    control.store.traffic.recorder.commit([outcome])
-    assert arrive(control, last) is None
-    if status is CallStatus.FAILED:
-        control.store.traffic.retries.reopen([last.id])
-        assert arrive(control, last)
-
-
 def test_a_key_that_was_sent_twice_survives_a_second_purge_and_undo(control: Control) -> None:
     socket = set_up(control, network())
     for _ in range(2):

@@ -35,6 +35,7 @@ from flowctl.model.calls.inputs import ARGUMENTS, as_json
 from flowctl.model.calls.messages import Failure, Gather, Message, Outgoing
 from flowctl.model.calls.pointers import read_pointer
 from flowctl.model.calls.tags import TagRow
+from flowctl.model.calls.tickets import ABSENT
 from flowctl.model.calls.values import BYTES, JSON, NULL, Value
 from flowctl.model.networks.nodes import CANVASES, ProcessorType
 from flowctl.portable.celery.own_tasks import is_own_task
@@ -207,8 +208,12 @@ class ActiveCall(Struct):
 
     @property
     def may_be_duplicate(self) -> bool:
-        """Whether its call may be running elsewhere, or have ended."""
-        is_repeat = self.message.again or self.message.keyed
+        """Whether its call may be running elsewhere, or have ended.
+
+        A sender that ends twice, by a purge and after its undo, repeats an absence without a flag.
+        """
+        message = self.message
+        is_repeat = message.again or message.keyed or message.content_type == ABSENT
         return self.redelivered or self.starts_once or (is_repeat and self.place is None)
 
     @property

@@ -46,7 +46,6 @@ from flowctl.model.calls.tickets import ABSENT, Reason, reason_of
 from flowctl.model.ids import CallId
 from flowctl.model.states import CallStatus
 from flowctl.state.calls import gathers
-from flowctl.state.calls.commit import known_calls
 from flowctl.state.calls.join_runs import write_across_runs
 from flowctl.state.calls.join_values import Contribution, find_answered, slot_of, take
 from flowctl.state.calls.outbox import load_unsent, put
@@ -103,8 +102,6 @@ class Joins(Repository):
             self.database, {(arrival.slot.socket, arrival.slot.key) for arrival in arrivals}
         )
         known = find_answered(self.database, [arrival.call.id for arrival in arrivals])
-        repeated = [arrival for arrival in arrivals if known.get(arrival.call.id)]
-        known |= dict.fromkeys(_spent_absences(self.database, repeated))
         fresh = {arrival.call.id: arrival for arrival in arrivals if arrival.call.id not in known}
         gathered = {id_: arrival for id_, arrival in fresh.items() if arrival.mode == "gather"}
         others = {id_: arrival for id_, arrival in fresh.items() if id_ not in gathered}
@@ -277,17 +274,6 @@ class Joins(Repository):
         where = exactly(SlotRow, socket=socket, key=key)
         order = (SlotRow.seq,)
         return load(self.database, Slot, SlotRow, *where, order=order, limit=limit)
-
-
-def _spent_absences(database: Database, arrivals: Sequence[Arrival]) -> list[CallId]:
-    """Return the absences whose calls have run; a failure or a composition keeps their values.
-
-    A sender that ends twice, as by a purge and after its undo, repeats an absence without a flag.
-    """
-    messages = (arrival.slot.message for arrival in arrivals)
-    attempts = {sent.id: sent.attempt for sent in messages if sent.content_type == ABSENT}
-    records = known_calls(database, list(attempts)) if attempts else {}
-    return [id_ for id_, record in records.items() if record.covers(attempts[id_])]
 
 
 def _under_present_names(database: Database, arrivals: Sequence[Arrival]) -> list[Arrival]:

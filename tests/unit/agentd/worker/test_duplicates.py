@@ -10,9 +10,13 @@ from typing import Any
 import pytest
 
 from agentd.worker.call.active_call import ActiveCall
+from agentd.worker.call.partitions import held_call_of
 from agentd.worker.commit.approvals import store_approvals
 from agentd.worker.commit.duplicates import UNSEEN, Duplicates
 from flowctl.clock import SystemClock
+from flowctl.model.calls.tickets import ABSENT
+from flowctl.model.networks.flow import Track
+from flowctl.model.networks.limits import PartitionLimit
 from flowctl.model.states import CallStatus
 from flowctl.state.store import Store, open_store
 from tests import approvals
@@ -56,6 +60,18 @@ def test_released_call_runs_on_another_worker(store: Store) -> None:
     assert (verdict.run, verdict.elsewhere) == ([first], [second])
     one.close()
     assert other.judge([second]).run == [second]
+
+
+def test_an_absence_is_looked_up_although_it_has_no_flag():
+    assert item(route(), content_type=ABSENT).may_be_duplicate
+    assert not item(route()).may_be_duplicate
+
+
+@pytest.mark.parametrize("is_redelivered", [False, True])
+def test_an_untracked_call_is_held_as_a_repeat_if_it_was_redelivered(is_redelivered):
+    limited = route(limit=PartitionLimit(concurrency=1), track=Track.NONE)
+    held = held_call_of(item(limited, redelivered=is_redelivered), ())
+    assert held.message.again == is_redelivered
 
 
 def test_a_later_attempt_covers_the_earlier_ones(store: Store) -> None:
