@@ -10,6 +10,7 @@ from collections.abc import Iterator
 from random import Random
 from typing import TYPE_CHECKING, NamedTuple
 
+from flowctl.model.states import CallStatus
 from tests.simulation.compositions import Composition, Entry, Failed
 from tests.simulation.functions import Attempt, called_at
 from tests.simulation.graph import HOME, Node
@@ -174,7 +175,9 @@ class StateLaws:
             return
         node = self._random.choice(tasks)
         attempts = [a for a in observed.attempts if (a.run, a.socket) == (run, node.name)]
-        succeeded = [attempt for attempt in attempts if attempt.succeeded]
+        # The function of an interrupted step may still return, but its result is dropped.
+        dropped = {c.id for c in self._trial.calls_with(CallStatus.CANCELLED) if c.is_caught}
+        succeeded = [a for a in attempts if a.succeeded and a.call not in dropped]
         found = self._views_of(run).result(self._trial.address(node.name))
         # The ledger does not show how a composition has ended, nor in which run a join continues this one.
         if node.composes or (shared and not attempts):
