@@ -4,6 +4,7 @@ A full queue is retried after a few hundredths of a second, so that its consumer
 work. A call stays unacknowledged while its own outputs wait, so its socket receives no others:
 back-pressure. That would never end if the queue depends on the sender (`cyclic_waits.py`), so the
 outputs of such a sender are *diverted*: they wait as timers, and their calls are acknowledged.
+So are those of an approval, because a rejection must end its composition without delay.
 
 The *outbox* is the table in which committed messages stay until the broker has confirmed them. The
 scheduler publishes old ones again, unless their call has a lease; so the committer leases the calls
@@ -28,6 +29,7 @@ from flowctl.errors import PublishFailed
 from flowctl.model.addresses import QueueName
 from flowctl.model.calls.messages import Outgoing, rank_of
 from flowctl.model.cluster.fleet import QueueWait
+from flowctl.model.networks.nodes import ProcessorType
 from flowctl.services.control import Control
 from flowctl.system.backoff import Backoff
 
@@ -53,6 +55,8 @@ class OutputBatch(Struct, eq=False):
     """Whether the next call probably follows at once, and goes before the acknowledgement."""
     left: int = 0
     """Number of unconfirmed outputs."""
+    accepted: list[Outgoing] = []
+    """Confirmed messages of `outgoing`, which `take_accepted` has not returned."""
     since: float = 0.0
     is_leased: bool = False
     """Whether the committer has leased its calls because their outputs are late."""
@@ -185,7 +189,8 @@ class Outputs:
 
     def confirm_diverted(self, outputs: Sequence[Output]) -> None:
         """Stop waiting for messages that are timers now."""
-        _disown(outputs)
+        with self._lock:
+            _disown(outputs)
         self._confirm([batch for batch, _ in outputs])
 
     def late(self) -> list[OutputBatch]:
@@ -193,6 +198,20 @@ class Outputs:
         before = self._clock.monotonic() - LATE
         with self._lock:
             return [b for b in self._open if b.since < before and not (b.is_leased or b.stream)]
+
+    def take_accepted(self) -> list[Outgoing]:
+        """Return the confirmed messages of late batches, to be deleted from the outbox now.
+
+        While its row is there, a message cannot return to its queue, as after a decision.
+        """
+        before = self._clock.monotonic() - LATE
+        with self._lock:
+            late = [batch for batch in self._open if batch.accepted and batch.since < before]
+            outputs = [(batch, message) for batch in late for message in batch.accepted]
+            for batch in late:
+                batch.accepted = []
+            _disown(outputs)
+        return [message for _, message in outputs]
 
     def waits(self) -> list[QueueWait]:
         """Return the full queues that outputs wait for."""
@@ -231,7 +250,7 @@ class Outputs:
     ) -> None:
         error = future.exception()
         if error is None:
-            self._confirm(batches + [batch for batch, _ in outputs])
+            self._confirm(batches + self._settle(outputs))
             return
         result = _PublishResult(outputs, error)
         is_outage = bool(result.back) and not result.is_full
@@ -243,14 +262,14 @@ class Outputs:
             for part in set(map(_part, result.back)) & self._lines.keys():
                 self._lines[part].is_full = result.is_full
             self._report_waits()
-        self._confirm(batches + _ended_batches(result))
+        self._confirm(batches + self._settle(result.taken, result.lost))
 
     def _without_diverted(self, outputs: Iterable[Output]) -> list[Output]:
         """Divert the outputs that must not wait here, and return the others."""
         kept = []
         diverted = []
         for output in outputs:
-            if _awaits_its_sender(output, self._cyclic):
+            if _must_not_wait(output, self._cyclic):
                 diverted.append(output)
             else:
                 kept.append(output)
@@ -300,7 +319,7 @@ class Outputs:
         if has_recovered:
             self._on_error("")
         # First, so that batches are done in the order in which they came.
-        self._confirm(_ended_batches(result))
+        self._confirm(self._settle(result.taken, result.lost))
         if not is_over:
             _later(backlog.pause if result.back else 0.0, partial(self._publish_next, backlog))
 
@@ -326,6 +345,14 @@ class Outputs:
         else:
             backlog.offer = min(MAX_RETRY_BATCH, 2 * backlog.offer)
 
+    def _settle(self, taken: Sequence[Output], lost: Sequence[Output] = ()) -> list[OutputBatch]:
+        """Return the batch of each message that no longer waits; lost ones stay in the outbox."""
+        with self._lock:
+            for batch, message in taken:
+                batch.accepted.append(message)
+            _disown(lost)
+        return [batch for batch, _ in (*taken, *lost)]
+
     def _confirm(self, batches: list[OutputBatch]) -> None:
         """Count one confirmation for each time that a batch is listed."""
         done = []
@@ -348,28 +375,24 @@ def _part(output: Output) -> _Part:
     return outgoing.queue, rank_of(outgoing.message.priority)
 
 
-def _awaits_its_sender(output: Output, cyclic: set[SenderWait]) -> bool:
-    """Return whether a message is for the queue of its sender, or in a cycle of waits."""
+def _must_not_wait(output: Output, cyclic: set[SenderWait]) -> bool:
+    """Return whether a message is from an approval, for its sender's queue, or in a cycle."""
     batch, outgoing = output
     if not batch.items:
         return False
     sender = batch.items[0]
+    if sender.route.processor.spec.type is ProcessorType.APPROVAL:
+        return True
     if outgoing.queue == sender.route.socket.queue:  # a join sends its combinations there, too
         return True
     return (batch.socket, outgoing.queue) in cyclic
 
 
 def _disown(outputs: Sequence[Output]) -> None:
-    """Keep the batches of these messages from deleting them in the outbox."""
+    """Keep the batches of these messages from deleting them in the outbox; needs the lock."""
     ids = {outgoing.message.id for _, outgoing in outputs}
     for batch in {batch for batch, _ in outputs}:
         batch.outgoing = [sent for sent in batch.outgoing if sent.message.id not in ids]
-
-
-def _ended_batches(result: _PublishResult) -> list[OutputBatch]:
-    """Leave lost messages in the outbox; return the batch of each message that no longer waits."""
-    _disown(result.lost)
-    return [batch for batch, _ in (*result.taken, *result.lost)]
 
 
 class _PublishResult:

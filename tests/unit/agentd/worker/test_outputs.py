@@ -16,7 +16,8 @@ from agentd.worker.commit.outputs import OutputBatch, Outputs
 from flowctl.clock import SystemClock
 from flowctl.errors import BrokerUnavailable, PublishFailed
 from flowctl.model.calls.messages import Outgoing
-from tests.flows import message
+from flowctl.model.networks.nodes import ProcessorType
+from tests.flows import message, processor
 
 TIMEOUT = 90.0
 
@@ -168,9 +169,10 @@ def test_long_blocked_output_is_reported_until_leased(done: SimpleQueue[OutputBa
     assert done.get(timeout=TIMEOUT) is made
 
 
-def call_of(socket: str) -> Any:
+def call_of(socket: str, **spec: Any) -> Any:
     own = SimpleNamespace(name=socket, queue=f"shop.{socket}")
-    return SimpleNamespace(route=SimpleNamespace(socket=own), message=message(), stream=None)
+    route = SimpleNamespace(socket=own, processor=processor("tasks", **spec))
+    return SimpleNamespace(route=route, message=message(), stream=None)
 
 
 def steps_of(socket: str, *ids: str, queue: str) -> OutputBatch:
@@ -189,6 +191,16 @@ def test_steps_for_the_full_queue_of_their_sender_are_diverted(
     sender.confirm_diverted(diverted)
     assert done.get(timeout=TIMEOUT) is made
     assert [step.message.id for step in made.outgoing] == ["a"], "timers reuse the outbox rows"
+
+
+def test_refused_outputs_of_an_approval_are_diverted(done):
+    diverted = []
+    sender = outputs(Broker(q=1), done, diverted.extend)
+    decided = batch("a", "b")
+    decided.items = [call_of("tasks.review", type=ProcessorType.APPROVAL)]
+    sender.publish([decided])
+    assert [sent.message.id for _, sent in diverted] == ["b"]
+    assert sender.waits() == []
 
 
 def test_only_the_outputs_of_a_cyclic_wait_are_diverted(done: SimpleQueue[OutputBatch]) -> None:
