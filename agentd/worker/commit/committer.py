@@ -321,7 +321,7 @@ class Committer:
             self._timers.set_resting(is_resting=self._callbacks.is_resting())
             self._lease_late()
             if accepted := self._outputs.take_accepted():
-                self._queue.add(self._mark_sent, accepted)
+                self._queue.add_sent(accepted)
 
     def _lease_late(self) -> None:
         """Lease the calls whose outputs wait for full queues."""
