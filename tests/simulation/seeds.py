@@ -85,6 +85,7 @@ TESTED = (
     Seeds("repaired-histories", _repaired_history, (23, 1006, 1007)),
     Seeds("undone-removals", SERIES["histories"], (4066,), (2678, 3543, 3661, 4312, 4864, 7562)),
     Seeds("lost-starts", SERIES["single-starts"], (), (1550, 2471, 2939, 3127, 3512, 4403, 4972)),
+    Seeds("renamed-sends", SERIES["histories"], (9484,)),
     Seeds("retried-keys", SERIES["histories"], (), (200175,)),
     Seeds(
         "repaired-disturbances",

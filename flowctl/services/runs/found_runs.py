@@ -242,6 +242,7 @@ def _open_places(control: Control, waiting: Sequence[Call]) -> Iterator[RunPlace
     }
     decided = waits.decided_calls(control, waiting)
     obstacle = cache(partial(obstacle_of, control))
+    present = renamed_queues.present_sockets(control, waiting)
     for call in waiting:
         status = held.get(call.id, OF_OPEN_RECORD[call.status])
         detail = sentences.get(call.id, "")
@@ -252,7 +253,7 @@ def _open_places(control: Control, waiting: Sequence[Call]) -> Iterator[RunPlace
         elif status is RunStatus.QUEUED and detail.startswith(waits.DELAYED):
             status = RunStatus.DELAYED
         elif status is RunStatus.QUEUED:
-            detail = obstacle(call.network, call.socket)
+            detail = obstacle(*present[call.id])
         elif call.id in decided:
             status = RunStatus.QUEUED
             detail = waits.DECIDED
