@@ -28,6 +28,11 @@ def behind(number: int) -> Composition: return review.s(number) | pack
 """
 
 
+def worker_pids(cluster):
+    with cluster.control() as control:
+        return {worker.pid for worker in cluster.workers(control)}
+
+
 @pytest.fixture(scope="module", params=BACKENDS)
 def flow(request, tmp_path_factory):
     """The app, with a queue of `pack` that stays full."""
@@ -37,11 +42,13 @@ def flow(request, tmp_path_factory):
     with chdir(folder):
         cluster.flowctl("apply", "orders:app", "-y", "--wait")
     cluster.flowctl("-n", "orders", "pause", "store", "--wait")
+    workers = worker_pids(cluster)
     with Flow("orders", state=cluster.settings.state, broker=cluster.settings.broker) as flow:
         with pytest.raises(PublishFailed, match="full"):  # noqa: PT012 - RabbitMQ accepts a few more
             for number in range(10):
                 flow.store.pack.send(number)
         yield flow
+    assert worker_pids(cluster) >= workers, "a crash also ends the wait"
 
 
 def test_an_approval_ends_while_another_branch_waits_for_room(flow):

@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from agentd.worker.commit.outputs import OutputBatch, Outputs
+from agentd.worker.commit.outputs import LATE, OutputBatch, Outputs
 from flowctl.clock import SystemClock
 from flowctl.errors import BrokerUnavailable, PublishFailed
 from flowctl.model.calls.messages import Outgoing
@@ -191,6 +191,19 @@ def test_steps_for_the_full_queue_of_their_sender_are_diverted(
     sender.confirm_diverted(diverted)
     assert done.get(timeout=TIMEOUT) is made
     assert [step.message.id for step in made.outgoing] == ["a"], "timers reuse the outbox rows"
+
+
+def test_accepted_outputs_leave_the_outbox_before_those_that_wait(done):
+    broker = Broker(q=1)
+    sender = outputs(broker, done)
+    waiting = batch("a", "b")
+    sender.publish([waiting])
+    waiting.since -= 2 * LATE
+    assert [sent.message.id for sent in sender.take_accepted()] == ["a"]
+    assert sender.take_accepted() == []
+    broker.make_room("q", 1)
+    assert done.get(timeout=TIMEOUT) is waiting
+    assert [sent.message.id for sent in waiting.outgoing] == ["b"]
 
 
 def test_refused_outputs_of_an_approval_are_diverted(done):
