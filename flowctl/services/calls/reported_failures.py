@@ -270,6 +270,7 @@ def _direct_causes(control: Control, calls: Sequence[Call]) -> dict[CallId, list
     canvases = _canvases(control, calls)
     if not canvases:
         return steps_by_report
+    launched = control.store.traffic.retries.failed_canvases(calls)
     broken = defaultdict[CallId, list[Breakage]](list)
     for breakage in control.store.traffic.retries.breakages(canvases=sorted({*canvases.values()})):
         broken[breakage.pointer.canvas].append(breakage)
@@ -279,11 +280,10 @@ def _direct_causes(control: Control, calls: Sequence[Call]) -> dict[CallId, list
             continue
         breakages = broken[canvases[call.id]]
         steps = [step for breakage in breakages for step in causes.get(breakage.cause, ())]
-        # Without a breakage, `start` has failed before the launch, unless its failure is that of a
-        # step.
-        failed_before_launch = (
-            call.id == canvases[call.id] and has_socket(call.socket) and not _names_another(call)
-        )
+        # Without a failed canvas, `start` has failed before the launch, unless its failure is that
+        # of a step.
+        is_start = call.id == canvases[call.id] and has_socket(call.socket)
+        failed_before_launch = is_start and not (call.id in launched or _names_another(call))
         may_restart = [step.id for step in steps] == [call.id]
         if not may_restart and (breakages or not failed_before_launch):
             steps_by_report[call.id] = steps

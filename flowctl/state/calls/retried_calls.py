@@ -160,9 +160,13 @@ class RetriedCalls(Repository):
 
     @reading
     def failed_canvases(self, calls: Sequence[Call]) -> dict[CallId, CallId]:
-        """Return the canvas of each of these calls that has failed with the one that it started."""
+        """Return the canvas of each of these calls that has failed with the one that it started.
+
+        A canvas with a final failure has no breakage while its handler is retried.
+        """
         ids = [call.id for call in calls if call.status is CallStatus.FAILED]
-        failed = {breakage.pointer.canvas for breakage in self.breakages(canvases=ids)}
+        query = "SELECT id FROM canvas WHERE id = {0} AND failed"
+        failed = [id_ for (id_,) in look_up(self.database, query, [(id_,) for id_ in ids])]
         return previous_release.relayed_failures(calls) | {id_: id_ for id_ in failed}
 
     @reading

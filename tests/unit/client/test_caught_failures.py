@@ -86,6 +86,11 @@ def late() -> Composition[str]:
 
 
 @app.task
+def late_and_undone() -> Composition[str]:
+    return wait.s().always(undo).options(deadline="5m")
+
+
+@app.task
 def plugged() -> Composition[str]:
     return nested.s()
 
@@ -172,6 +177,22 @@ def test_kept_failures_do_not_hide_the_results_of_a_task(flow: LocalFlow) -> Non
     handle = book.map(["hotel", "car"], on_failure="keep").send()
     assert handle.run_result(book) == "car"
     assert (state(flow, handle).status, state(flow, handle).caught) == (RunStatus.DONE, 1)
+
+
+def test_a_second_retry_does_not_restart_a_composition_whose_handler_is_queued(flow):
+    broken.add("undo")
+    late_and_undone.send()
+    flow.advance("6m")
+    with pytest.raises((ConnectionError, CallFailed)):
+        flow.check()
+    control = flow._control
+    for expected in (["tasks.undo"], []):
+        chosen, _ = replays.retriable(control, replays.failures(control, replays.Choice()))
+        assert [call.socket for call in chosen] == expected
+        replays.retry(control, chosen)
+    broken.clear()
+    flow.resume()
+    assert ran == ["undo"]
 
 
 FINAL = {
