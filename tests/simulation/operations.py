@@ -106,11 +106,12 @@ class Operations:
         gone = first_calls - {call.id for call in kept}
         unended = {call.run_id for call in kept if call.status not in TERMINAL}
         now = control.clock.now().timestamp()
-        self.forgotten_runs += [(run, now, run in unended) for run in sorted(gone)]
-        for name in self._filled_queues(control):
-            self.has_forgotten_key |= any(
-                item.id in gone for item in queues.all_messages(control, name)
-            )
+        filled = self._filled_queues(control)
+        queued = [message for name in filled for message in queues.all_messages(control, name)]
+        self.has_forgotten_key |= any(message.id in gone for message in queued)
+        # The repeat of a key that has expired starts its run anew.
+        repeated = {message.id for message in queued if message.keyed} - unended
+        self.forgotten_runs += [(run, now, run in unended) for run in sorted(gone - repeated)]
 
     def pause(self) -> None:
         """Pause a processor or a single task, and resume it."""
@@ -156,8 +157,13 @@ class Operations:
     def rename_processor(self) -> None:
         """Work under another name for a while."""
         address = f"{HOME}/{self._processor()}"
-        renaming.rename_processor(self._user(), address, "renamed")
-        self._work_and_undo()
+        try:
+            renaming.rename_processor(self._user(), address, "renamed")
+        except Refused as refusal:  # a canvas has started while another processor had that name
+            if "may still send a step" not in str(refusal):
+                raise
+        else:
+            self._work_and_undo()
 
     def rename_network(self) -> None:
         """Work under another name for a while."""
