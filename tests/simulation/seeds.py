@@ -56,7 +56,7 @@ _EXTENDED = (
 )
 """Of the first 130 seeds, those that reach the most logic of the engine for their CPU time."""
 _REPAIRED_GUARDS = (
-    *(1131, 2040, 2547, 2572, 3961, 4118, 4999, 5283, 5619, 6973, 7575, 9487, 9732),
+    *(703, 1131, 2040, 2547, 2572, 3961, 4118, 4999, 5283, 5619, 6973, 7575, 9487, 9732),
     *(200047, 200084, 200113, 200190, 200196, 200242, 200253, 200265, 200282),
 )
 
@@ -85,8 +85,8 @@ TESTED = (
     Seeds("repaired-histories", _repaired_history, (23, 1006, 1007)),
     Seeds("undone-removals", SERIES["histories"], (4066,), (2678, 3543, 3661, 4312, 4864, 7562)),
     Seeds("lost-starts", SERIES["single-starts"], (), (1550, 2471, 2939, 3127, 3512, 4403, 4972)),
-    Seeds("renamed-sends", SERIES["histories"], (9484,)),
-    Seeds("retried-keys", SERIES["histories"], (), (200175,)),
+    Seeds("former-names", SERIES["histories"], (9484,), (755,)),
+    Seeds("retried-keys", SERIES["histories"], (), (763, 200175)),
     Seeds(
         "repaired-disturbances",
         SERIES["disturbances"],

@@ -99,6 +99,8 @@ class CanvasEnds:
             failure=hide_links(encode(recorded)),
             error=error + mark,
         ):
+            # Its call had ended before, but a restored step has reopened the patterns around it.
+            self._rows.end_patterns(canvas.id, (), CallStatus.CANCELLED, self._now)
             return
         status = CallStatus.FAILED if failure.is_of_step else CallStatus.CANCELLED
         self._rows.end_patterns(canvas.id, (), status, self._now)
