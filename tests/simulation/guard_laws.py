@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator
 
 from tests.simulation.compositions import GuardCall, StepCall
 from tests.simulation.functions import Attempt
@@ -13,12 +13,20 @@ from tests.simulation.trial import Trial
 
 
 class GuardLaws:
-    def __init__(self, trial: Trial, expected: Expected, attempts: list[Attempt]) -> None:
+    def __init__(
+        self,
+        trial: Trial,
+        expected: Expected,
+        attempts: list[Attempt],
+        repeated: Collection[str] = (),
+    ) -> None:
+        """The ledger cannot tell apart the calls of the `repeated` sockets, so they are left out."""
         runs = {attempt.run for attempt in attempts}
         self._flow = trial.flow
         self._is_repaired = trial.is_repaired
-        self._attempts = attempts
-        self._lost = [attempt for attempt in trial.ledger.lost() if attempt.run in runs]
+        self._attempts = [attempt for attempt in attempts if attempt.socket not in repeated]
+        lost = (attempt for attempt in trial.ledger.lost() if attempt.run in runs)
+        self._lost = [attempt for attempt in lost if attempt.socket not in repeated]
         steps = (step for own in expected.compositions for step in own.steps.values())
         self._places = Counter(step.entry for step in steps)
         guards = [guard for own in expected.compositions for guard in own.guards.values()]

@@ -51,8 +51,7 @@ class ScopeLaws:
                 continue
             lost = {target.socket for targets in self._lost(run) for target in targets} - {""}
             repeated = self._behind_repeated_requests(run)
-            single = [attempt for attempt in attempts if attempt.socket not in repeated]
-            yield from GuardLaws(self._trial, expected, single).after_losses(lost)
+            yield from GuardLaws(self._trial, expected, attempts, repeated).after_losses(lost)
             if not self._is_cancelled(run):
                 yield from self._outside(run, expected, attempts)
         for run, own in reports.items():
