@@ -90,7 +90,7 @@ class Duplicates:
         left = []
         for call in calls:
             known = records.get(call.message.id)
-            if known is None or not known.covers(call.message.attempt, keyed=call.message.keyed):
+            if known is None or not known.has_ended(call.message):
                 _apply_record(call, known)
                 left.append(call)
                 continue

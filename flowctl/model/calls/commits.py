@@ -156,6 +156,16 @@ class Known(Struct, frozen=True, kw_only=True):
         has_launched = self.status is CallStatus.WAITING
         return self.status in TERMINAL or has_launched or self.attempt > attempt
 
+    def has_ended(self, message: Message) -> bool:
+        """Return whether a message must not run.
+
+        A resent copy outlives its original in a queue with a `ttl`, but shares its failure.
+        """
+        is_copy = message.resent and not (message.keyed or message.reason)
+        if is_copy and self.status is CallStatus.FAILED and self.attempt == message.attempt:
+            return True
+        return self.covers(message.attempt, keyed=message.keyed)
+
     def runs(self, attempt: int) -> bool:
         """Return whether attempt number `attempt` is recorded as running."""
         return self.status is CallStatus.RUNNING and self.attempt == attempt

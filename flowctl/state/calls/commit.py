@@ -143,7 +143,8 @@ def known_calls(database: Database, ids: Sequence[str]) -> dict[CallId, Known]:
     is_reopened_retry = (CallRow.status == CallStatus.QUEUED) & (CallRow.attempt > 1)
     is_launched = (CallRow.status == CallStatus.WAITING) & SQL("started_at IS NOT NULL")
     is_known = CallRow.status.in_(_KNOWN) | is_reopened_retry | is_launched
-    where = [CallRow.id.in_(list(ids)), is_known, SQL(f"(attempt > 1 OR NOT {IS_UNRUN})")]
+    may_cover = SQL(f"(attempt > 1 OR status || '' = 'failed' OR NOT {IS_UNRUN})")
+    where = [CallRow.id.in_(list(ids)), is_known, may_cover]
     rows = select(database, (CallRow.id, CallRow.status, CallRow.attempt, SQL(IS_UNRUN)), *where)
     unsent = load_unsent(database, [row[0] for row in rows])
     return {

@@ -363,7 +363,7 @@ def _ended_attempts(
     return {
         (message.id, message.attempt)
         for message in messages
-        if message.id in known and known[message.id].covers(message.attempt, keyed=message.keyed)
+        if message.id in known and known[message.id].has_ended(message)
     }
 
 

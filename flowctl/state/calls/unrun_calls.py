@@ -1,7 +1,8 @@
 """Records the end of calls whose messages expired, were purged, or lost their consumer.
 
 Such a message may return: by `undo`, by a retry, or with its socket. So these records (`IS_UNRUN`)
-keep no worker from running the call, and its outcome replaces them.
+keep no worker from running the call, and its outcome replaces them. Only the resent copy of an
+expired message is dropped (`Known.has_ended`).
 """
 
 from __future__ import annotations

@@ -74,6 +74,21 @@ def test_an_untracked_call_is_held_as_a_repeat_if_it_was_redelivered(is_redelive
     assert held.message.again == is_redelivered
 
 
+def test_the_resent_copy_of_an_expired_call_runs_only_after_a_retry(store):
+    expired = finished_commit(
+        "c1", status=CallStatus.FAILED, result=None, worker="", started_at=None
+    )
+    store.traffic.recorder.commit([expired])
+    duplicates = worker(store, "w1")
+    copy = item(route(), again=True, resent=True)
+    assert duplicates.judge([copy]).ended == [copy]
+    for fields in ({"keyed": True}, {"reason": "expired"}):
+        sent_anew = item(route(), again=True, resent=True, **fields)
+        assert duplicates.judge([sent_anew]).run == [sent_anew]
+    store.traffic.retries.reopen(["c1"])
+    assert duplicates.judge([copy]).run == [copy]
+
+
 def test_a_later_attempt_covers_the_earlier_ones(store: Store) -> None:
     store.traffic.recorder.begin([finished_commit("c1", attempt=2, status=CallStatus.RUNNING).call])
     verdict = worker(store, "w1").judge([early := keyed_call(), late := keyed_call(attempt=2)])
