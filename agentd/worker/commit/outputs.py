@@ -250,7 +250,7 @@ class Outputs:
     ) -> None:
         error = future.exception()
         if error is None:
-            self._confirm(batches + self._settle(outputs))
+            self._confirm(batches + self._record_published(outputs))
             return
         result = _PublishResult(outputs, error)
         is_outage = bool(result.back) and not result.is_full
@@ -262,7 +262,7 @@ class Outputs:
             for part in set(map(_part, result.back)) & self._lines.keys():
                 self._lines[part].is_full = result.is_full
             self._report_waits()
-        self._confirm(batches + self._settle(result.taken, result.lost))
+        self._confirm(batches + self._record_published(result.taken, result.lost))
 
     def _without_diverted(self, outputs: Iterable[Output]) -> list[Output]:
         """Divert the outputs that must not wait here, and return the others."""
@@ -319,7 +319,7 @@ class Outputs:
         if has_recovered:
             self._on_error("")
         # First, so that batches are done in the order in which they came.
-        self._confirm(self._settle(result.taken, result.lost))
+        self._confirm(self._record_published(result.taken, result.lost))
         if not is_over:
             _later(backlog.pause if result.back else 0.0, partial(self._publish_next, backlog))
 
@@ -345,7 +345,7 @@ class Outputs:
         else:
             backlog.offer = min(MAX_RETRY_BATCH, 2 * backlog.offer)
 
-    def _settle(self, taken: Sequence[Output], lost: Sequence[Output] = ()) -> list[OutputBatch]:
+    def _record_published(self, taken: Sequence[Output], lost: Sequence[Output] = ()) -> list[OutputBatch]:
         """Return the batch of each message that no longer waits; lost ones stay in the outbox."""
         with self._lock:
             for batch, message in taken:

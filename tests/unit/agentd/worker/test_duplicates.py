@@ -83,8 +83,8 @@ def test_the_resent_copy_of_an_expired_call_runs_only_after_a_retry(store):
     copy = item(route(), again=True, resent=True)
     assert duplicates.judge([copy]).ended == [copy]
     for fields in ({"keyed": True}, {"reason": "expired"}):
-        sent_anew = item(route(), again=True, resent=True, **fields)
-        assert duplicates.judge([sent_anew]).run == [sent_anew]
+        sent_again = item(route(), again=True, resent=True, **fields)
+        assert duplicates.judge([sent_again]).run == [sent_again]
     store.traffic.retries.reopen(["c1"])
     assert duplicates.judge([copy]).run == [copy]
 
