@@ -96,8 +96,16 @@ class LimitLaws:
         if limit.get("concurrency") == 1:  # a call keeps this place while it waits for a retry
             calls = {attempt.call for attempt in rivals}
             yield from whole_calls([attempt for attempt in attempts if attempt.call in calls])
+            yield from self._waits_for_cancelled_retries(rivals)
         elif "concurrency" in limit:
             yield from _times_with(limit["concurrency"], [(a.start, a.end) for a in rivals])
+
+    def _waits_for_cancelled_retries(self, attempts: list[Attempt]) -> Iterator[Span]:
+        """Yield the time from the last attempt of each cancelled call to its cancellation."""
+        last_ends = {attempt.call: attempt.end for attempt in attempts}
+        for call in self._trial.calls_with(CallStatus.CANCELLED):
+            if call.id in last_ends and call.finished_at:
+                yield last_ends[call.id], call.finished_at.timestamp()
 
     def _cancelled_turns(self, nodes: list[Node]) -> Iterator[float]:
         """Yield when workers received cancelled steps, which may have had their turn already."""

@@ -81,7 +81,7 @@ TESTED = (
     Seeds("delayed-histories", SERIES["histories"], (34, 817, 971)),
     # These once broke a law.
     Seeds("cyclic-steps", SERIES["workers"], (30,)),
-    Seeds("repaired-flows", SERIES["flows"], (358, 611, 5027), (3073,)),
+    Seeds("repaired-flows", SERIES["flows"], (358, 611, 5027), (3073, 19669)),
     Seeds("repaired-histories", _repaired_history, (23, 1006, 1007)),
     Seeds("undone-removals", SERIES["histories"], (4066,), (2678, 3543, 3661, 4312, 4864, 7562)),
     Seeds("lost-starts", SERIES["single-starts"], (), (1550, 2471, 2939, 3127, 3512, 4403, 4972)),
