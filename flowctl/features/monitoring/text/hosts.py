@@ -31,7 +31,11 @@ def _trend(value: Any, _now: datetime) -> str:
 
 
 def _activity(sentence: str, now: datetime) -> str:
-    """Omit the concurrency, so that a problem at the end of the sentence has room."""
+    """Omit the concurrency, so that a problem at the end of the sentence has room.
+
+    >>> _activity("1 worker running, concurrency 2; state database unavailable", datetime.min)
+    '1 worker running; state database unavailable'
+    """
     return short(60)(_CONCURRENCY.sub("", sentence), now)
 
 
