@@ -345,7 +345,9 @@ class Outputs:
         else:
             backlog.offer = min(MAX_RETRY_BATCH, 2 * backlog.offer)
 
-    def _record_published(self, taken: Sequence[Output], lost: Sequence[Output] = ()) -> list[OutputBatch]:
+    def _record_published(
+        self, taken: Sequence[Output], lost: Sequence[Output] = ()
+    ) -> list[OutputBatch]:
         """Return the batch of each message that no longer waits; lost ones stay in the outbox."""
         with self._lock:
             for batch, message in taken:
