@@ -60,11 +60,11 @@ def edit(
 
 
 def _new_warnings(present: NetworkSpec, target: NetworkSpec) -> list[str]:
-    """Return the warnings about gathers and joins that an edit causes."""
-    from flowctl.recipe.load.unsafe_defaults import default_warnings
+    """Return the warnings about unsafe settings that an edit causes."""
+    from flowctl.recipe.load.unsafe_settings import setting_warnings
 
-    known = default_warnings(present)
-    return [warning for warning in default_warnings(target) if warning not in known]
+    known = setting_warnings(present)
+    return [warning for warning in setting_warnings(target) if warning not in known]
 
 
 def validate(present: NetworkSpec, target: NetworkSpec) -> NetworkSpec:

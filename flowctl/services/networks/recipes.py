@@ -445,11 +445,11 @@ def warnings(spec: NetworkSpec) -> list[str]:
     """Return what is valid in a network, but probably a mistake."""
     from flowctl.recipe.load.ambiguous_queues import ambiguous_queue_warnings
     from flowctl.recipe.load.arguments import unfed_arguments, unfed_text
-    from flowctl.recipe.load.unsafe_defaults import default_warnings
+    from flowctl.recipe.load.unsafe_settings import setting_warnings
 
     unfed = unfed_arguments(spec, source_text)
     sentences = [unfed_text(socket, missing) for socket, missing in unfed.items()]
-    sentences += default_warnings(spec)
+    sentences += setting_warnings(spec)
     sentences += ambiguous_queue_warnings(spec)
     return sentences + [
         f"{processor.name} runs one call at a time: "

@@ -1,4 +1,4 @@
-"""What gathers and joins do by default: the keys that choose, and the warnings if nothing was chosen."""
+"""Settings that can give a wrong result or status: their keys, and the warnings about them."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from flowctl.model.networks.flow import Join, NetworkSpec, OnFailure
 from flowctl.recipe.changes.diff import diff
 from flowctl.recipe.load.dump import dump
 from flowctl.recipe.load.parse import parse
-from flowctl.recipe.load.unsafe_defaults import default_warnings
+from flowctl.recipe.load.unsafe_settings import setting_warnings
 
 PLUG = ("plugs", "p.b-p.c")
 JOIN = ("processors", "p", "sockets", "j", "join")
@@ -42,7 +42,7 @@ def test_on_failure_is_read_and_written(choice: OnFailure) -> None:
     spec = gather(f"gather: p.a, on_failure: {choice}")
     assert spec.plugs[1].on_failure is choice
     assert parse(dump(spec)) == spec
-    assert default_warnings(spec) == []
+    assert setting_warnings(spec) == []
 
 
 def test_on_failure_needs_gather() -> None:
@@ -52,8 +52,20 @@ def test_on_failure_needs_gather() -> None:
     assert (problem.path, problem.message) == ("plugs[1].on_failure", "on_failure needs gather")
 
 
+def test_only_processors_that_hide_failures_are_reported() -> None:
+    spec = parse("""
+network: n
+processors:
+  orders: {source: {command: cat}, sockets: {a: {}}}
+  views: {source: {command: cat}, sockets: {a: {}}, track: errors}
+  clicks: {source: {command: cat}, sockets: {a: {}}, track: none}
+""")
+    (warning,) = setting_warnings(spec)
+    assert warning.startswith("`track: none` hides the failures of clicks: a run can be reported")
+
+
 def test_gather_without_a_choice_is_reported() -> None:
-    (warning,) = default_warnings(gather("gather: p.a"))
+    (warning,) = setting_warnings(gather("gather: p.a"))
     assert warning.startswith("plug p.b-p.c gathers without `on_failure`")
     assert "add `on_failure: wait`" in warning
 
@@ -61,27 +73,27 @@ def test_gather_without_a_choice_is_reported() -> None:
 def test_join_of_a_part_of_a_fork_is_reported_unless_it_has_a_rule() -> None:
     plugs = ["p.a -> p.b", "p.a -> p.c", *arguments(x="b", y="c", z="d")]
     for join in ("", "join: {timeout: 1m}"):
-        (warning,) = default_warnings(network(*plugs, join=join))
+        (warning,) = setting_warnings(network(*plugs, join=join))
         assert (
             "p.j pairs its values in the order of arrival: p.a leads to x, y, but not to z"
             in warning
         )
     for rule in ("zip", "latest", "{by: run}", "{by: id}"):
-        assert default_warnings(network(*plugs, join=f"join: {rule}")) == []
+        assert setting_warnings(network(*plugs, join=f"join: {rule}")) == []
 
 
 def test_plugs_of_wait_all_count_as_arguments() -> None:
     plugs = ["p.a -> p.b", "p.a -> p.j", "p.b -> p.j", "p.d -> p.j"]
-    (warning,) = default_warnings(network(*plugs, join="wait: all"))
+    (warning,) = setting_warnings(network(*plugs, join="wait: all"))
     assert "but not to p.d-p.j" in warning
-    assert default_warnings(network(*plugs)) == []
+    assert setting_warnings(network(*plugs)) == []
 
 
 @pytest.mark.parametrize(
     "forks", [[], ["p.a -> p.b", "p.a -> p.c", "p.d -> p.a"]], ids=["no fork", "nested forks"]
 )
 def test_join_of_a_whole_fork_or_of_none_is_not_reported(forks: list[str]) -> None:
-    assert default_warnings(network(*forks, *arguments(x="b", y="c", z="d"))) == []
+    assert setting_warnings(network(*forks, *arguments(x="b", y="c", z="d"))) == []
 
 
 def test_form_chooses_waiting_for_a_new_gather_only() -> None:
@@ -117,4 +129,4 @@ def test_spec_stored_without_the_new_fields_equals_its_recipe() -> None:
 def test_two_lists_of_one_generator_for_one_input_are_warned_of(argument, count):
     gather = "{{from: p.{}, to: p.j, gather: p.a, on_failure: wait, argument: {}}}"
     spec = network("p.a -> p.b", gather.format("a", "x"), gather.format("b", argument))
-    assert sum("once for each of their lists" in text for text in default_warnings(spec)) == count
+    assert sum("once for each of their lists" in text for text in setting_warnings(spec)) == count
