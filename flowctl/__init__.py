@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from flowctl.portable.tasks.run_summaries import RunSummary
     from flowctl.portable.tasks.sending import Dispatcher
 
-__version__ = "0.7.0"
+__version__ = "0.8.0"
 __all__ = [
     "App",
     "Approved",

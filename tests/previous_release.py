@@ -24,7 +24,7 @@ from tests.released.table import RELEASES, Release
 
 ROOT = Path(__file__).parents[1]
 FOLDERS = ("flowctl", "agentd", "schedulerd", "systemd")
-PREVIOUS = RELEASES[-1]
+PREVIOUS = RELEASES[-2]
 
 _EVALUATE = """
 import sys
