@@ -456,7 +456,8 @@ class Flow:
             Refused: the code of a processor cannot be loaded.
             TimedOut: the run did not end within `timeout` seconds.
         """
-        return local.run_local(local.read_one(recipe), inputs, timeout_seconds(timeout))
+        parsed = local.read_one(recipe, warns=False)
+        return local.run_local(parsed, inputs, timeout_seconds(timeout))
 
     def _refuse_other(self, recipe: recipes.Recipe) -> None:
         network = self._session.settings.network

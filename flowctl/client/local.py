@@ -58,26 +58,32 @@ def _refuse(call: Call) -> None:
 
 
 def read(
-    recipe: str | PathLike[str] | NetworkSpec | App | type, control: Control | None = None
+    recipe: str | PathLike[str] | NetworkSpec | App | type,
+    control: Control | None = None,
+    *,
+    warns: bool = True,
 ) -> list[Recipe]:
     """Return the recipes in a file or folder, or that of a Python object.
 
-    They are read for the cluster of `control`.
+    They are read for the cluster of `control`. For `warns`, see `recipes.plan`.
     """
     if isinstance(recipe, NetworkSpec):
         return [recipes.from_spec(recipe)]
     from flowctl.services.networks import python_flows
 
     if isinstance(recipe, App | type):
-        return [python_flows.recipe(recipe)]
-    return python_flows.read(str(recipe), control=control)
+        return [python_flows.recipe(recipe, warns=warns)]
+    return python_flows.read(str(recipe), control=control, warns=warns)
 
 
 def read_one(
-    recipe: str | PathLike[str] | NetworkSpec | App | type, control: Control | None = None
+    recipe: str | PathLike[str] | NetworkSpec | App | type,
+    control: Control | None = None,
+    *,
+    warns: bool = True,
 ) -> Recipe:
     """Return the same as `read`, which must be one recipe."""
-    all_recipes = read(recipe, control)
+    all_recipes = read(recipe, control, warns=warns)
     if len(all_recipes) != 1:
         raise InvalidInput(
             f"{recipe} contains {len(all_recipes)} recipes", remedy="name one of them"

@@ -154,7 +154,7 @@ class LocalFlow:
             if isinstance(recipe, App) and recipe.name in self._networks:
                 return
             with _unmocked([recipe]):
-                parsed = read_one(recipe)
+                parsed = read_one(recipe, warns=False)
             expanded = embedded_recipes.with_networks(parsed, self._opening)
             parsed = embedded_recipes.self_contained(parsed, expanded, self._opening)
             parsed = imported_code.in_place(parsed)

@@ -178,10 +178,10 @@ def given_inputs(
 
 
 def one_recipe(place: str) -> recipes.Recipe:
-    """Read the only recipe in a file, a folder or stdin."""
+    """Read the only recipe in a file, a folder or stdin, for a command that shows no plan."""
     from flowctl.services.networks import python_flows
 
-    parsed = python_flows.read(place, stdin=read_stdin() if place == "-" else b"")
+    parsed = python_flows.read(place, stdin=read_stdin() if place == "-" else b"", warns=False)
     if len(parsed) > 1:
         raise InvalidInput(
             f"{place} contains {len(parsed)} recipes",

@@ -245,8 +245,8 @@ def _has_schedules(spec: NetworkSpec) -> bool:
 
 
 def apply(control: Control, recipe: recipes.Recipe) -> None:
-    """Apply a recipe to a private instance; see `prepare`."""
-    recipes.apply(control, recipes.plan(control, prepare(control, recipe)))
+    """Apply a recipe to a private instance, which shows no warnings of plans; see `prepare`."""
+    recipes.apply(control, recipes.plan(control, prepare(control, recipe), warns=False))
 
 
 def prepare(control: Control, recipe: recipes.Recipe) -> recipes.Recipe:
@@ -265,7 +265,7 @@ def prepare(control: Control, recipe: recipes.Recipe) -> recipes.Recipe:
         # A secret belongs to a network, and must be there before the first executor starts.
         bare = recipes.Recipe(spec=NetworkSpec(name=recipe.spec.name), source=recipe.source)
         if not any(known.name == bare.spec.name for known in control.store.flows.networks()):
-            recipes.apply(control, recipes.plan(control, bare))
+            recipes.apply(control, recipes.plan(control, bare, warns=False))
         secret_values.provide(control, recipe.spec, os.environ)
     return recipe
 

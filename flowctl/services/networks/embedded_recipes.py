@@ -114,8 +114,10 @@ def _with_code(recipe: Recipe, opening: Opening) -> Recipe:
 def _network_finder(source: str, opening: Opening) -> Networks:
     def find(name: str) -> NetworkSpec | None:
         file = Path(source).parent / f"{name}.yaml"
-        if source and file.is_file() and (spec := recipes.read(str(file))[0].spec).name == name:
-            return spec
+        if source and file.is_file():
+            spec = recipes.read(str(file), warns=False)[0].spec
+            if spec.name == name:
+                return spec
         with opening() as control:
             return _applied_spec(control, name)
 

@@ -11,7 +11,7 @@ from functools import partial
 from importlib import import_module
 from pathlib import Path
 from types import ModuleType
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from msgspec.structs import replace
 
@@ -30,6 +30,9 @@ from flowctl.services.daemons.host_limits import usable_cores
 from flowctl.services.networks import recipes
 from flowctl.services.networks.recipes import FindApplied, Recipe
 from flowctl.services.sources.workspaces import upload_workspace
+
+if TYPE_CHECKING:
+    from flowctl.services.sources.applications import Discovery
 
 _PROJECT_MARKS = ("pyproject.toml", "requirements.txt", ".git")
 
@@ -58,48 +61,50 @@ def read(
     is_private: bool = False,
     control: Control | None = None,
     applied: FindApplied | None = None,
+    warns: bool = True,
 ) -> list[Recipe]:
     """Return the recipes that a user names.
 
     `place` is `module:app`, `--celery APP`, or what `recipes.read` takes.
 
     The hosts of `control` decide whether an application is uploaded; without it, it runs in its
-    directory. `applied` is for callers that have no `control`.
+    directory. `applied` is for callers that have no `control`. For `warns`, see `recipes.plan`.
     """
     if control:
         applied = partial(recipes.find_applied, control)
     if named := re.fullmatch(r"--(celery|django) (.*)", place, re.DOTALL):
-        return [_application(named[1], named[2], control, applied, is_private=is_private)]
+        discovery = _discovery(control, applied, is_private=is_private, warns=warns)
+        return [_application(named[1], named[2], discovery)]
     module = place.removesuffix(".py")
     if Path(f"{module}.py").is_file() and (module != place or not Path(place).exists()):
         remedy = f"add the name of its App, as in {module.replace('/', '.')}:app"
         raise InvalidInput(f"{place} is a Python module", remedy=remedy)
-    is_python = re.fullmatch(r"[\w./]+:\w+", place) and not Path(place).exists()
-    return [load(place)] if is_python else recipes.read(place, stdin=stdin, applied=applied)
+    if re.fullmatch(r"[\w./]+:\w+", place) and not Path(place).exists():
+        return [load(place, warns=warns)]
+    return recipes.read(place, stdin=stdin, applied=applied, warns=warns)
 
 
-def _application(
-    framework: str,
-    target: str,
-    control: Control | None,
-    applied: FindApplied | None,
-    *,
-    is_private: bool,
-) -> Recipe:
+def _discovery(
+    control: Control | None, applied: FindApplied | None, *, is_private: bool, warns: bool
+) -> Discovery:
     from flowctl.services.sources import application_hosts, application_networks
     from flowctl.services.sources.applications import Discovery
 
     def hosts_of(network: str) -> application_hosts.Hosts:
         return application_hosts.read(control, network) if control else application_hosts.Hosts()
 
-    project = project_around(Path.cwd())
-    discovery = Discovery(
+    return Discovery(
         usable_cores(),
         hosts_of=hosts_of,
         network_of=partial(application_networks.choose, control) if control else None,
         is_private=is_private,
         applied=applied,
+        warns=warns,
     )
+
+
+def _application(framework: str, target: str, discovery: Discovery) -> Recipe:
+    project = project_around(Path.cwd())
     inner = str(Path.cwd().relative_to(project))
     source = {
         "project": str(project),
@@ -115,7 +120,7 @@ def _application(
     return recipes.with_findings(named, discovery)
 
 
-def load(place: str) -> Recipe:
+def load(place: str, *, warns: bool = True) -> Recipe:
     """Return the recipe of `module:app` or `module:Class`.
 
     The module is searched in the current directory first.
@@ -133,7 +138,7 @@ def load(place: str) -> Recipe:
         module = _import_module(module_name.removesuffix(".py").replace("/", "."))
         declared = getattr(module, name, None)
         if isinstance(declared, App | type):
-            return recipe(declared)
+            return recipe(declared, warns=warns)
     if any(kind.__module__ == "celery.app.base" for kind in type(declared).__mro__):
         raise InvalidInput(f"{place} is a Celery application", remedy=f"write --celery {place}")
     apps = [key for key, value in vars(module).items() if isinstance(value, App)]
@@ -143,7 +148,7 @@ def load(place: str) -> Recipe:
     raise InvalidInput(f'module {module_name} has no App or class "{name}"{hint}')
 
 
-def recipe(declared: App | type) -> Recipe:
+def recipe(declared: App | type, *, warns: bool = True) -> Recipe:
     """Return the recipe of an app or a decorated class.
 
     Raises:
@@ -166,6 +171,8 @@ def recipe(declared: App | type) -> Recipe:
         plugs = len(values["plugs"])
         problems = tuple(with_position(declared, problem, plugs) for problem in error.problems)
         raise RecipeError(problems, source=error.source) from None
+    if not warns:
+        return loaded
     warnings = (*loaded.warnings, *type_warnings(declared))
     return replace(loaded, warnings=warnings, parameters=parameters_of(declared))
 

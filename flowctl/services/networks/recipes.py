@@ -152,36 +152,41 @@ class Saved(msgspec.Struct, frozen=True, kw_only=True):
     recipe: Recipe
 
 
-def read(place: str, *, stdin: bytes = b"", applied: FindApplied | None = None) -> list[Recipe]:
+def read(
+    place: str, *, stdin: bytes = b"", applied: FindApplied | None = None, warns: bool = True
+) -> list[Recipe]:
     """Read the recipe in a file, all recipes in a folder, or for `-` the recipe in `stdin`.
 
-    The applications that they name are imported in separate processes.
+    The applications that they name are imported in separate processes. For `warns`, see `plan`.
 
     Raises:
         RecipeError: a recipe is invalid.
         InvalidInput: the file cannot be read, the folder contains no recipe, or an import fails.
     """
+    complete = partial(_complete, applied=applied, warns=warns)
     if place == "-":
-        return [_complete(_text(stdin, "stdin"), "stdin", Path.cwd(), applied)]
+        return [complete(_text(stdin, "stdin"), "stdin", Path.cwd())]
     path = Path(place)
     files = sorted(_recipes_in(path)) if path.is_dir() else [path]
     if not files:
         raise InvalidInput(f"no recipe in {place}", remedy="names of recipes end in .yaml or .yml")
-    return [_complete(_load(file), str(file), file.absolute().parent, applied) for file in files]
+    return [complete(_load(file), str(file), file.absolute().parent) for file in files]
 
 
-def _complete(text: str, source: str, folder: Path, applied: FindApplied | None) -> Recipe:
+def _complete(
+    text: str, source: str, folder: Path, *, applied: FindApplied | None, warns: bool
+) -> Recipe:
     if not re.search("celery|django", text):
         return parse_recipe(text, source, folder)
     from flowctl.services.sources.applications import Discovery
 
-    discovery = Discovery(usable_cores(), applied=applied)
+    discovery = Discovery(usable_cores(), applied=applied, warns=warns)
     return with_findings(parse_recipe(text, source, folder, discovery.find), discovery)
 
 
 def with_findings(recipe: Recipe, discovery: Discovery) -> Recipe:
     """Return a recipe with what the import of its applications has shown."""
-    of_tasks = discovery.task_warnings(recipe.spec)
+    of_tasks = discovery.task_warnings(recipe.spec) if discovery.warns else []
     warnings = list(dict.fromkeys([*discovery.network.warnings, *of_tasks, *discovery.warnings]))
     if any(processor.source.django for processor in recipe.spec.processors):
         warnings = [text for text in warnings if not text.startswith(WITHOUT_DJANGO_TASKS)]
@@ -343,24 +348,33 @@ def plan(
     names: Mapping[str, str] = MappingProxyType({}),
     *,
     origin: Origin = Origin.EDIT,
+    warns: bool = True,
 ) -> Plan:
     """Compare a recipe with the network of its name, or with that network as it was in `since`.
 
     `names` are the new names of processors, which `since` has already. The recipe of the plan has
     the commits of its git sources and, unless it is an edit, the present state of operation.
 
+    A caller that shows no warnings passes `warns=False`. That skips the checks that can only warn,
+    some of which parse the whole project or start programs. The refusals are the same.
+
     Raises:
         Refused: the code of a processor does not exist.
     """
     stored, revision = since or _present(control, recipe.spec.name)
-    recipe = _with_new_applications(control, recipe, stored, origin)
+    recipe = _with_new_applications(control, recipe, stored, origin, warns=warns)
     extensions.check_names(control, recipe.spec, stored, recipe.source)
-    code = PlannedCode(control, origin, source_text)
-    projects = ProjectCode(control, recipe.spec, recipe.blobs)
+    code = PlannedCode(control, origin, source_text, warns=warns)
+    projects = ProjectCode(control, recipe.spec, recipe.blobs, warns=warns)
     spec = code.fix(recipe.spec, stored, projects)
     notes: list[str] = []
     files = env_files.plan(
-        control, spec, stored, is_file=bool(recipe.source), unset=recipe.unset_variables
+        control,
+        spec,
+        stored,
+        is_file=bool(recipe.source),
+        unset=recipe.unset_variables,
+        warns=warns,
     )
     spec = files.spec
     if stored and origin is not Origin.EDIT:
@@ -377,13 +391,11 @@ def plan(
     for name, paths in projects.changed_files(changes):
         edited[name] = (*edited.get(name, ()), *paths)
     changes = with_edited(changes, spec, edited)
-    notes += _notes_on_changes(control, changes, spec, origin)
-    if recipe.parameters:
-        from flowctl.services.networks import changed_types
-
-        notes += changed_types.warnings(control, changes, spec, recipe.parameters)
+    recipe = msgspec.structs.replace(recipe, spec=spec, blobs=projects.blobs)
+    if warns:
+        notes += _notes_on_changes(control, changes, recipe, origin)
     return Plan(
-        recipe=msgspec.structs.replace(recipe, spec=spec, blobs=projects.blobs),
+        recipe=recipe,
         revision=revision,
         changes=changes,
         waiting=affected.count_left_behind(control, changes, spec),
@@ -393,9 +405,10 @@ def plan(
 
 
 def _notes_on_changes(
-    control: Control, changes: Changes, spec: NetworkSpec, origin: Origin
+    control: Control, changes: Changes, recipe: Recipe, origin: Origin
 ) -> list[str]:
-    """Return what users should know about the effects of changes that lead to this network."""
+    """Return what users should know about the effects of changes that lead to this recipe."""
+    spec = recipe.spec
     notes: list[str] = []
     notes += affected.rule_warnings(control, changes)
     notes += affected.step_warnings(control, changes, spec)
@@ -406,11 +419,15 @@ def _notes_on_changes(
     if changes.new and origin is not Origin.VERSION:
         notes += former_rights.warnings(control, spec.name)
         notes += renamed_queues.former_name_warnings(control, spec.name)
+    if recipe.parameters:
+        from flowctl.services.networks import changed_types
+
+        notes += changed_types.warnings(control, changes, spec, recipe.parameters)
     return notes
 
 
 def _with_new_applications(
-    control: Control, recipe: Recipe, present: NetworkSpec | None, origin: Origin
+    control: Control, recipe: Recipe, present: NetworkSpec | None, origin: Origin, *, warns: bool
 ) -> Recipe:
     """Find the tasks of the applications that a form, an edit or a program has named."""
     was = (
@@ -431,7 +448,7 @@ def _with_new_applications(
         raise Refused("an application cannot be imported from this cockpit", remedy=remedy)
     from flowctl.services.sources.applications import Discovery
 
-    discovery = Discovery(usable_cores(), applied=lambda _name: present)
+    discovery = Discovery(usable_cores(), applied=lambda _name: present, warns=warns)
     spec = discovery.complete(recipe.spec, names)
     return with_findings(msgspec.structs.replace(recipe, spec=spec), discovery)
 

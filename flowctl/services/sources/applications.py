@@ -62,7 +62,10 @@ class Discovery:
         network_of: Callable[[Source, Description], NetworkChoice] | None = None,
         is_private: bool = False,
         applied: Callable[[str], NetworkSpec | None] | None = None,
+        warns: bool = True,
     ) -> None:
+        self.warns = warns
+        """Whether it runs the checks that can only warn, such as the trial import in a copy."""
         self._cores = cores
         self._applied = applied
         """Returns the network of a name; None if there is no cluster."""
@@ -109,7 +112,7 @@ class Discovery:
             passed = self._inherited(spec, shell, looked_up, hosts)
         else:
             passed = self._passed(spec, shell, looked_up)
-        if not is_in_place:
+        if self.warns and not is_in_place:
             of_tasks = {name: environ[name] for name in passed} | given
             self.warnings += _try_copy(spec, HomeImport(report, environ), copy, shell, of_tasks)
         if passed:
@@ -213,6 +216,8 @@ class Discovery:
             if not reason:
                 return False
         _check_host(source, hosts, reason)
+        if not self.warns:
+            return True
         with suppress(FlowError, OSError):  # in place, the tasks do not need that file
             listed = read_dependencies(source, partial(_read, source), report.python)
             self.warnings += installed_versions.differences_in_place(listed, report.versions)

@@ -71,6 +71,7 @@ def plan(
     *,
     is_file: bool,
     unset: Collection[str] = (),
+    warns: bool = True,
 ) -> EnvFiles:
     """Read the files of a recipe file; of an edit only those that it adds to a processor.
 
@@ -120,7 +121,8 @@ def plan(
         fingerprint = _fingerprint(value, stored.get(name, ""))
         if fingerprint != stored.get(name):
             planned.changed[name] = value, fingerprint
-    planned.warnings += _unused_by_builds(spec, read)
+    if warns:
+        planned.warnings += _unused_by_builds(spec, read)
     return planned
 
 

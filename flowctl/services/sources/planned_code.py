@@ -43,9 +43,13 @@ class Origin(Enum):
 
 
 class PlannedCode:
-    """Fixes and checks the code of one plan; each repository is listed once."""
+    """Fixes and checks the code of one plan; each repository is listed once.
 
-    def __init__(self, control: Control, origin: Origin, read: Read) -> None:
+    Without `warns`, it skips the checks that can only warn.
+    """
+
+    def __init__(self, control: Control, origin: Origin, read: Read, *, warns: bool = True) -> None:
+        self._warns = warns
         self._origin = origin
         self._read = read
         self._is_remote = control.is_remote
@@ -104,7 +108,7 @@ class PlannedCode:
                 self._check_repository(spec)
         elif not spec.source.snapshot and (is_new or self._origin is Origin.RECIPE):
             self._check_files(spec, is_new=is_new)
-        if is_new:
+        if is_new and self._warns:
             self._check_packages(spec)
         return spec
 
@@ -170,6 +174,11 @@ class PlannedCode:
                 f'processor {spec.name}: "{source.path}" is a file, not a folder',
                 remedy="set `path` to the folder that contains the module",
             )
+        self._check_content(spec, repository)
+
+    def _check_content(self, spec: ProcessorSpec, repository: Repository) -> None:
+        if not self._warns:
+            return
         self._check_imports(spec, repository.text, repository.provides)
         with suppress(InvalidInput):  # the build reports it
             self._check_filters(spec, repository.filters())
@@ -204,6 +213,8 @@ class PlannedCode:
         module = source.module.partition(":")[0]
         if source.path and is_new:
             self._refuse_missing(spec, source.path)
+        if not self._warns:
+            return
         if source.kind is SourceKind.CODE:
             self._check_imports(spec, {module: source.code}.get, module.split(".")[0].__eq__)
         elif source.kind is SourceKind.PATH and text_of(source, self._read):

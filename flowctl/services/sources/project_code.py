@@ -43,9 +43,15 @@ _LISTED = 20
 
 
 class ProjectCode:
-    """The snapshots of one network: stored ones, and those in `blobs` that are not stored yet."""
+    """The snapshots of one network: stored ones, and those in `blobs` that are not stored yet.
 
-    def __init__(self, control: Control, spec: NetworkSpec, blobs: Blobs | None = None) -> None:
+    Without `warns`, it skips the checks that can only warn.
+    """
+
+    def __init__(
+        self, control: Control, spec: NetworkSpec, blobs: Blobs | None = None, *, warns: bool = True
+    ) -> None:
+        self._warns = warns
         self._control = control
         self._spec = spec
         self.blobs = dict(blobs or {})
@@ -84,12 +90,21 @@ class ProjectCode:
         if snapshot in self.blobs:
             if source.module:
                 self._check_module(fixed)
-                self._check_imports(replace(source, snapshot=snapshot), spec.env_file)
-            listed = self._check_dependencies(fixed, is_new=present is None)
-            self._check_lock(listed, source.project, snapshot)
+            listed = self._check_dependencies(fixed)
+            if self._warns:
+                self._check_upload(fixed, source.project, listed, is_new=present is None)
         return fixed
 
-    def _check_dependencies(self, spec: ProcessorSpec, *, is_new: bool) -> Dependencies:
+    def _check_upload(
+        self, spec: ProcessorSpec, folder: str, listed: Dependencies, *, is_new: bool
+    ) -> None:
+        """Warn of the files and packages that hosts will lack; `folder` is the project here."""
+        if spec.source.module:
+            self._check_imports(replace(spec.source, project=folder), spec.env_file)
+        self._warn([*listed.warnings, *_version_warnings(spec, listed, is_new=is_new)])
+        self._check_lock(listed, folder, spec.source.snapshot)
+
+    def _check_dependencies(self, spec: ProcessorSpec) -> Dependencies:
         """Return the dependencies, and refuse files that agents could not read.
 
         The interpreter of an agent may select other packages.
@@ -123,7 +138,6 @@ class ProjectCode:
                 f"processor {spec.name}: python is {version}, but the project requires {required}"
             )
             raise Refused(message, remedy="change `python`, or remove it")
-        self._warn([*listed.warnings, *_version_warnings(spec, listed, is_new=is_new)])
         return listed
 
     def _check_lock(self, listed: Dependencies, project: str, snapshot: str) -> None:
@@ -236,7 +250,7 @@ class ProjectCode:
         private = [*astuple(settings.paths), settings.secret_keys]
         files = (file for processor in self._spec.processors for file in processor.env_file)
         private += [Path(file.path) for file in files if file.path]
-        return read_project(folder, exclude, private)
+        return read_project(folder, exclude, private, warns=self._warns)
 
     def _owner(self, snapshot: str) -> str:
         try:

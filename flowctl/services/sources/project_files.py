@@ -45,14 +45,20 @@ _SUBMODULE_PATH = re.compile(r"^\s*path\s*=\s*(.*\S)", re.MULTILINE)
 _SQLITE = b"SQLite format 3\0"
 
 
-def read_project(folder: str, exclude: Sequence[str] = (), private: Iterable[Path] = ()) -> Upload:
+def read_project(
+    folder: str, exclude: Sequence[str] = (), private: Iterable[Path] = (), *, warns: bool = True
+) -> Upload:
     """Return the files of a project, without those that match `exclude` and the paths in `private`.
+
+    Without `warns`, the files are not searched for secrets and other reasons for a warning.
 
     Raises:
         TooLarge: they exceed a limit; no file has been read then.
         InvalidInput: the folder or one of its files cannot be read.
     """
     files, skipped = _read_files(folder, exclude, private)
+    if not warns:
+        return Upload(*snapshots.pack(files), ())
     warnings = (*_warnings(skipped, files), *_checkout_warnings(Path(folder), exclude, files))
     return Upload(*snapshots.pack(files), warnings)
 
