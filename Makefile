@@ -120,8 +120,8 @@ docs: $(VENV)/.installed  ## Build the manual as a site with search, in build/do
 simulate: $(VENV)/.installed-dev servers  ## Check generated flows, locally, with operations, on stepped workers and on daemons (FLOWS=20000 HISTORIES=10000 DISTURBANCES=10000 WORKERS=5000 GUARDS=10000 EXTENSIONS=200 DAEMONS=200 SEED=0)
 	PYTHONHASHSEED=0 $(PY) -m tests.simulation --flows $(or $(FLOWS),20000) --histories $(or $(HISTORIES),10000) --disturbances $(or $(DISTURBANCES),10000) --workers $(or $(WORKERS),5000) --disturbed-workers $(or $(WORKERS),5000) --single-starts $(or $(WORKERS),5000) --guards $(or $(GUARDS),10000) --extensions $(or $(EXTENSIONS),200) --daemons $(or $(DAEMONS),200) --first $(or $(SEED),0)
 
-mutants: $(VENV)/.installed-dev  ## Count the drawn changes of the engine that the simulation notices (CHANGES=40 SEED=N ONLY="3 17" SLOW=1)
-	$(PY) -m tests.mutants --changes $(or $(CHANGES),40) $(if $(SEED),--seed $(SEED)) $(if $(ONLY),--only $(ONLY)) $(if $(filter-out 0,$(SLOW)),--slow)
+mutants: $(VENV)/.installed-dev  ## Count the drawn changes of the engine that the simulation and the tests notice (CHANGES=40 SEED=N ONLY="3 17" TESTS=PATH SLOW=1)
+	$(PY) -m tests.mutants --changes $(or $(CHANGES),40) $(if $(SEED),--seed $(SEED)) $(if $(ONLY),--only $(ONLY)) $(if $(TESTS),--tests $(TESTS)) $(if $(filter-out 0,$(SLOW)),--slow)
 
 chaos: $(VENV)/.installed-dev servers  ## Run the crash tests (SECONDS=60 SEED=N)
 	$(PY) -m tests.chaos --seconds $(SECONDS_) $(if $(SEED),--seed $(SEED),) $(CHAOS)

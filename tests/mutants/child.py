@@ -20,12 +20,17 @@ from pathlib import Path
 from tests.mutants import probes
 
 ENDLESS = "it does not end (limit of CPU time)"
+SKIPPED = "skipped"
 _ROOT = Path(__file__).parents[2]
 _PROGRAM = "import sys; from tests.mutants.child import serve; serve(int(sys.argv[1]))"
 _MOST_BYTES = 4 << 30
-_SECONDS_TO_START = 60
-"""Of CPU time, also for each case of the unchanged code."""
-_SECONDS_TO_END = 5
+_SECONDS_TO_START = 300
+_SECONDS_UNCHANGED = 60
+"""Of CPU time, for each case of the unchanged code."""
+_SECONDS_TO_END = 20
+
+Cases = dict[str, Callable[[], list[str]]]
+"""By name, functions that run a seed or a test, and return its failures."""
 
 
 @dataclass(frozen=True)
@@ -33,8 +38,9 @@ class Suite:
     root: Path
     """The folder from which the suite and the changed modules are imported."""
     module: str
-    """Its function `cases` is like that of `tests.mutants.suite`."""
-    includes_slow: bool = False
+    """Its function `run` gets a `Runner`, and passes the cases to it."""
+    arguments: tuple[str, ...] = ()
+    """They select the cases."""
     spare_seconds: float = 10.0
     """A case is endless after this CPU time, and ten times as much as it needs without a change."""
     timeout: float = 900.0
@@ -53,7 +59,7 @@ class Order:
 class Result:
     case: str
     """Empty for the import."""
-    laws: list[str]
+    failures: list[str]
     seconds: float = 0.0
     differing: set[int] = field(default_factory=set)
 
@@ -103,29 +109,58 @@ def serve(descriptor: int) -> None:
     """Be the child."""
     resource.setrlimit(resource.RLIMIT_DATA, (_MOST_BYTES, _MOST_BYTES))
     with Connection(descriptor) as parent, suppress(EOFError, ConnectionError):
-        for result in _results(parent.recv()):
-            parent.send(result)
-            parent.recv()
-        parent.send(None)
+        Runner(parent).serve()
 
 
-def _results(order: Order) -> Iterator[Result]:
-    finder = _Finder(order.modules)
-    sys.meta_path.insert(0, finder)
-    cases: dict[str, Callable[[], list[str]]] = {}
+class Runner:
+    """Runs the cases of an order. The suite calls `run`, because pytest keeps the control during its session."""
 
-    def load() -> list[str]:
-        suite = importlib.import_module(order.suite.module)
-        cases.update(suite.cases(includes_slow=order.suite.includes_slow))
-        for name in order.modules:
-            if not isinstance(importlib.import_module(name).__loader__, _Loader):
+    def __init__(self, parent: Connection) -> None:
+        self._parent = parent
+        self._order: Order = parent.recv()
+        self._finder = _Finder(self._order.modules)
+        self._has_cases = False
+        self.arguments = self._order.suite.arguments
+        self.names = list(self._order.limits or ())
+        """The cases to run, in this order; all if it is empty."""
+        self.probes = self._finder.probes
+
+    def serve(self) -> None:
+        sys.meta_path.insert(0, self._finder)
+        result = _attempt("", self._load, _SECONDS_TO_START, self.probes)
+        if not self._has_cases:
+            self._send(result)
+        elif result.failures:
+            sys.exit(f"{self._order.suite.module}: {result.failures[0]}")
+        self._parent.send(None)
+
+    def _load(self) -> list[str]:
+        for name in self._order.modules:
+            if name in sys.modules:
                 sys.exit(f"{name} was imported before it could be replaced")
-        return []
+        importlib.import_module(self._order.suite.module).run(self)
+        return [] if self._has_cases else ["the cases cannot be collected"]
 
-    yield _attempt("", load, _SECONDS_TO_START, finder.probes)
-    for name, seconds in (order.limits or dict.fromkeys(cases, _SECONDS_TO_START)).items():
-        finder.clear_caches()
-        yield _attempt(name, cases[name], seconds, finder.probes)
+    def limit(self, name: str) -> float:
+        """Return the seconds of CPU time that a case may use."""
+        return (self._order.limits or {}).get(name, _SECONDS_UNCHANGED)
+
+    def run(self, cases: Cases) -> None:
+        """Run the requested cases, until the parent needs no further result."""
+        for name in self._order.modules:
+            importlib.import_module(name)
+        signal.setitimer(signal.ITIMER_PROF, 0)
+        self._has_cases = True
+        with suppress(EOFError, ConnectionError):
+            self._send(Result("", [], differing=self.probes.take()))
+            for name in self.names or cases:
+                self._finder.clear_caches()
+                case = cases.get(name, lambda: ["it cannot be collected"])
+                self._send(_attempt(name, case, self.limit(name), self.probes))
+
+    def _send(self, result: Result) -> None:
+        self._parent.send(result)
+        self._parent.recv()
 
 
 class _Endless(BaseException):
@@ -146,13 +181,13 @@ def _attempt(
     # Again each second, because the engine catches all that a function raises.
     signal.setitimer(signal.ITIMER_PROF, limit, 1.0)
     try:
-        laws = case()
-    except (Exception, _Endless) as error:  # noqa: BLE001 - it would fail the test of the seed
-        laws = [f"exception ({type(error).__name__})"]
+        failures = case()
+    except (Exception, _Endless) as error:  # noqa: BLE001 - it would fail a test
+        failures = [f"exception ({type(error).__name__})"]
     finally:
         signal.setitimer(signal.ITIMER_PROF, 0)
     seconds = time.process_time() - start
-    return Result(name, [ENDLESS] if interruptions else laws, seconds, noted.take())
+    return Result(name, [ENDLESS] if interruptions else failures, seconds, noted.take())
 
 
 class _Finder:

@@ -1,6 +1,6 @@
 """The modules that hold the engine's logic of messages, by subject.
 
-A module is listed for its purpose, whether or not the simulation runs it. Not listed are the brokers, executors, placement,
+A module is listed for its purpose, whether or not a test runs it. Not listed are the brokers, executors, placement,
 schedules, recipes, interfaces, and the support of Celery and Django.
 """
 
@@ -137,10 +137,27 @@ SUBJECTS = {
         "flowctl/state/calls/runs.py",
         "schedulerd/schedules/overlap.py",
     ),
+    "at_most_once": (
+        "agentd/worker/commit/single_starts.py",
+        "flowctl/recipe/load/protections.py",
+        "flowctl/state/backup/restoring.py",
+        "flowctl/state/calls/call_starts.py",
+    ),
+    "canaries": (
+        "agentd/worker/intake/canary_line.py",
+        "flowctl/model/cluster/rollouts.py",
+        "flowctl/planning/verdict.py",
+        "flowctl/services/networks/canaries.py",
+        "flowctl/services/networks/rollouts.py",
+        "flowctl/state/networks/rollouts.py",
+        "schedulerd/rollouts.py",
+    ),
     "retention": (
+        "flowctl/model/cluster/retention.py",
         "flowctl/services/records/retention.py",
         "flowctl/state/calls/call_deletion.py",
         "flowctl/state/records/retention.py",
+        "schedulerd/retention.py",
     ),
     "previous release": ("flowctl/state/calls/previous_release.py",),
     "renaming of held work": (

@@ -1,6 +1,6 @@
 """What the unchanged code calls to note which changes would have made a difference. Each probe returns the unchanged value.
 
-A seed in which a change makes no difference at its own place cannot notice it, and need not run with it. In doubt, a probe
+A case in which a change makes no difference at its own place cannot notice it, and need not run with it. In doubt, a probe
 notes a difference.
 """
 
@@ -29,12 +29,20 @@ _PLAIN = (int, float, str, bytes, tuple, list, set, frozenset)
 class Probes:
     def __init__(self) -> None:
         self._differing: set[int] = set()
+        self._kept: set[int] = set()
 
     def take(self) -> set[int]:
         """Return the numbers of the changes that were noted since the last call."""
-        taken = self._differing
+        taken = self._differing | self._kept
         self._differing = set()
         return taken
+
+    def keep(self) -> None:
+        """Let what was noted count for all cases until `forget`, because they share a fixture."""
+        self._kept |= self._differing
+
+    def forget(self) -> None:
+        self._kept = set()
 
     def reached(self, number: int, value: Any) -> Any:
         self._differing.add(number)

@@ -6,14 +6,15 @@ from dataclasses import replace
 
 import pytest
 
-from tests.mutants import changes, child, compiling, population, probes, suite
-from tests.mutants.__main__ import ROOT, describe, draw, summary
+from tests.mutants import changes, child, compiling, population, probes, seeds, stages
+from tests.mutants.__main__ import ROOT, draw, measure
 from tests.mutants.child import Suite
 from tests.mutants.measurement import Measurement, Verdict
 from tests.simulation import known_faults, report, test_flows
 from tests.simulation.course import Outcome
 from tests.simulation.known_faults import KnownFault
 from tests.simulation.laws import Violation
+from tests.suite import parts
 
 ENGINE = """
 import threading
@@ -48,8 +49,8 @@ def expect(is_kept, law):
         print(law, file=file)
     return [] if is_kept else [law]
 
-def cases(includes_slow):
-    return {
+def run(runner):
+    runner.run({
         "few": lambda: expect(engine.price(1) == 2, "few"),
         "broken": lambda: expect(engine.price(10) == 0, "broken"),
         "ten": lambda: expect(engine.price(10) == 1, "ten"),
@@ -57,7 +58,41 @@ def cases(includes_slow):
         "drain": lambda: engine.drain([1]) or [],
         "wait": lambda: engine.wait() or [],
         "size": lambda: expect(engine.SIZE == 8, "size"),
-    }
+    })
+"""
+TESTS = """
+import pytest
+import engine
+
+@pytest.fixture(scope="module")
+def drained():
+    items = [1]
+    engine.drain(items)
+    return items
+
+def test_fixture(drained):
+    pass
+
+def test_drained(drained):
+    assert drained == []
+
+def test_broken():
+    assert engine.unused(1) == 0
+
+def test_skipped():
+    pytest.skip()
+
+def test_wait():
+    engine.wait()
+
+PRICES = []
+
+def test_first():
+    PRICES.append(engine.price(1))
+
+def test_second():
+    assert PRICES
+    engine.price(10)
 """
 ALL_KINDS = """
 def first(a, b=0):
@@ -90,21 +125,22 @@ def judge(folder, before, after, **limits):
     return dict(measurement.verdicts())[1], (folder / "ran").read_text().split()
 
 
-def test_a_change_runs_where_it_makes_a_difference_until_a_new_law_is_broken(tmp_path):
+def test_a_change_runs_where_it_makes_a_difference_until_a_case_fails(tmp_path):
     verdict, ran = judge(tmp_path, "count >= 10", "count > 10")
-    assert verdict == Verdict(affected=3, case="ten", law="ten")
-    assert ran == ["broken", "ten"]
+    assert verdict.affected == 2
+    assert verdict.case in ("ten", "again")
+    assert ran == [verdict.case, verdict.case], "with the change, and then without it"
     assert (tmp_path / "engine.py").read_text() == ENGINE
     assert not list(tmp_path.rglob("engine*.pyc"))
 
 
 def test_changes_that_share_a_pass_get_their_own_verdicts(tmp_path, monkeypatch):
-    monkeypatch.setattr("tests.mutants.measurement.FIRST_CASES", 0)
+    monkeypatch.setattr("tests.mutants.measurement.FIRST_SECONDS", 0)
     (tmp_path / "toy.py").write_text(SUITE)
     by_text = {change.after: change for change in changes_of(tmp_path, ENGINE)}
     drawn = {1: by_text["count > 10"], 2: by_text["items and False"]}
     verdicts = dict(Measurement(Suite(tmp_path, "toy"), drawn).verdicts())
-    assert verdicts == {1: Verdict(affected=3, case="ten", law="ten"), 2: Verdict(affected=1)}
+    assert verdicts == {1: Verdict(2, "ten", "ten"), 2: Verdict(affected=1)}
 
 
 def test_a_change_that_no_case_reaches_is_missed(tmp_path):
@@ -113,12 +149,12 @@ def test_a_change_that_no_case_reaches_is_missed(tmp_path):
 
 def test_a_difference_during_the_import_affects_all_cases(tmp_path):
     verdict, _ = judge(tmp_path, "count * 2", "count")
-    assert verdict == Verdict(affected=7, case="size", law="size")
+    assert verdict == Verdict(affected=6, case="size", failure="size")
 
 
 def test_an_endless_loop_is_noticed_by_its_cpu_time(tmp_path):
     verdict, _ = judge(tmp_path, "items.pop()", "pass", spare_seconds=0.1)
-    assert verdict == Verdict(affected=1, case="drain", law=child.ENDLESS)
+    assert verdict == Verdict(affected=1, case="drain", failure=child.ENDLESS)
 
 
 def test_a_blocked_process_is_not_noticed(tmp_path):
@@ -195,29 +231,74 @@ def test_a_larger_draw_begins_with_the_smaller_one():
         draw(possible, 7, [0])
 
 
-def test_the_report_names_the_change_and_its_seed(tmp_path):
-    (change,) = changes_of(tmp_path, "def add(a):\n  return a + 1")
-    noticed = Verdict(3, "flows 7", "missing call")
-    assert list(describe(5, change, noticed)) == [
-        "5. engine.py:2 in add",
-        "   - a + 1",
-        "   + a",
-        "   noticed by flows 7: missing call",
+def report_on(folder, *afters, suites):
+    """Return the lines of the report on some changes of `ENGINE`."""
+    (folder / "test_toy.py").write_text(TESTS)
+    by_text = {(own.function, own.after): own for own in reversed(changes_of(folder, ENGINE))}
+    drawn = {number: by_text[after] for number, after in enumerate(afters, 1)}
+    return "\n".join(measure(suites, drawn)).splitlines()
+
+
+def written_tests(folder, *arguments, **limits):
+    options = ("--disable-plugin-autoload", "-ptimeout")
+    return Suite(folder, stages.WRITTEN, (*options, *arguments, "test_toy.py"), **limits)
+
+
+@pytest.mark.slow
+def test_written_tests_get_the_changes_that_the_seeds_miss(tmp_path, monkeypatch):
+    for module in ("__main__", "stages"):
+        monkeypatch.setattr(f"tests.mutants.{module}.SEEDS", "toy")
+    (tmp_path / "toy.py").write_text(SUITE)
+    suites = [Suite(tmp_path, "toy"), written_tests(tmp_path)]
+    drawn = ("double", "count"), ("drain", "items and False"), ("unused", "count")
+    lines = report_on(tmp_path, *drawn, suites=suites)
+    assert [line for line in lines if line.startswith(("   noticed", "   SURVIVED", "left"))] == [
+        "   noticed by size: size",
+        "left: 2 3",
+        "   noticed by test_toy.py::test_drained: AssertionError: assert [1] == []",
+        "left: 3",
+        "   SURVIVED: no seed and no test reaches it with values for which it makes a difference",
     ]
-    assert list(summary([noticed, Verdict(0), Verdict(2), Verdict(2, doubt="blocked")])) == [
-        "noticed 1 of 4 changes",
-        "      1  missed: no law is broken",
-        "      1  missed: not reached",
-        "      1  missed: undecided",
-        "      1  noticed: broken law",
+    assert any(line.startswith("5 pass without a change, 1 are skipped") for line in lines)
+    assert any("not counted" in line and "test_broken" in line for line in lines)
+    assert lines[-6:] == [
+        "noticed 2 of 3 changes (67%)",
+        "      1  noticed by the simulation",
+        "      1  noticed by written tests",
+        "      0  survived: reached, but nothing fails",
+        "      1  survived: not reached",
+        "      0  survived: undecided",
     ]
+
+
+@pytest.mark.slow
+def test_a_test_that_also_fails_alone_without_the_change_notices_nothing(tmp_path):
+    lines = report_on(tmp_path, ("price", "count > 10"), suites=[written_tests(tmp_path)])
+    assert "noticed 0 of 1 changes (0%)" in lines
+
+
+@pytest.mark.slow
+def test_a_test_that_waits_forever_fails_at_its_limit(tmp_path):
+    suite = written_tests(tmp_path, "-kwait", spare_seconds=0.3)
+    lines = report_on(tmp_path, ("wait", "pass"), suites=[suite])
+    assert any("noticed by test_toy.py::test_wait: Failed: Timeout" in line for line in lines)
+
+
+def test_the_stages_name_existing_parts_and_folders():
+    _, *written = stages.choose(ROOT, None, includes_slow=True)
+    for argument in {argument for suite in written for argument in suite.arguments}:
+        option, _, value = argument.rpartition("=")
+        if option == "--part":
+            assert value in (parts.QUICK, *parts.SLOW_PARTS)
+        elif not value.startswith("-"):
+            assert (ROOT / value).is_dir()
 
 
 @pytest.mark.parametrize("includes_slow", [False, True])
 def test_the_cases_are_the_seeds_of_the_tests(includes_slow):
     groups = [group.values for group in test_flows.groups() if includes_slow or not group.marks]
-    tested = {f"{own.name} {seed}" for own, seeds in groups for seed in seeds}
-    assert suite.cases(includes_slow=includes_slow).keys() == tested
+    tested = {f"{own.name} {seed}" for own, numbers in groups for seed in numbers}
+    assert seeds.cases(includes_slow=includes_slow).keys() == tested
 
 
 def test_a_known_fault_is_no_broken_law(monkeypatch):
@@ -225,7 +306,7 @@ def test_a_known_fault_is_no_broken_law(monkeypatch):
     fault = KnownFault("lateness", "", lambda found, _: found == violations[0], "flows", 0)
     monkeypatch.setattr(known_faults, "FAULTS", (fault,))
     monkeypatch.setattr(report, "simulate", lambda flow: Outcome(flow, violations=violations))
-    assert suite.cases(includes_slow=False)["flows 0"]() == ["wrong input"]
+    assert seeds.cases(includes_slow=False)["flows 0"]() == ["wrong input"]
 
 
 def test_the_population_names_existing_files_once():

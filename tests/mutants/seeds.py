@@ -2,14 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from functools import partial
 
+from tests.mutants.child import Cases, Runner
 from tests.simulation import known_faults, report
 from tests.simulation.seeds import TESTED, Seeds
 
 
-def cases(*, includes_slow: bool) -> dict[str, Callable[[], list[str]]]:
+def run(runner: Runner) -> None:
+    runner.run(cases(includes_slow="--slow" in runner.arguments))
+
+
+def cases(*, includes_slow: bool) -> Cases:
     """Return, by name, functions that run a seed and return the laws that it breaks. The quick seeds come first."""
     seeds = [(tested, seed) for tested in TESTED for seed in tested.quick]
     if includes_slow:
