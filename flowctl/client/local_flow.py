@@ -10,7 +10,15 @@ from __future__ import annotations
 
 import os
 import sys
-from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import (
+    AsyncIterator,
+    Callable,
+    Collection,
+    Iterable,
+    Iterator,
+    Mapping,
+    Sequence,
+)
 from contextlib import ExitStack, contextmanager, nullcontext
 from datetime import datetime
 from math import inf
@@ -23,6 +31,7 @@ from flowctl.client.approvals import ApprovalClient
 from flowctl.client.compositions import app_of, canvas_of
 from flowctl.client.handles import Approval, Handle, Trace, approvals_of, recorded_call
 from flowctl.client.local import read_one
+from flowctl.client.local_schedules import with_schedules
 from flowctl.client.local_warnings import warn_once, warn_test
 from flowctl.client.session import ClientSession
 from flowctl.client.tasks import converters_of
@@ -143,23 +152,42 @@ class LocalFlow:
                 self.check()
 
     def load(
-        self, recipe: str | PathLike[str] | NetworkSpec | App | type, *, isolated: bool = False
+        self,
+        recipe: str | PathLike[str] | NetworkSpec | App | type,
+        *,
+        isolated: bool = False,
+        schedules: Collection[Task[..., Any] | str] | None = None,
     ) -> None:
         """Add a network, and start its schedules. The first send of a task does this for its `App`.
 
-        If `isolated`, it has no plugs and starts no schedules: only the sockets that are sent to
-        run.
+        With `schedules`, only the schedules of these tasks fire, even if the network pauses them:
+        `load(app, schedules=[report])`, or `schedules=[]` for none. A name such as `"report"` or
+        `"tasks.report"` means a task, a socket, or an entry of Celery's `beat_schedule`.
+
+        If `isolated`, the network has no plugs, and by default no schedule fires.
+
+        Raises:
+            NotFound: a name in `schedules` is unknown.
+            InvalidInput: a task in `schedules` has no schedule, or the network is loaded already.
+                An `App` without `schedules` may be loaded again, which changes nothing.
         """
         with self._lock:
             if isinstance(recipe, App) and recipe.name in self._networks:
-                return
+                if schedules is None:
+                    return
+                raise InvalidInput(
+                    f"app {recipe.name} is loaded already, so its schedules cannot be chosen",
+                    remedy="pass `schedules` to the first `load`, before any send",
+                )
             with _unmocked([recipe]):
                 parsed = read_one(recipe, warns=False)
             expanded = embedded_recipes.with_networks(parsed, self._opening)
             parsed = embedded_recipes.self_contained(parsed, expanded, self._opening)
             parsed = imported_code.in_place(parsed)
             spec = replace(parsed.spec, processors=tuple(map(_for_test, parsed.spec.processors)))
-            spec = _isolated(spec) if isolated else spec
+            spec = replace(spec, plugs=()) if isolated else spec
+            if isolated or schedules is not None:
+                spec = with_schedules(spec, () if schedules is None else schedules)
             if spec.name in self._networks:
                 raise InvalidInput(f"network {spec.name} is loaded already")
             if not self._networks:  # a test may have frozen the time since its fixtures began
@@ -532,17 +560,6 @@ def _for_test(spec: ProcessorSpec) -> ProcessorSpec:
     """Return a processor that records all calls, and leaves variables and secrets to the test."""
     env = {k: v for k, v in spec.env.items() if isinstance(v, str) and k not in os.environ}
     return replace(spec, env=env, env_file=(), track=Track.ALL)
-
-
-def _isolated(spec: NetworkSpec) -> NetworkSpec:
-    """Return a network without plugs and schedules."""
-    processors = tuple(
-        replace(
-            processor, sockets=tuple(replace(socket, schedule=None) for socket in processor.sockets)
-        )
-        for processor in spec.processors
-    )
-    return replace(spec, processors=processors, plugs=())
 
 
 @contextmanager
