@@ -117,8 +117,10 @@ docs: $(VENV)/.installed  ## Build the manual as a site with search, in build/do
 	$(BIN)/uv tool run -q --with mkdocs-material==9.8.3 mkdocs==1.6.1 build -f .ci/mkdocs.yml
 	@echo "To read it: python3 -m http.server --bind 127.0.0.1 -d build/docs"
 
-simulate: $(VENV)/.installed-dev servers  ## Check generated flows, locally, with operations, on stepped workers and on daemons (FLOWS=20000 HISTORIES=10000 DISTURBANCES=10000 WORKERS=5000 GUARDS=10000 EXTENSIONS=200 DAEMONS=200 SEED=0)
-	PYTHONHASHSEED=0 $(PY) -m tests.simulation --flows $(or $(FLOWS),20000) --histories $(or $(HISTORIES),10000) --disturbances $(or $(DISTURBANCES),10000) --workers $(or $(WORKERS),5000) --disturbed-workers $(or $(WORKERS),5000) --single-starts $(or $(WORKERS),5000) --guards $(or $(GUARDS),10000) --extensions $(or $(EXTENSIONS),200) --daemons $(or $(DAEMONS),200) --first $(or $(SEED),0)
+COUNTS_OF_FLOWS = $(strip $(foreach name,FLOWS HISTORIES DISTURBANCES WORKERS GUARDS EXTENSIONS DAEMONS,$(if $($(name)),$(name))))
+simulate: $(VENV)/.installed-dev servers  ## Check generated flows with new seeds (MINUTES=20 SEED=N, or ONLY="workers 7" for one flow)
+	$(if $(COUNTS_OF_FLOWS),$(error make simulate takes a time and no counts: replace $(COUNTS_OF_FLOWS) by MINUTES=N, or by ONLY="KIND SEED" for one flow))
+	PYTHONHASHSEED=0 $(PY) -m tests.simulation $(if $(MINUTES),--minutes $(MINUTES)) $(if $(SEED),--seed $(SEED)) $(if $(ONLY),--only $(ONLY))
 
 mutants: $(VENV)/.installed-dev  ## Count the drawn changes of the engine that the simulation and the tests notice (CHANGES=40 SEED=N ONLY="3 17" TESTS=PATH SLOW=1)
 	$(PY) -m tests.mutants --changes $(or $(CHANGES),40) $(if $(SEED),--seed $(SEED)) $(if $(ONLY),--only $(ONLY)) $(if $(TESTS),--tests $(TESTS)) $(if $(filter-out 0,$(SLOW)),--slow)

@@ -1,140 +1,187 @@
-"""`python -m tests.simulation`: generated flows against docs/reference/flows.md."""
+"""`make simulate`: generated flows against docs/reference/flows.md. See README.md."""
 
 from __future__ import annotations
 
 import argparse
-import multiprocessing
 import os
-import shutil
+import signal
 import sys
-import tempfile
 import time
-from collections.abc import Callable, Iterable, Iterator
-from contextlib import ExitStack, closing
+from collections import Counter, defaultdict
+from collections.abc import Iterator
 from functools import partial
-from pathlib import Path
+from math import inf
+from random import randrange
 
-from tests.chaos.pairs import PAIRS
-from tests.servers.postgres import PostgresServer
-from tests.servers.rabbitmq import RabbitServer
-from tests.simulation import daemons, known_faults, operations, report
+from tests.simulation import daemons, processes, report
 from tests.simulation.course import Outcome
-from tests.simulation.grammar import draw
-from tests.simulation.graph import Flow
-from tests.simulation.series import SERIES, history
+from tests.simulation.processes import Job
+from tests.simulation.seeds import DRAWS
+from tests.simulation.shares import STEPPED, Shares
+
+_DAEMONS_SHARE = 0.1
+"""Of the time, for each back end. The first round may take up to `_MOST_DAEMONS_SHARE`."""
+_MOST_DAEMONS_SHARE = 0.2
+_LEAST_MINUTES_FOR_DAEMONS = 15
+_PROGRESS = 30.0
+"""Seconds between two lines."""
 
 
-def main() -> int:
-    """Run; exit with 1 if a flow breaks a law, also by a known fault."""
-    parser = argparse.ArgumentParser(prog="python -m tests.simulation")
-    parser.add_argument("--flows", type=int, default=1000, help="flows to run locally")
-    parser.add_argument(
-        "--histories", type=int, default=0, help="flows to run locally with operations"
-    )
-    parser.add_argument(
-        "--operation", action="append", choices=operations.NAMES, help="draw only these"
-    )
-    parser.add_argument(
-        "--disturbances", type=int, default=0, help="flows to run with cancellations and purges"
-    )
-    parser.add_argument("--workers", type=int, default=0, help="flows to run on stepped workers")
-    parser.add_argument(
-        "--disturbed-workers", type=int, default=0, help="the same with cancellations and purges"
-    )
-    parser.add_argument(
-        "--single-starts", type=int, default=0, help="the same with `at_most_once` and more crashes"
-    )
-    parser.add_argument(
-        "--guards", type=int, default=0, help="flows with handlers and deadlines, in all these ways"
-    )
-    parser.add_argument(
-        "--extensions", type=int, default=0, help="flows with options of sends, and more commands"
-    )
-    parser.add_argument("--first", type=int, default=0, metavar="SEED", help="the first seed")
-    parser.add_argument(
-        "--daemons", type=int, default=0, help="flows to run on daemons, half on each back end"
-    )
-    parser.add_argument("--jobs", type=int, default=os.cpu_count(), help="processes for local runs")
-    parser.add_argument("--keep-going", action="store_true", help="continue after a failure")
-    parser.add_argument("--shrink", type=int, default=3, help="failures to shrink for each law")
-    options = parser.parse_args()
-    has_violations = False
-    for outcomes in _run_parts(options):
-        has_violations |= any(outcome.violations for outcome in outcomes)
-        if report.failed(outcomes) and not options.keep_going:
-            break
-    return int(has_violations)
+def main(arguments: list[str] | None = None) -> int:
+    """Run; exit with 1 if a flow breaks a law, also by a known fault, or if no flow has ended."""
+    options = _parse(arguments)
+    timer = _Timer(options.minutes * 60)
+    former = signal.signal(signal.SIGINT, timer.interrupt)
+    try:
+        if options.only:
+            outcomes = _repeat(options.only[0], int(options.only[1]), timer)
+        else:
+            first = randrange(10**6, 10**8) if options.seed is None else options.seed
+            outcomes = _Search(first, timer).run()
+    finally:
+        signal.signal(signal.SIGINT, former)
+    if not outcomes:
+        print("No flow has ended in this time.")
+    return int(not outcomes or any(outcome.violations for outcome in outcomes))
 
 
-def _run_parts(options: argparse.Namespace) -> Iterator[list[Outcome]]:
-    if options.flows:
-        yield _run_locally("local", options.flows, SERIES["flows"], options)
-    if options.histories:
-        names = tuple(options.operation or operations.NAMES)
-        yield _run_locally("histories", options.histories, partial(history, names=names), options)
-    for name in SERIES:
-        count = getattr(options, name.replace("-", "_"))
-        if count and name not in ("flows", "histories"):
-            yield _run_locally(name.replace("-", " "), count, SERIES[name], options)
-    if options.daemons:
-        for name in PAIRS:
-            yield _run_on_daemons(name, options)
+def _parse(arguments: list[str] | None) -> argparse.Namespace:
+    parser = argparse.ArgumentParser(prog="python -m tests.simulation", allow_abbrev=False)
+    parser.add_argument("--minutes", type=float, default=20, help="time to run (default: 20)")
+    seeds = parser.add_mutually_exclusive_group()
+    seeds.add_argument("--seed", type=int, help="first seed of each kind (default: a new one)")
+    seeds.add_argument("--only", nargs=2, metavar=("KIND", "SEED"), help="run and shrink one flow")
+    options = parser.parse_args(arguments)
+    if not 0 < options.minutes < inf:
+        parser.error(f"expected a positive number of minutes, got {options.minutes:g}")
+    if options.seed is not None and options.seed < 0:
+        parser.error(f"invalid seed {options.seed}")
+    if options.only:
+        kind, seed = options.only
+        if kind not in (kinds := [*DRAWS, *daemons.KINDS]):
+            parser.error(f'unknown kind "{kind}"; choose from {", ".join(kinds)}')
+        if not seed.isdecimal():
+            parser.error(f'invalid seed "{seed}"')
+    return options
 
 
-def _simulate(flow_of: Callable[[int], Flow], seed: int) -> Outcome:
-    return report.simulate_within(flow_of(seed), report.MOST_SECONDS)
+class _Timer:
+    def __init__(self, seconds: float) -> None:
+        self.seconds = seconds
+        self._start = time.monotonic()
+        self._is_interrupted = False
+
+    def interrupt(self, *_: object) -> None:
+        self._is_interrupted = True
+
+    def elapsed(self) -> float:
+        return time.monotonic() - self._start
+
+    def is_over(self, seconds: float = inf) -> bool:
+        """Return whether the whole time has passed, or so many seconds of it."""
+        return self._is_interrupted or self.elapsed() >= min(seconds, self.seconds)
 
 
-def _collect(title: str, outcomes: Iterable[Outcome], *, keep_going: bool) -> list[Outcome]:
-    start = time.monotonic()
-    found = []
-    for outcome in outcomes:
-        found.append(outcome)
-        if known_faults.unexplained(outcome) and not keep_going:
-            break
-        if len(found) % 1000 == 0:
-            print(f"{title}: {len(found)} flows ...", file=sys.stderr, flush=True)
-    title = f"{title}, {time.monotonic() - start:.0f} s"
-    print(*report.summary(title, found), sep="\n", flush=True)
-    return found
+def _run_flow(kind: str, seed: int) -> Iterator[Outcome]:
+    yield report.simulate_within(DRAWS[kind](seed), report.MOST_SECONDS)
 
 
-def _run_locally(
-    title: str, count: int, flow_of: Callable[[int], Flow], options: argparse.Namespace
-) -> list[Outcome]:
-    seeds = range(options.first, options.first + count)
-    processes = multiprocessing.get_context("fork")
-    # The modules of finished flows stay in a process, so it is replaced after some hundred.
-    with processes.Pool(options.jobs, maxtasksperchild=50) as pool:
-        outcomes = pool.imap(partial(_simulate, flow_of), seeds, chunksize=10)
-        found = _collect(title, outcomes, keep_going=options.keep_going)
-    with processes.Pool(options.jobs) as pool:
-        small = pool.map(report.shrunk, report.to_shrink(found, options.shrink), chunksize=1)
-    for text in report.groups(small):
-        print(text, flush=True)
-    return found
+def _run_and_shrink(kind: str, seed: int) -> Iterator[Outcome]:
+    (outcome,) = _run_flow(kind, seed)
+    yield outcome
+    for failed in report.failed([outcome]):
+        print(f"Failed: {failed.violations[0].law}. Shrinking; Ctrl-C ends that.", flush=True)
+        yield from report.smaller(failed)
 
 
-def _run_on_daemons(name: str, options: argparse.Namespace) -> list[Outcome]:
-    seeds = range(options.first, options.first + -(-options.daemons // len(PAIRS)))
-    home = Path(tempfile.mkdtemp(prefix="simulation-"))
-    print(f"{name}: logs and ledgers are in {home}, and stay if a flow fails", flush=True)
-    with ExitStack() as stack:
-        urls = {}
-        if name == "servers":
-            rabbit = stack.enter_context(closing(RabbitServer()))
-            postgres = stack.enter_context(closing(PostgresServer()))
-            rabbit.start()
-            postgres.start()
-            urls = {"broker": rabbit.url, "state": postgres.database()}
-        cluster = stack.enter_context(daemons.running_cluster(home, **urls))
-        outcomes = daemons.simulate(cluster, list(map(draw, seeds)))
-        found = _collect(name, outcomes, keep_going=options.keep_going)
-    for text in report.groups(report.to_shrink(found, options.shrink), is_local=False):
-        print(text, flush=True)
-    if not report.failed(found):
-        shutil.rmtree(home)
-    return found
+def _repeat(kind: str, seed: int, timer: _Timer) -> list[Outcome]:
+    """Run one flow. If it fails, print the smallest flow that fails alike and was found in time."""
+    work = partial(_run_and_shrink, kind, seed)
+    if kind in daemons.KINDS:
+        work = partial(daemons.simulate, kind, [[seed]])
+    outcomes = []
+    for job in processes.run(iter([Job(kind, seed, work)]), 1, timer.is_over):
+        outcomes = job.outcomes[:1]
+        print(*report.summary(f"{kind} {seed}", outcomes), sep="\n")
+        for smallest in report.failed(job.outcomes)[-1:]:
+            print(f"\n{report.failure_text(smallest)}")
+    return outcomes
+
+
+class _Search:
+    """Runs successive seeds of all kinds until the time is over."""
+
+    def __init__(self, first: int, timer: _Timer) -> None:
+        self._first = first
+        self._timer = timer
+        self._cores = len(os.sched_getaffinity(0))
+        self._shares = Shares()
+        self._outcomes: dict[str, list[Outcome]] = defaultdict(list)
+        self._unfinished: list[Job] = []
+        self._failures: list[tuple[str, Outcome]] = []
+
+    def run(self) -> list[Outcome]:
+        timer = self._timer
+        minutes = f"{timer.seconds / 60:g} minutes"
+        print(f"SEED={self._first}, {minutes}, {self._cores} processes", flush=True)
+        if timer.seconds >= _LEAST_MINUTES_FOR_DAEMONS * 60:
+            for kind in daemons.KINDS:
+                self._run_on_daemons(kind)
+        else:
+            print(f"No flows on daemons: they need MINUTES={_LEAST_MINUTES_FOR_DAEMONS} or more.")
+        next_line = _PROGRESS
+        for job in processes.run(self._jobs(), self._cores, timer.is_over):
+            self._note(job, job.seconds / self._cores)
+            if timer.elapsed() >= next_line:
+                next_line = timer.elapsed() + _PROGRESS
+                print(self._progress(), flush=True)
+        print("", *self._summary(), sep="\n")
+        return [outcome for own in self._outcomes.values() for outcome in own]
+
+    def _run_on_daemons(self, kind: str) -> None:
+        """Daemons get the whole machine, because their flows wait in real time."""
+        timer = self._timer
+        rounds = daemons.Rounds(self._first, timer.seconds * _DAEMONS_SHARE)
+        job = Job(kind, self._first, partial(daemons.simulate, kind, rounds))
+        is_over = partial(timer.is_over, timer.elapsed() + timer.seconds * _MOST_DAEMONS_SHARE)
+        for ended in processes.run(iter([job]), 1, is_over):
+            self._note(ended, ended.seconds)
+            print(self._progress(), flush=True)
+
+    def _jobs(self) -> Iterator[Job]:
+        started: Counter[str] = Counter()
+        while True:
+            kind = self._shares.next_kind()
+            seed = self._first + started[kind]
+            started[kind] += 1
+            yield Job(kind, seed, partial(_run_flow, kind, seed))
+
+    def _note(self, job: Job, seconds: float) -> None:
+        is_stepped = job.kind in STEPPED or any(own.flow.cluster for own in job.outcomes)
+        self._shares.add(job.kind, seconds, is_stepped=is_stepped)
+        self._outcomes[job.kind] += job.outcomes
+        if not job.is_finished:
+            self._unfinished.append(job)
+        for failed in report.failed(job.outcomes):
+            self._failures.append((job.kind, failed))
+            print(f"{job.kind} {failed.flow.seed}: {failed.violations[0].law}", flush=True)
+
+    def _progress(self) -> str:
+        flows = sum(map(len, self._outcomes.values()))
+        seconds = f"{self._timer.elapsed():.0f} of {self._timer.seconds:.0f} s"
+        return f"{seconds}: {flows} flows, {len(self._failures)} failed"
+
+    def _summary(self) -> Iterator[str]:
+        shares = self._shares
+        for kind, outcomes in sorted(self._outcomes.items()):
+            yield from report.summary(f"{kind}, {shares.seconds[kind]:.0f} s", outcomes)
+        for job in self._unfinished:
+            yield f"Stopped at the end of its time, after {job.seconds:.0f} s: {job.kind} {job.seed}"
+        for kind, failed in self._failures:
+            law, detail = failed.violations[0]
+            yield f"\n{law}: {detail}\n{report.command(kind, failed.flow.seed)}"
+        stepped = shares.stepped_seconds / (shares.seconds.total() or 1)
+        yield f"\nSEED={self._first}, {self._progress()}; {stepped:.0%} of the time on stepped workers"
 
 
 if __name__ == "__main__":

@@ -92,6 +92,23 @@ FORMS: dict[str, Condition] = {
     "failure over an error plug": _plug_from("error", has_failed=True),
 }
 
+FEATURES: dict[str, Condition] = {
+    "a handler runs": lambda _, own: any(not g.handler.is_spare for g in own.guards.values()),
+    "a deadline passes": _failure("deadline"),
+    "limit": lambda _, own: any({"limit", "fair", "rate"} & n.keys.keys() for n in _nodes(own)),
+    "key": lambda flow, own: (
+        _has_key(flow, own) or any("key" in plug.options for plug in flow.leaving(own.node.name))
+    ),
+}
+"""Those that the combined flows bring together."""
+
+
+def most_features(flow: Flow) -> int:
+    """Return how many of the `FEATURES` meet in one composition that runs, before any disturbance or retry."""
+    started = Interpreter(flow).run(flow.sends).compositions
+    counts = (sum(bool(applies(flow, own)) for applies in FEATURES.values()) for own in started)
+    return max(counts, default=0)
+
 
 def forms_of(flow: Flow) -> set[str]:
     """Return the forms that run before any retry. A canvas counts only if one of its steps returns a composition."""

@@ -12,7 +12,7 @@ from typing import Protocol
 
 from flowctl.errors import FlowError, RecipeError
 from flowctl.services.control import Control
-from tests.simulation import laws, overlap_laws, records
+from tests.simulation import cover_laws, laws, overlap_laws, records
 from tests.simulation.composition_laws import CompositionLaws
 from tests.simulation.descent import Unspecified
 from tests.simulation.disturbances import Disturbances
@@ -27,6 +27,7 @@ from tests.simulation.limit_laws import LimitLaws
 from tests.simulation.message_laws import MessageLaws
 from tests.simulation.recipes import Layout, documents
 from tests.simulation.record_laws import RecordLaws
+from tests.simulation.repeated_keys import RepeatedKeys
 from tests.simulation.scope_laws import ScopeLaws
 from tests.simulation.sequels import Sequels
 from tests.simulation.state_laws import StateLaws
@@ -140,7 +141,8 @@ class _Course:
         self._limit_laws = LimitLaws(runtime, self.trial)
         self.trial.watchers += [self._state_laws.after_step, self._limit_laws.after_step]
         self._wait_laws = WaitLaws(runtime, self.trial)
-        self.trial.watchers.append(self._wait_laws.after_step)
+        self._keys = RepeatedKeys(self.trial, self.outcome.violations)
+        self.trial.watchers += [self._wait_laws.after_step, self._keys.after_step]
 
     @contextmanager
     def noting_errors(self) -> Iterator[None]:
@@ -158,6 +160,7 @@ class _Course:
 
     def check_first_rest(self) -> None:
         flow, outcome = self.trial.flow, self.outcome
+        self._keys.stop()
         self._first = observed = self._observe()
         sends = flow.sends
         if flow.scheduled:
@@ -202,6 +205,7 @@ class _Course:
             yield from kind(trial, expected, found).violations()
         if not trial.is_repaired:
             yield from TimeLaws(trial, expected, found).violations()
+            yield from cover_laws.violations(self._runtime.control, trial)
 
     def check_sequel(self) -> None:
         flow, outcome = self.trial.flow, self.outcome
@@ -257,7 +261,11 @@ class _DisturbedCourse(_Course):
         super().__init__(runtime, flow)
         self._disturbances = Disturbances(runtime, self.trial)
         self._scope_laws = ScopeLaws(runtime, self.trial, self._disturbances)
-        self.trial.watchers = [self._state_laws.after_step, self._disturbances.after_step]
+        self.trial.watchers = [
+            self._state_laws.after_step,
+            self._disturbances.after_step,
+            self._keys.after_step,
+        ]
 
     def _violations(self, observed: Observed) -> Iterator[Violation]:
         yield from self._scope_laws.at_rest(observed, self._state_laws.reports_at_rest())
@@ -266,8 +274,10 @@ class _DisturbedCourse(_Course):
 
     def check_first_rest(self) -> None:
         self._disturbances.stop()
+        self._keys.stop()
         self._first = self._observe()
         self.outcome.violations += self._violations(self._first)
+        self.outcome.violations += cover_laws.violations(self._runtime.control, self.trial)
         self.continues = not self.outcome.violations
 
     def end(self) -> None:

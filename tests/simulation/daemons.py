@@ -2,11 +2,17 @@
 
 from __future__ import annotations
 
+import shutil
+import tempfile
 import threading
 import time
-from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import ExitStack, closing, contextmanager, suppress
+from dataclasses import dataclass
+from itertools import count
 from pathlib import Path
+
+import psutil
 
 from flowctl.model.addresses import DEAD
 from flowctl.model.calls.call_queries import CallFilter
@@ -15,13 +21,17 @@ from flowctl.services.calls import calls
 from flowctl.services.control import Control
 from flowctl.services.waits import waits
 from tests.cluster import TIMEOUT, Cluster
-from tests.simulation import course, local
+from tests.servers.postgres import PostgresServer
+from tests.servers.rabbitmq import RabbitServer
+from tests.simulation import course, local, report
 from tests.simulation.course import Outcome
+from tests.simulation.grammar import draw
 from tests.simulation.graph import FAR, HOME, Flow
 from tests.simulation.key_laws import SCHEDULE_PERIODS
 from tests.simulation.recipes import REAL, Layout, documents
 from tests.simulation.trial import Trial, apply
 
+KINDS = ("daemons-embedded", "daemons-servers")
 ROUND = 25
 """Flows that run at the same time."""
 _QUIET = 4.0
@@ -29,29 +39,74 @@ _QUIET = 4.0
 _PAUSE = 0.7
 
 
+@dataclass(frozen=True)
+class Rounds:
+    """The seeds of one round, and of further ones as long as they fit into some seconds."""
+
+    first: int
+    seconds: float
+
+    def __iter__(self) -> Iterator[Sequence[int]]:
+        start = time.monotonic()
+        for done in count(1):
+            yield range(self.first + (done - 1) * ROUND, self.first + done * ROUND)
+            if (time.monotonic() - start) / done * (done + 1) > self.seconds:
+                return
+
+
+def simulate(kind: str, rounds: Iterable[Sequence[int]]) -> Iterator[Outcome]:
+    """Start a cluster, and yield the outcomes of its rounds of seeds."""
+    home = Path(tempfile.mkdtemp(prefix="simulation-"))
+    print(f"{kind}: logs and ledgers are in {home}, and stay unless all flows pass", flush=True)
+    outcomes = []
+    with _running_cluster(kind, home) as cluster:
+        for seeds in rounds:
+            for outcome in _run_round(cluster, list(map(draw, seeds))):
+                outcomes.append(outcome)
+                yield outcome
+    if not report.failed(outcomes):
+        shutil.rmtree(home)
+
+
 @contextmanager
-def running_cluster(home: Path, *, state: str = "", broker: str = "") -> Iterator[Cluster]:
-    cluster = Cluster(home, state=state, broker=broker, slots=200)
-    try:
-        yield cluster.start()
-    finally:
-        cluster.stop()
+def _running_cluster(kind: str, home: Path) -> Iterator[Cluster]:
+    with ExitStack() as stack:
+        urls = {}
+        if kind == "daemons-servers":
+            rabbit = stack.enter_context(closing(RabbitServer()))
+            postgres = stack.enter_context(closing(PostgresServer()))
+            rabbit.start()
+            postgres.start()
+            urls = {"broker": rabbit.url, "state": postgres.database()}
+        cluster = Cluster(home, slots=200, **urls)
+        try:
+            yield cluster.start()
+            cluster.stop()
+        finally:
+            _kill(cluster)
 
 
-def simulate(cluster: Cluster, flows: Sequence[Flow]) -> Iterator[Outcome]:
-    """Yield the outcomes of flows with different seeds, round by round."""
+def _kill(cluster: Cluster) -> None:
+    """End what is left when the time is over; workers would take too long to drain."""
+    for daemon in cluster.daemons.values():
+        daemon.abandon()
+    while left := cluster.processes():
+        for process in left:
+            with suppress(psutil.NoSuchProcess):
+                process.kill()
+
+
+def _run_round(cluster: Cluster, flows: Sequence[Flow]) -> Iterator[Outcome]:
     accepted = []
     for flow in flows:
         if reason := local.refusal(flow):
             yield Outcome(flow, refusal=reason)
         else:
             accepted.append(flow)
-    for start in range(0, len(accepted), ROUND):
-        some = accepted[start : start + ROUND]
-        layout = Layout(cluster.home, REAL, suffix=str(some[0].seed))
+    if accepted:
+        layout = Layout(cluster.home, REAL, suffix=str(accepted[0].seed))
         with cluster.control() as control:
-            runtime = _ClusterRuntime(cluster, control, layout, some)
-            yield from runtime.run()
+            yield from _ClusterRuntime(cluster, control, layout, accepted).run()
 
 
 class _ClusterRuntime:

@@ -196,10 +196,10 @@ class Flow:
     """Names in `disturbances.NAMES`, each after so many lines of the ledger."""
     cluster: Cluster | None = None
     """None for a local run."""
-    has_guards: bool = False
-    """Whether `guard_grammar.py` has changed it."""
+    repeats_keys: bool = False
+    """Whether the sends with a key are also repeated later; see `repeated_keys.py`."""
     is_extended: bool = False
-    """Whether `extensions.py` has; then the laws also compare all that flowctl reports about it."""
+    """Whether `extensions.py` has changed it; then the laws also compare all that flowctl reports about it."""
 
     @property
     def workers(self) -> int:

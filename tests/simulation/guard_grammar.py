@@ -23,23 +23,26 @@ def draw_with_guards(seed: int) -> Flow:
     random = Random(f"guards/{seed}")
     for attempt in count():
         if attempt % _TRIES == 0:
-            plugs = replace(draw_plugs(seed + attempt * 1_000_000), seed=seed, has_guards=True)
+            plugs = replace(draw_plugs(seed + attempt * 1_000_000), seed=seed)
             running = {socket for socket, _ in Interpreter(plugs).run(plugs.sends).ledger}
         flow = deepcopy(plugs)
         add_compositions(flow, random, running)
-        _Guards(flow, random).add()
+        Guards(flow, random).add()
         is_usable = not flow.scheduled and is_specified(flow) and count_steps(flow) <= MOST_STEPS
         if is_usable and Interpreter(flow).run(flow.sends).guarded:
             return flow
     raise AssertionError
 
 
-class _Guards:
+class Guards:
+    DEADLINE_SHARE = 0.4
+    COMPOSING_HANDLER_SHARE = 0.3
+
     def __init__(self, flow: Flow, random: Random) -> None:
         self._flow = flow
         self._random = random
         self._guards = 0
-        self._lacks_deadline = random.random() < 0.4
+        self._lacks_deadline = random.random() < self.DEADLINE_SHARE
         """Two deadlines in a flow could race."""
 
     def add(self) -> None:
@@ -91,7 +94,7 @@ class _Guards:
         if self._chance(0.25):
             handler.keys["retry"] = {"max": 1, "backoff": "backoff"}
             handler.failures = ("once",)
-        if handler.role == "handler" and self._chance(0.3):
+        if handler.role == "handler" and self._chance(self.COMPOSING_HANDLER_SHARE):
             calls = tuple(Part("call", self._step("task", role="clean-up").name) for _ in range(2))
             handler.returns = Part(self._random.choice(("chain", "parallel")), parts=calls)
         return handler

@@ -81,8 +81,7 @@ class Records:
 
 def read(control: Control, trial: Trial) -> Records:
     """The flow must be the only one of its home."""
-    records = Records()
-    _read_calls(records, control, trial)
+    records = read_calls(control, trial)
     _read_events(records, control)
     _read_failures(records, control, trial)
     for run in dict.fromkeys(call.run_id for call in records.calls.values()):
@@ -99,7 +98,9 @@ def dead_letters(control: Control) -> dict[str, list[Message]]:
     return {name: queues.all_messages(control, name) for name in filled}
 
 
-def _read_calls(records: Records, control: Control, trial: Trial) -> None:
+def read_calls(control: Control, trial: Trial) -> Records:
+    """Return only the calls, with their nodes, inputs and results."""
+    records = Records()
     stored = control.store.traffic.calls
     for listed in calls.page(control, CallFilter(all_records=True, limit=_ALL, ascending=True))[0]:
         call = calls.find(control, listed.id) if listed.failure else listed
@@ -113,6 +114,7 @@ def _read_calls(records: Records, control: Control, trial: Trial) -> None:
     for call_id, given in stored.inputs(list(records.calls)).items():
         if given:
             records.inputs[call_id] = _text(control, given)
+    return records
 
 
 def _text(control: Control, value: Value) -> str:

@@ -12,7 +12,7 @@ from tests.simulation import histories, known_faults, local
 from tests.simulation.course import Outcome
 from tests.simulation.graph import Flow
 from tests.simulation.laws import Violation
-from tests.simulation.shrinking import describe, shape, shrink
+from tests.simulation.shrinking import describe, shrink
 from tests.simulation.workers import runtime
 
 MOST_SECONDS = 60
@@ -54,39 +54,27 @@ def failed(outcomes: Iterable[Outcome]) -> list[Outcome]:
     return [outcome for outcome in map(_without_known_faults, outcomes) if outcome.violations]
 
 
-def shrunk(outcome: Outcome) -> Outcome:
-    """Return an endless flow as it is: each attempt would take the whole time."""
-    if outcome.violations[0].law == _ENDLESS:
-        return outcome
-    return shrink(
-        outcome,
-        lambda flow: _without_known_faults(simulate_within(flow, _MOST_SECONDS_IN_SHRINKING)),
-    )
+def smaller(outcome: Outcome) -> Iterator[Outcome]:
+    """Yield ever smaller failed flows. An endless flow has none: each attempt would take the whole time."""
+    if outcome.violations[0].law != _ENDLESS:
+        yield from shrink(
+            outcome,
+            lambda flow: _without_known_faults(simulate_within(flow, _MOST_SECONDS_IN_SHRINKING)),
+        )
 
 
-def failure_text(outcome: Outcome, *, is_local: bool = True) -> str:
-    """Return the laws that a flow breaks, its recipe, and the command that repeats it."""
-    count = "--flows 1" if is_local else "--flows 0 --daemons 2"
-    if outcome.flow.operations:
-        count = "--flows 0 --histories 1"
-    if outcome.flow.disturbances:
-        count = "--flows 0 --disturbances 1"
-    if outcome.flow.cluster:
-        option = "--disturbed-workers" if outcome.flow.disturbances else "--workers"
-        count = f"--flows 0 {option} 1"
-    if outcome.flow.has_guards:
-        count = "--flows 0 --guards 1"
-    if any("at_most_once" in node.keys for node in outcome.flow.nodes.values()):
-        count = "--flows 0 --single-starts 1"
-    if outcome.flow.is_extended:
-        count = "--flows 0 --extensions 1"
+def command(kind: str, seed: int) -> str:
+    return f'To repeat and shrink: make simulate ONLY="{kind} {seed}"'
+
+
+def failure_text(outcome: Outcome) -> str:
+    """Return the laws that a flow breaks, and its recipe."""
     return "\n".join(
         [
             *(f"{law}: {detail}" for law, detail in outcome.violations[:3]),
             describe(outcome.flow),
             *(f"at moment {moment}: {name}" for moment, name in outcome.flow.operations),
             *(f"after {lines} lines: {name}" for lines, name in outcome.flow.disturbances),
-            f"To repeat: PYTHONHASHSEED=0 python -m tests.simulation --first {outcome.flow.seed} {count}",
         ]
     )
 
@@ -119,22 +107,3 @@ def summary(title: str, outcomes: list[Outcome]) -> Iterator[str]:
             seeds[name].append(outcome.flow.seed)
     for name, own in sorted(seeds.items()):
         yield f"{len(own):7}  known fault: {name} (first seed {own[0]})"
-
-
-def to_shrink(outcomes: Iterable[Outcome], most: int) -> list[Outcome]:
-    """Return the smallest failed flows of each law."""
-    by_law: dict[str, list[Outcome]] = defaultdict(list)
-    for outcome in sorted(failed(outcomes), key=lambda item: len(item.flow.nodes)):
-        by_law[outcome.violations[0].law].append(outcome)
-    return [outcome for own in by_law.values() for outcome in own[:most]]
-
-
-def groups(outcomes: Iterable[Outcome], *, is_local: bool = True) -> Iterator[str]:
-    """Yield one example for each law and shape."""
-    grouped: dict[tuple[str, str], list[Outcome]] = defaultdict(list)
-    for outcome in outcomes:
-        grouped[outcome.violations[0].law, shape(outcome.flow)].append(outcome)
-    for (law, features), own in sorted(grouped.items()):
-        seeds = ", ".join(str(outcome.flow.seed) for outcome in own)
-        yield f"\n== {law} | {features} | seeds {seeds}"
-        yield failure_text(own[0], is_local=is_local)

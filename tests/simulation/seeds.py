@@ -17,9 +17,9 @@ class Seeds:
     name: str
     draw: Callable[[int], Flow]
     quick: Sequence[int]
-    """Those of `make test`."""
+    """The short selection, which `make mutants` runs by default."""
     slow: Sequence[int] = ()
-    """Those of `make test-slow`."""
+    """The others. `make test-slow` runs both."""
     is_substantial: Callable[[list[Outcome]], bool] | None = None
     """Whether the flows of one test have done enough to show anything."""
 
@@ -116,3 +116,5 @@ TESTED = (
     Seeds("rare-histories", _rare_history, (480, 577, 646, 1470, 1718, 2604, 2991)),
     Seeds("rare-workers", SERIES["workers"], (), (37, 196)),
 )
+DRAWS = SERIES | {tested.name: tested.draw for tested in TESTED}
+"""By the names that `make simulate ONLY="NAME SEED"` accepts."""

@@ -1,38 +1,22 @@
-"""The ways in which a seed becomes a flow, by the name of the option that runs them."""
+"""The kinds of flows: the ways in which a seed becomes a flow.
+
+The seeds of `seeds.py` must keep their flows. So a new way to draw is a new kind.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Callable
 
-from tests.simulation import disturbances, histories, operations
+from tests.simulation.combined_grammar import draw_combined, with_cover
+from tests.simulation.disturbances import with_disturbances
 from tests.simulation.extensions import extended
 from tests.simulation.grammar import draw
 from tests.simulation.graph import Flow
 from tests.simulation.guard_grammar import draw_with_guards
+from tests.simulation.histories import with_operations
 from tests.simulation.long_loops import with_long_loop
 from tests.simulation.workers.backlogs import with_cluster
 from tests.simulation.workers.single_starts import with_single_starts
-
-
-def _flow(seed: int) -> Flow:
-    return with_long_loop(draw(seed))
-
-
-def history(seed: int, names: tuple[str, ...] = operations.NAMES) -> Flow:
-    """Return the flow of a seed with some of these operations."""
-    return histories.with_operations(draw(seed), names)
-
-
-def _disturbed(seed: int) -> Flow:
-    return disturbances.with_disturbances(draw(seed))
-
-
-def _on_workers(seed: int) -> Flow:
-    return with_cluster(draw(seed))
-
-
-def _disturbed_on_workers(seed: int) -> Flow:
-    return with_cluster(_disturbed(seed))
 
 
 def _starting_once(seed: int) -> Flow:
@@ -43,9 +27,9 @@ def _guarded(seed: int) -> Flow:
     """Return a flow with handlers. By its seed it is plain, disturbed, on stepped workers, both, or has operations."""
     flow = draw_with_guards(seed)
     if seed % 5 in (1, 3):
-        flow = disturbances.with_disturbances(flow)
+        flow = with_disturbances(flow)
     if seed % 5 == 4:
-        flow = histories.with_operations(flow)
+        flow = with_operations(flow)
     return with_cluster(flow) if seed % 5 in (2, 3) else flow
 
 
@@ -55,14 +39,24 @@ def _extended(seed: int) -> Flow:
     return extended(with_cluster(flow) if seed % 6 == 2 else flow)
 
 
+def _combined(seed: int, *, is_disturbed: bool = False, on_workers: bool = False) -> Flow:
+    """Return a combined flow. Without disturbances it has the extensions, and so the laws of records."""
+    flow = with_disturbances(draw_combined(seed)) if is_disturbed else draw_combined(seed)
+    flow = with_cluster(flow) if on_workers else flow
+    return with_cover(flow if is_disturbed else extended(flow))
+
+
 SERIES: dict[str, Callable[[int], Flow]] = {
-    "flows": _flow,
-    "histories": history,
-    "disturbances": _disturbed,
-    "workers": _on_workers,
-    "disturbed-workers": _disturbed_on_workers,
+    "flows": lambda seed: with_long_loop(draw(seed)),
+    "histories": lambda seed: with_operations(draw(seed)),
+    "disturbances": lambda seed: with_disturbances(draw(seed)),
+    "workers": lambda seed: with_cluster(draw(seed)),
+    "disturbed-workers": lambda seed: with_cluster(with_disturbances(draw(seed))),
     "single-starts": _starting_once,
     "guards": _guarded,
     "extensions": _extended,
+    "combined": _combined,
+    "combined-disturbances": lambda seed: _combined(seed, is_disturbed=True),
+    "combined-workers": lambda seed: _combined(seed, on_workers=True),
+    "combined-disturbed-workers": lambda seed: _combined(seed, is_disturbed=True, on_workers=True),
 }
-"""These are no lambdas, because `make simulate` passes them to other processes."""

@@ -23,8 +23,8 @@ _BEHAVIOUR = ("failures", "padding", "stalls", "cancels", "processor", "fails_af
 _PLAIN = Node("")
 
 
-def shrink(outcome: Outcome, simulate: Callable[[Flow], Outcome]) -> Outcome:
-    """Return the outcome of a smaller flow that breaks the same law first."""
+def shrink(outcome: Outcome, simulate: Callable[[Flow], Outcome]) -> Iterator[Outcome]:
+    """Yield the outcomes of ever smaller flows that break the same law first."""
     law = outcome.violations[0].law
     runs = 0
     has_shrunk = True
@@ -44,7 +44,7 @@ def shrink(outcome: Outcome, simulate: Callable[[Flow], Outcome]) -> Outcome:
                 if smaller.violations and smaller.violations[0].law == law:
                     outcome = smaller
                     has_shrunk = True
-    return outcome
+                    yield outcome
 
 
 def _edits(flow: Flow) -> Iterator[Edit]:
@@ -271,25 +271,6 @@ def _can_be_written(part: Part, place: str) -> bool:
         _can_be_written(inner, others if index else "first")
         for index, inner in enumerate(part.parts)
     )
-
-
-def shape(flow: Flow) -> str:
-    """Return the features of a flow in one line, to group failures."""
-    found = {node.kind for node in flow.nodes.values()} | {n.network for n in flow.nodes.values()}
-    for node in flow.nodes.values():
-        found |= {*node.keys, *node.failures, node.processor}
-        found |= {
-            name for name in ("padding", "cancels", "lap", "returns", "loop") if getattr(node, name)
-        }
-        found |= {choice for choice in node.table if choice in ("reject", "cancel", "ignore")}
-        found |= {"optional"} if node.optional and len(node.parameters) > 1 else set()
-        found |= {"merge"} if len(flow.entering(node.name)) > len(node.parameters) else set()
-    for plug in flow.plugs:
-        found |= {*plug.keys, plug.on, plug.gather and "gather", plug.argument and "argument"}
-    for send in flow.sends:
-        found |= {send.form, "padding" if send.padding else "", "expires" if send.expires else ""}
-    found |= {flow.ending} - {"retry"}
-    return " ".join(sorted(found - {"", "task", "plain", "result", HOME})) or "chain"
 
 
 def describe(flow: Flow) -> str:

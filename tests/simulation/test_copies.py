@@ -6,6 +6,7 @@ from tests.simulation import report
 from tests.simulation.graph import Cluster, Flow, Node, Plug, Send
 from tests.simulation.workers.stepping import Threads
 
+pytestmark = pytest.mark.slow
 RATE = {"rate": {"calls": 1, "per": "turn"}}
 
 

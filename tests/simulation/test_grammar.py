@@ -8,11 +8,13 @@ import pytest
 
 from flowctl.recipe.syntax.kinds import Forms, ListOf, MapOf, RecordKind
 from flowctl.recipe.syntax.schema import RECIPE
-from tests.simulation.composition_forms import FORMS, forms_of
+from tests.simulation import disturbances
+from tests.simulation.composition_forms import FORMS, forms_of, most_features
 from tests.simulation.grammar import draw
 from tests.simulation.recipes import SIMULATED, Layout, documents
 from tests.simulation.series import SERIES
 
+pytestmark = pytest.mark.slow
 FLOWS = 400
 
 NOT_DRAWN = {
@@ -94,3 +96,15 @@ def test_each_recipe_key_is_drawn_or_has_a_reason(flows):
     known = set(keys(RECIPE))
     below = {key for key in known if any(key.startswith(f"{name}.") for name in exempt)}
     assert known - below - drawn == exempt
+
+
+@pytest.mark.parametrize("kind", [kind for kind in SERIES if kind.startswith("combined")])
+def test_handlers_deadlines_limits_and_keys_meet_in_combined_flows(kind):
+    flows = list(map(SERIES[kind], range(40)))
+    counts = list(map(most_features, flows))
+    for features, least in ((2, 0.85), (3, 0.6), (4, 0.25)):
+        assert sum(count >= features for count in counts) >= least * len(flows)
+    limits = [node.keys.get("limit", {}) for flow in flows for node in flow.nodes.values()]
+    assert sum("covers" in limit for limit in limits) >= 0.15 * len(flows)
+    names = {name for flow in flows for _, name in flow.disturbances}
+    assert names == (set(disturbances.NAMES) if "disturb" in kind else set())

@@ -1,8 +1,11 @@
 """A task has a `rate`, which each worker applies, and a limit with a rate, which they share."""
 
+import pytest
+
 from tests.simulation import report
 from tests.simulation.graph import Cluster, Flow, Node, Send
 
+pytestmark = pytest.mark.slow
 RATE = {"calls": 1, "per": "turn"}
 
 

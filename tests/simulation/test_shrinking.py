@@ -2,6 +2,8 @@
 
 from itertools import count
 
+import pytest
+
 from tests.simulation import report
 from tests.simulation.composition_forms import forms_of
 from tests.simulation.course import Outcome
@@ -22,17 +24,19 @@ def simulate_faulty_map(flow):
     return Outcome(flow, violations=[Violation("fault", "")] if omits else [])
 
 
+@pytest.mark.slow
 def test_a_composition_shrinks_to_the_part_that_shows_a_fault():
     flows = (flow for flow in map(draw, count()) if {"nested", "chain"} <= forms_of(flow))
     large = next(outcome for outcome in map(simulate_faulty_map, flows) if outcome.violations)
 
-    small = shrink(large, simulate_faulty_map).flow
+    small = list(shrink(large, simulate_faulty_map))[-1].flow
 
     forms = [part.form for node in small.nodes.values() for part in node.parts]
     assert [form for form in forms if form != "call"] == ["map"]
     assert '.map(items(value, 1), on_failure="omit")' in describe(small)
 
 
+@pytest.mark.slow
 def test_a_handler_stays_in_its_app():
     processors = set()
 
@@ -40,7 +44,8 @@ def test_a_handler_stays_in_its_app():
         processors.update(node.processor for node in flow.nodes.values() if node.role)
         return Outcome(flow)
 
-    shrink(Outcome(draw_with_guards(0), violations=[Violation("fault", "")]), simulate_and_pass)
+    failed = Outcome(draw_with_guards(0), violations=[Violation("fault", "")])
+    assert list(shrink(failed, simulate_and_pass)) == []
 
     assert processors == {"typed"}
 
@@ -54,4 +59,4 @@ def test_an_endless_flow_is_stopped_and_not_shrunk(monkeypatch):
     outcome = report.simulate_within(draw(0), 0.01)
 
     assert [violation.law for violation in outcome.violations] == ["exception (TimeoutError)"]
-    assert report.shrunk(outcome) is outcome
+    assert list(report.smaller(outcome)) == []

@@ -2,6 +2,8 @@
 
 from dataclasses import replace
 
+import pytest
+
 from agentd.worker.commit import committer
 from agentd.worker.commit.duplicates import Duplicates, Verdict
 from agentd.worker.intake.consumer import Consumer
@@ -11,6 +13,7 @@ from tests.simulation.series import SERIES
 from tests.simulation.workers import due_work
 from tests.simulation.workers.stepping import Threads
 
+pytestmark = pytest.mark.slow
 CHAIN = Flow(
     seed=0,
     nodes={name: Node(name) for name in ("s0", "s1")},

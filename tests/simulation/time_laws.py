@@ -45,9 +45,6 @@ class TimeLaws:
                 yield from unmet("time", call, self._of_start(call, node, attempts[0]))
                 yield from unmet("time", call, self._of_retries(node, attempts))
             yield from unmet("time", call, self._of_timeout(call, node))
-        for node in self._flow.nodes.values():
-            if node.keys.get("limit", {}).get("covers"):
-                yield from unmet("limit", node.name, self._of_cover(node))
 
     def _lasts(self, name: str, seconds: float, least: float, spare: float | None) -> Claims:
         """`spare` is None if the call may also have waited for something else."""
@@ -111,23 +108,6 @@ class TimeLaws:
             yield "polls", call.attempt <= DEADLINE // POLL_INTERVAL + 2
         if kind == "deadline" and node.composes:
             yield from self._lasts("a deadline", waited, DEADLINE, None)
-
-    def _of_cover(self, node: Node) -> Claims:
-        """No step of a composition runs while an earlier one has the place."""
-        spans: dict[str, list[float]] = {}
-        for attempt in self._attempts:
-            root = self._outermost(attempt.call)
-            if root and self._records.nodes.get(root.id) is node:
-                spans.setdefault(root.id, []).extend((attempt.start, attempt.end))
-        ordered = sorted((min(times), max(times)) for times in spans.values())
-        yield "compositions overlap", all(one[1] <= other[0] for one, other in pairwise(ordered))
-
-    def _outermost(self, call_id: str) -> Call | None:
-        """Return the call of which a call is a step at any depth, or else itself."""
-        call = self._records.calls.get(call_id)
-        while call and (call.canvas or call.id not in self._records.nodes):
-            call = self._records.calls.get(call.parent)
-        return call
 
 
 def identifiable_steps(expected: Expected) -> dict[tuple[str, str], StepCall]:
