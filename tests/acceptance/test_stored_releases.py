@@ -92,6 +92,11 @@ def test_migrated_work_completes(release: Release, migrated: Cluster) -> None:
     runs = complete(release, migrated)
     if is_since(release, "0.4.0"):
         assert runs.index('ranked "high"') < runs.index('ranked "low"')
+    if is_since(release, "0.7.0"):
+        assert runs.index("pay 35") < runs.index("serial 36")
+        for order in (30, 31):
+            handlers = [run.split()[0] for run in runs if f"[{order}," in run]
+            assert handlers == ["refund", "release", "close"]
 
 
 @with_backups
@@ -119,7 +124,7 @@ def test_the_work_in_a_backup_completes(release: Release, cluster: Cluster) -> N
     cluster.flowctl("recover", str(files.folder_of(release) / "backup"))
     keys = files.unpack(release, "sqlite")["secret.keys"]
     files.write_private(cluster.settings.paths.data / "secret.keys", keys)
-    complete(release, cluster)
+    complete(release, cluster, is_recovered=True)
 
 
 def listing(cluster: Cluster, kind: str) -> Rows:
@@ -135,8 +140,8 @@ def check_records(release: Release, cluster: Cluster) -> None:
     assert schedules["work.nightly"] == "paused"
     with cluster.control() as control:
         assert results_in(control.store)["work.finished"] == ["2"]
-        (failed,) = calls_with(control.store, CallStatus.FAILED)
-        assert failed == "work.broken"
+        failed = [socket for work in work_of(release) for socket in work.failed]
+        assert sorted(calls_with(control.store, CallStatus.FAILED)) == sorted(failed)
         behind_plug = runs_of(control.store)["work.first"]
         assert (behind_plug.finished, behind_plug.reason) == (1, "1 call not started")
         assert runs_of(control.store)["work.finished"].status is RunStatus.DONE
@@ -144,7 +149,7 @@ def check_records(release: Release, cluster: Cluster) -> None:
         assert "work.tagged" in cluster.flowctl("find", "order=4711")
 
 
-def complete(release: Release, cluster: Cluster) -> list[str]:
+def complete(release: Release, cluster: Cluster, *, is_recovered: bool = False) -> list[str]:
     """Run the waiting work, check its outcome, and return the runs of functions in their order."""
     works = work_of(release)
     expected_runs = sorted(run for work in works for run in work.later_runs)
@@ -156,6 +161,12 @@ def complete(release: Release, cluster: Cluster) -> list[str]:
         # After a recovery, the dead letters are in the outbox until the scheduler has sent them.
         dead = f"{NETWORK}.work.broken.dead"
         until(lambda: control.broker.depth([dead])[dead].ready, "the dead letter is in its queue")
+        if is_recovered and is_since(release, "0.7.0"):
+            # The call with `at_most_once` may have run since the backup, so a user must decide.
+            single = f"{NETWORK}.work.single.dead"
+            until(lambda: control.broker.depth([single])[single].ready, "it is interrupted")
+            assert "single" not in ledger.read_text()
+            cluster.flowctl("queue", "retry", "work.single")
         resume(release, cluster)
         until(lambda: ledger.read_text().count("\n") >= len(expected_runs), "the functions run")
         until(lambda: not open_calls(control.store), "all calls end")
@@ -203,10 +214,13 @@ def open_calls(store: Store) -> list[str]:
 def results_in(store: Store) -> dict[str, list[str]]:
     results = defaultdict(list)
     calls, _ = store.traffic.calls.page(ALL_CALLS)
+    first_rounds = store.traffic.calls.first_rounds(calls)  # these have the results of loops
     for call in calls:
-        # The inner parts of a canvas store no result.
-        if call.status is CallStatus.FINISHED and call.socket != "parallel":
-            results[call.socket].append(json.loads(store.traffic.calls.result(call.id).body))
+        # The inner parts of a canvas store no result, nor does a handler that passes a failure on.
+        has_none = (call.parent and "." not in call.socket) or call.socket == "steps.refund"
+        if call.status is CallStatus.FINISHED and not has_none:
+            result = store.traffic.calls.result(first_rounds.get(call.id, call.id))
+            results[call.socket].append(json.loads(result.body))
     return as_texts(results)
 
 

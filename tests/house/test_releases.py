@@ -33,7 +33,7 @@ def test_only_the_last_row_may_lack_a_full_commit() -> None:
 def test_a_release_has_small_stored_files_without_paths_of_a_machine(release: Release) -> None:
     folder = files.folder_of(release)
     assert folder.exists(), f"run: python -m tests.released {release.version}"
-    assert sum(file.stat().st_size for file in folder.iterdir()) < 150_000
+    assert sum(file.stat().st_size for file in folder.iterdir()) < 220_000
     contents = [
         *files.unpack(release, "sqlite").values(),
         *files.unpack(release, "postgres").values(),

@@ -13,6 +13,7 @@ from tests.released.work import DELAY, NETWORK, is_since, merged, work_of
 
 FUNCTIONS = Path(__file__).with_name("functions.py")
 STEPS = Path(__file__).with_name("steps.py")
+SAGAS = Path(__file__).with_name("sagas.py")
 
 
 def write_recipe(release: Release, folder: Path) -> Path:
@@ -24,8 +25,10 @@ def write_recipe(release: Release, folder: Path) -> Path:
         processors["review"] = {"type": "approval", "sockets": {"claim": {}}}
     if is_since(release, "0.6.0"):
         shutil.copy(STEPS, folder / "project")
-        processors["steps"] = _steps()
+        processors["steps"] = _steps(release)
         processors["approvals"] = {"type": "approval", "sockets": {"check": {}}}
+    if is_since(release, "0.7.0"):
+        shutil.copy(SAGAS, folder / "project")
     plugs = [plug for work in work_of(release) for plug in work.plugs]
     recipe = {"version": 1, "network": NETWORK, "processors": processors, "plugs": plugs}
     file = folder / "recipe.yaml"
@@ -47,12 +50,14 @@ def _work(release: Release) -> dict[str, Any]:
     return processor
 
 
-def _steps() -> dict[str, Any]:
+def _steps(release: Release) -> dict[str, Any]:
+    module = "sagas" if is_since(release, "0.7.0") else "steps"
     return {
-        "source": {"project": "project", "module": "steps", "dependencies": "none"},
+        "source": {"project": "project", "module": module, "dependencies": "none"},
         "typed": True,
         "retry": {"max": 1, "backoff": f"{DELAY}s"},
-        "sockets": {name: name for name in ("receive", "price", "bill", "page")},
+        "sockets": {name: name for work in work_of(release) for name in work.tasks}
+        | merged(release, "task_keys"),
     }
 
 

@@ -26,12 +26,16 @@ INPUT: Mapping[str, str] = {f"{NETWORK}/token": SECRET, "work.large": "word " * 
 
 @dataclass(frozen=True, kw_only=True)
 class Work:
-    """One kind of work, with separate sockets. Runs are lines of the ledger of `functions.py`."""
+    """One kind of work. Runs are lines of the ledger of `functions.py`."""
 
     name: str
     since: str = "0.1.0"
     sockets: Mapping[str, Any] = field(default_factory=dict)
     """Sockets of the processor `work`, as in a recipe."""
+    tasks: Sequence[str] = ()
+    """Tasks of the processor `steps`; several kinds of work may name the same."""
+    task_keys: Mapping[str, Any] = field(default_factory=dict)
+    """The keys in the recipe of those of them that have any."""
     plugs: Sequence[Any] = ()
     while_up: Sequence[Command] = ()
     """Commands of the release while its daemons run."""
@@ -45,6 +49,8 @@ class Work:
     """Values that it leaves in joins and gathers, by socket and argument."""
     held: Mapping[str, int] = field(default_factory=dict)
     """Calls that it leaves held, by socket."""
+    failed: Sequence[str] = ()
+    """The sockets of the calls that it leaves failed."""
     resume: Sequence[Command] = ()
     """Commands of the present code that the work waits for."""
     later_runs: Sequence[str] = ()
@@ -113,6 +119,7 @@ WORK = (
         while_up=[("send", "work.broken", "6")],
         earlier_runs=["broken 6"],
         queued={"work.broken.dead": 1},
+        failed=["work.broken"],
         resume=[("queue", "retry", "work.broken")],
         later_runs=["broken 6"],
         results={"work.broken": [12]},
@@ -300,6 +307,7 @@ WORK = (
     Work(
         name="a composition that waits for a retry in its map and for an approval",
         since="0.6.0",
+        tasks=["receive", "price", "bill"],
         while_up=[("send", "steps.receive", "25")],
         earlier_runs=["receive 25", "price 25", "price 26"],
         queued={"steps.price": 1, "approvals.check": 1},
@@ -315,11 +323,115 @@ WORK = (
     Work(
         name="a loop of compositions, whose third round waits for a retry",
         since="0.6.0",
+        tasks=["page"],
         while_up=[("send", "steps.page", "1")],
         earlier_runs=["page 1", "page 2", "page 3"],
         queued={"steps.page": 1},
         later_runs=["page 3", "page 4"],
         results={"steps.page": [4, 4, 4, 4]},
+    ),
+    Work(
+        name="a saga with a distant deadline, whose body waits for a retry and fails afterwards",
+        since="0.7.0",
+        tasks=["buy", "reserve", "pay", "deliver", "refund", "release", "close"],
+        while_up=[("send", "steps.buy", "30")],
+        earlier_runs=["buy 30", "reserve 30", "pay 30"],
+        queued={"steps.pay": 1},
+        later_runs=[
+            "pay 30",
+            "deliver 30",
+            'refund [30, "Fail"]',
+            'release [30, "Fail"]',
+            "close [30, null]",
+        ],
+        results={
+            "steps.buy": ["released 30"],
+            "steps.reserve": [30],
+            "steps.pay": [30],
+            "steps.release": ["released 30"],
+            "steps.close": [None],
+        },
+    ),
+    Work(
+        name="a saga that has failed, whose first undo waits for a retry",
+        since="0.7.0",
+        tasks=["undo", "deliver", "refund", "release", "close"],
+        while_up=[("send", "steps.undo", "31")],
+        earlier_runs=["undo 31", "deliver 31", 'refund [31, "Fail"]'],
+        queued={"steps.refund": 1},
+        failed=["steps.deliver"],
+        later_runs=['refund [31, "Fail"]', 'release [31, "Fail"]', "close [31, null]"],
+        results={
+            "steps.undo": ["released 31"],
+            "steps.release": ["released 31"],
+            "steps.close": [None],
+        },
+    ),
+    Work(
+        name="a saga whose deadline has passed meanwhile, with a delayed step",
+        since="0.7.0",
+        tasks=["hurry", "reserve", "release"],
+        while_up=[("send", "steps.hurry", f"[32, {DELAY}]")],
+        earlier_runs=["hurry 32", "reserve 32"],
+        queued={"steps.reserve": 1},
+        later_runs=['release [32, "deadline"]'],
+        results={
+            "steps.hurry": ["released 32"],
+            "steps.reserve": [32],
+            "steps.release": ["released 32"],
+        },
+    ),
+    Work(
+        name="a cancelled saga, whose `always` has yet to run",
+        since="0.7.0",
+        tasks=["abandon", "reserve", "close"],
+        while_up=[("send", "steps.abandon", "33", "--tag", "saga=33")],
+        while_down=[("cancel", "--tag", "saga=33", "-y")],
+        earlier_runs=["abandon 33", "reserve 33"],
+        queued={"steps.reserve": 1},
+        later_runs=['close [33, "cancelled"]'],
+        results={"steps.reserve": [33], "steps.close": [None]},
+    ),
+    Work(
+        name="a kept failure, beside a branch that waits for a retry",
+        since="0.7.0",
+        tasks=["survey", "deliver", "pay", "count"],
+        while_up=[("send", "steps.survey", "34")],
+        earlier_runs=["survey 34", "deliver 34", "pay 34"],
+        queued={"steps.pay": 1},
+        failed=["steps.deliver"],
+        later_runs=["pay 34", 'count ["Fail", 34]'],
+        results={"steps.survey": [["Fail", 34]], "steps.pay": [34], "steps.count": [["Fail", 34]]},
+    ),
+    Work(
+        name="a composition that a limit covers, and a call that waits for its end",
+        since="0.7.0",
+        tasks=["serial", "pay", "reserve"],
+        task_keys={
+            "serial": {"task": "serial", "limit": {"concurrency": 1, "covers": "composition"}}
+        },
+        while_up=[("send", "steps.serial", "35"), ("send", "steps.serial", "36")],
+        earlier_runs=["serial 35", "pay 35"],
+        queued={"steps.pay": 1, "steps.serial": 1},
+        held={"steps.serial": 1},
+        later_runs=["pay 35", "serial 36", "reserve 36"],
+        results={"steps.serial": [35, 36], "steps.pay": [35], "steps.reserve": [36]},
+    ),
+    Work(
+        name="a call with `at_most_once` that has started, and waits for its own retry",
+        since="0.7.0",
+        sockets={
+            "single": {
+                "task": "flaky",
+                "at_most_once": True,
+                "retry": {"max": 1, "backoff": _DELAY},
+            }
+        },
+        while_up=[("send", "work.single", "37")],
+        earlier_runs=["single 37"],
+        queued={"work.single": 1},
+        later_runs=["single 37"],
+        results={"work.single": [74]},
     ),
 )
 
@@ -336,7 +448,12 @@ def work_of(release: Release) -> list[Work]:
 
 
 def merged(release: Release, attribute: str) -> dict[str, Any]:
-    """Return one mapping of `Work`, such as `joins`, for all work of a release."""
-    return {
-        key: value for work in work_of(release) for key, value in getattr(work, attribute).items()
-    }
+    """Return one mapping of `Work`, such as `joins`, for all work of a release.
+
+    Numbers and lists under the same key are added.
+    """
+    mapping: dict[str, Any] = {}
+    for work in work_of(release):
+        for key, value in getattr(work, attribute).items():
+            mapping[key] = mapping[key] + value if key in mapping else value
+    return mapping
