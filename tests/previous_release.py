@@ -24,7 +24,8 @@ from tests.released.table import RELEASES, Release
 
 ROOT = Path(__file__).parents[1]
 FOLDERS = ("flowctl", "agentd", "schedulerd", "systemd")
-PREVIOUS = RELEASES[-2]
+PREVIOUS = RELEASES[-1]
+RELEASE = {release.version: release for release in RELEASES}
 
 _EVALUATE = """
 import sys
@@ -105,8 +106,8 @@ class PreviousRelease:
     def __init__(self, folder: Path, release: Release = PREVIOUS) -> None:
         venv.create(folder, symlinks=True)
         version = f"python{sys.version_info.major}.{sys.version_info.minor}"
-        packages = extract(folder / "lib" / version / "site-packages", release)
-        (packages / "libraries.pth").write_text(sysconfig.get_path("purelib"))
+        self.packages = extract(folder / "lib" / version / "site-packages", release)
+        (self.packages / "libraries.pth").write_text(sysconfig.get_path("purelib"))
         self.python = [str(folder / "bin/python"), "-P"]
 
     @staticmethod

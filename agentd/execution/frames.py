@@ -47,7 +47,7 @@ class Kind(IntEnum):
     INTERRUPTED = 17
     """Where the call was when it received the signal of a timeout or a cancellation."""
     COLLECTED = 18
-    """How many sends of a call wait for its outcome; only if SETUP has `counts_sends`."""
+    """How many sends of a call wait for its outcome."""
     LOADED = 19
     """Instead of READY: the process has become a fork server."""
     FORKED = 20

@@ -35,7 +35,7 @@ class Identity(msgspec.Struct, frozen=True, kw_only=True):
     The agent rewrites both fields when it has fetched another version of the project.
     """
     built_generation: int = -1
-    """The generation for which `python`, `paths` and `commit` were built; -1 with an older agent.
+    """The generation for which `python`, `paths` and `commit` were built; -1 if it is unknown.
 
     The agent rewrites them when it has built another environment.
     """
@@ -63,11 +63,6 @@ class Identity(msgspec.Struct, frozen=True, kw_only=True):
     """Select the cluster of the agent; see `agentd.execution.cluster_variables`."""
     wakeup_pipe: str = msgspec.field(default="", name="bell")
     """Pipe that the agent writes to when an assignment may have changed; empty if there is none."""
-
-    @property
-    def environment_generation(self) -> int:
-        """The generation of the environment; an agent of 0.6.0 writes it only for a project."""
-        return self.generation if self.generation >= 0 else self.built_generation
 
     @property
     def users(self) -> TaskUsers:

@@ -329,10 +329,8 @@ def _takes_environment(state: DeploymentState, worker: WorkerProcess) -> bool:
     is_restart = worker.version.restarts != assignment.processor.restarts
     if is_restart or old.image or new.image:
         return False
-    if is_project != (worker.report.project_generation >= 0):
+    if worker.report.built_generation < 0 or is_project != (worker.report.project_generation >= 0):
         return False
-    if worker.report.built_generation < 0:  # a worker of 0.6.0
-        return is_project and old.python == new.python
     return is_project or not old.is_same_for_worker(new)
 
 

@@ -161,8 +161,6 @@ class Sends(sending.Dispatcher):
     def read_setup(self, setup: dict[str, Any]) -> None:
         """Take what depends on the worker from the head of SETUP."""
         self._values = setup.get("values")
-        self._counts_sends = bool(setup.get("counts_sends"))
-        """False with a worker of 0.6.0, which knows neither that frame nor separate runs."""
         self._place: dict[str, str] = setup.get("place") or {}
         self._key_scopes: dict[str, str] = setup.get("key_scopes") or {}
 
@@ -208,7 +206,7 @@ class Sends(sending.Dispatcher):
             further = _further_fields(request) if request.tags or request.separate else ()
             call.setdefault("sends", []).append((*fields, *further))
         # In case the executor is killed; a frame for each send would slow a large fan-out.
-        if self._counts_sends and _is_power_of_two(index + 1):
+        if _is_power_of_two(index + 1):
             report_collected(call, is_final=False)
         return self._handle(call["id"], index, fields)
 
@@ -274,10 +272,6 @@ class Sends(sending.Dispatcher):
             raise RuntimeError(
                 f"a task cannot answer the join of {request.task.name}(); "
                 "return the value over a plug"
-            )
-        if request.separate and not self._counts_sends:
-            raise RuntimeError(
-                "this worker is too old to start a separate run; run `flowctl restart` for it"
             )
         socket = self._socket(request.task)
         delay = to_delay(request.delay)

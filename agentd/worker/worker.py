@@ -336,7 +336,7 @@ class Worker:
         """Return the identity with an environment that the agent has newly built for it."""
         present = self._identity
         generation = assignment.processor.generation
-        if present.environment_generation in (-1, generation):
+        if present.built_generation in (-1, generation):
             return None
         return executor_setup.built_identity(present, generation)
 

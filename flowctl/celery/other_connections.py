@@ -1,7 +1,4 @@
-"""Reports the tasks that senders publish over a connection with another transport.
-
-In an executor, `flowctl.portable` may be that of 0.6.0, so this imports only names that it has.
-"""
+"""Reports the tasks that senders publish over a connection with another transport."""
 
 from __future__ import annotations
 

@@ -33,6 +33,7 @@ from flowctl.portable.celery.names import (
     OTHER_TASKS,
     name_of,
     receiver_of,
+    shared_sockets,
     socket_of,
 )
 from flowctl.services.control import current_revision
@@ -159,9 +160,7 @@ class ApplicationCluster(ABC, Generic[App]):
         applied = self._applied()
         sockets = applied.networks.get(network, {})
         socket_name = socket_of(queue, task)
-        if shared := applied.shared.get(network):
-            return sockets.get(receiver_of(socket_name, sockets, shared))
-        return sockets.get(receiver_of(socket_name, sockets))  # also below an agent of 0.6.0
+        return sockets.get(receiver_of(socket_name, sockets, applied.shared.get(network)))
 
     def _await_reports(self, app: App, parent: str, task: str) -> None:
         """Wait until workers report their applications, if a task's choice depends on that."""
@@ -241,8 +240,6 @@ def _shared_of(sockets: dict[str, Socket]) -> dict[str, str]:
     """Return the `shared_sockets` of a network."""
     if not any(socket.spec.celery_queue for socket in sockets.values()):
         return {}
-    from flowctl.portable.celery.names import shared_sockets  # an agent of 0.6.0 lacks it
-
     return shared_sockets((name, s.spec.task, s.spec.celery_queue) for name, s in sockets.items())
 
 

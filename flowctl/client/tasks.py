@@ -69,11 +69,10 @@ class ClusterDispatcher(Dispatcher):
             session = self._session(app_of(composition))
             with needing_database(session.control, "a composition"):
                 composed = canvas_of(session.control, composition, partial(_find, session))
-                tags = getattr(composition, "tags", ())  # below an agent of 0.6.0, it has none
                 (pending,) = session.requester.send_canvases(
                     composed.program,
                     [payload(None)],
-                    SendOptions(key=key, tags=tags),
+                    SendOptions(key=key, tags=composition.tags),
                     network=session.settings.network,
                     composed=composed,
                 )

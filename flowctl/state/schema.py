@@ -22,7 +22,6 @@ import msgspec
 from flowctl.errors import SchemaMismatch
 from flowctl.state.db import all_tables, fields, tables, value_tables
 from flowctl.state.db.database import (
-    OLDEST_SCHEMA,
     SCHEMA_VERSION,
     Repository,
     reading,
@@ -43,6 +42,8 @@ _VERSION_COLUMNS = ["version", "name", "applied_at"]
 _TABLE = re.compile(r"CREATE TABLE (\w+)")
 _FUNCTION = re.compile(r"CREATE (?:OR REPLACE )?FUNCTION (\w+\([^)]*\))")
 _PREPARED_INDEX = re.compile(r"CREATE INDEX IF NOT EXISTS (\w+) (ON .*)", re.DOTALL)
+_PREPARED_FROM = 43
+"""The first schema that has the columns of all such indexes."""
 _COMMENT = re.compile(r"--.*")
 _LEFTOVER = re.compile(r"DROP \w+ IF EXISTS flowctl_previous_release_")
 """Finds the statements that drop the triggers and functions of releases before 0.6.0."""
@@ -92,7 +93,7 @@ class Schema(Repository):
     def _pending_indexes(self) -> list[tuple[str, str]]:
         """Return name and definition of the indexes to build while daemons may be running."""
         present = self._version()
-        if present < OLDEST_SCHEMA:
+        if present < _PREPARED_FROM:
             return []
         self.refuse_old_processes()
         return [
@@ -109,7 +110,6 @@ class Schema(Repository):
 
     @writing
     def _migrate_in_use(self) -> list[str]:
-        self.database.is_older = False
         self._lock()
         self.refuse_old_processes()
         return self.migrate_to(required_version())
@@ -140,11 +140,6 @@ class Schema(Repository):
             return False
         names = self.database.execute(f"SELECT name FROM {_VERSIONS}").fetchall()
         return all(needs(name) <= required_version() for (name,) in names)
-
-    def accept_older(self, version: int) -> bool:
-        """Adapt the queries to this version if it is that of 0.6.0, and return whether it is."""
-        self.database.is_older = version == OLDEST_SCHEMA
-        return self.database.is_older
 
     @snapshot
     def own_tables(self) -> set[str]:

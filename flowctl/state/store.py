@@ -7,12 +7,13 @@ at the first query. The driver is loaded first, as it decides what peewee may im
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from importlib import import_module
 from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
 from flowctl.clock import Clock, SystemClock
 from flowctl.config.passwords import Candidates
-from flowctl.errors import Misconfigured, SchemaMismatch
+from flowctl.errors import Misconfigured, SchemaMismatch, StateDenied
 from flowctl.forking import Lock
 
 if TYPE_CHECKING:
@@ -42,7 +43,7 @@ if TYPE_CHECKING:
     from flowctl.state.calls.outbox import Outbox
     from flowctl.state.calls.part_counts import PartCounts
     from flowctl.state.calls.partitions import Partitions
-    from flowctl.state.calls.previous_release import PreviousDaemons, PreviousQueues
+    from flowctl.state.calls.previous_release import PreviousQueues
     from flowctl.state.calls.retried_calls import RetriedCalls
     from flowctl.state.calls.reused_keys import ReusedKeys
     from flowctl.state.calls.run_branches import RunBranches
@@ -140,10 +141,6 @@ class Traffic:
     """The progress of their lists."""
     previous_queues: PreviousQueues = _repository("state.calls.previous_release", "PreviousQueues")
     """Queues in which messages of 0.6.0 may wait."""
-    previous_daemons: PreviousDaemons = _repository(
-        "state.calls.previous_release", "PreviousDaemons"
-    )
-    """Whether daemons of 0.6.0 run, and what they cannot read."""
     outbox: Outbox = _repository("state.calls.outbox", "Outbox")
     """Messages that the broker has not confirmed."""
     joins: Joins = _repository("state.calls.joins", "Joins")
@@ -239,7 +236,7 @@ class Store:
     fleet: Fleets = _repository("state.fleet.fleet", "Fleets")
     """Nodes, agents, deployments, workers."""
     upgrades: Upgrades = _repository("state.fleet.upgrades", "Upgrades")
-    """The processes of the previous release."""
+    """Requests to replace the workers of an earlier release."""
     hosts: Hosts = _repository("state.fleet.hosts", "Hosts")
     """The hosts of `flowctl host`, with their SSH addresses."""
     backups: BackupRecords = _repository("state.backup.backup_records", "BackupRecords")
@@ -368,17 +365,24 @@ class Store:
                 raise
 
     def check_for_sender(self) -> None:
-        """Check the schema version for a sender, which also works with that of 0.6.0.
+        """Check the schema version for a sender, which also works with that of 0.7.0.
 
         Raises:
             SchemaMismatch: the schema is older than that, or a later migration excludes this
                 program.
+            Refused: on the schema of 0.7.0, older daemons or workers still run.
         """
+        from flowctl.state.db.database import PREVIOUS_SCHEMA
+
         try:
             self.check_compatible()
         except SchemaMismatch as error:
-            if not self._versions.accept_older(error.found):
+            if error.found != PREVIOUS_SCHEMA:
                 raise
+            # They would ignore the handlers of a composition. An account that may only call
+            # cannot look for them, and sends no compositions.
+            with suppress(StateDenied):
+                self.check_migratable()
 
     def revision(self) -> int:
         """Return a number that increases with every change of the desired state."""

@@ -6,8 +6,8 @@ There are seven cases, which `UnrunCalls` handles in this order:
 - A call was cancelled while nothing consumes its queue (`_CancelledCalls`).
 - A value waits in a join that has timed out (`_JoinTimeouts`).
 - A message has passed its `expires` while nothing consumes its queue (`_ExpiringMessages`).
-- A daemon of 0.6.0 has recorded the last step of a failed or cancelled canvas
-  (`_StalledCanvases`).
+- A daemon of 0.6.0 has recorded the last step of a failed or cancelled canvas. Only the first run
+  of a term looks for these.
 - A message was purged while a lost worker still had the lease of its call (`_InterruptedCalls`).
 - A message has outlived the `ttl` of its queue, or its queue has lost its consumer
   (`_OrphanedQueues`). `_QueueReader` reads the dead letters and the queues that have these.
@@ -50,8 +50,6 @@ REREAD_AFTER = 300.0
 """Seconds after which a queue is read again although no change was noticed."""
 JOINS_INTERVAL = 60.0
 """Seconds after which a join's oldest values are read again: a restore may add older ones."""
-STALLED_INTERVAL = 30.0
-"""Seconds between searches for stalled canvases."""
 INTERRUPTED_INTERVAL = 15.0
 """Seconds between searches for calls that have lost their worker and their message."""
 _TIMEOUTS_SHARE = 3.0
@@ -69,11 +67,10 @@ class UnrunCalls:
         self._control = control
         self._flow_cache = flow_cache
         self._revision = -1
-        """The latest revision for which cancellations and orphaned queues were looked up."""
+        """The latest revision for which cancellations and orphaned queues were looked up, or -1."""
         self._cancelled_calls = _CancelledCalls(control)
         self._join_timeouts = _JoinTimeouts(control)
         self._expiring_messages = _ExpiringMessages(control)
-        self._stalled_canvases = _StalledCanvases(control)
         self._interrupted_calls = _InterruptedCalls(control)
         self._orphans = _OrphanedQueues(control)
         self._reader = _QueueReader(control)
@@ -86,7 +83,10 @@ class UnrunCalls:
         self._cancelled_calls.end_due(model, is_changed=is_changed)
         self._join_timeouts.end_due(model)
         self._expiring_messages.end_due(model)
-        self._stalled_canvases.end_due()
+        if self._revision < 0:
+            stored = self._control.store.traffic.unrun_calls
+            for canvas in stored.stalled_canvases():
+                stored.end_stalled(canvas)
         self._interrupted_calls.end_due()
         self._orphans.search_if_due(model, is_changed=is_changed)
         self._revision = model.revision
@@ -186,29 +186,6 @@ class _ExpiringMessages:
             unrun_calls.expire(self._control, name, expired)
         expiries = [message.expires for message in first if message.expires]
         return min([*expiries, now + timedelta(seconds=REREAD_AFTER)])
-
-
-class _StalledCanvases:
-    """Ends the canvases that daemons of 0.6.0 have left without a step to run."""
-
-    def __init__(self, control: Control) -> None:
-        self._control = control
-        self._search_at = -inf
-        self._may_have_new = True
-        """Whether such daemons may have run since the last search."""
-
-    def end_due(self) -> None:
-        """Search at the start of a term, while such daemons run, and once after them."""
-        now = self._control.clock.monotonic()
-        if now < self._search_at:
-            return
-        self._search_at = now + scaled(STALLED_INTERVAL)
-        stored = self._control.store.traffic.unrun_calls
-        has_daemons = stored.has_previous_daemons()
-        if has_daemons or self._may_have_new:
-            for canvas in stored.stalled_canvases():
-                stored.end_stalled(canvas)
-        self._may_have_new = has_daemons
 
 
 class _InterruptedCalls:

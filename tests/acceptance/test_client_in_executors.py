@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
+import os
 import subprocess
 import sys
-from pathlib import Path
 
 import pytest
 
-from tests.previous_release import ROOT, extract
+from tests.previous_release import PREVIOUS, RELEASE, ROOT, PreviousRelease, shared_release
 
 pytestmark = pytest.mark.slow("releases")
 
@@ -49,11 +49,15 @@ assert not any(map(inspect.isabstract, [handles.Handle, local_flow._Dispatcher])
 """
 
 
-@pytest.mark.parametrize("older", ["environment", "agent"])
-def test_the_public_names_work(older: str, tmp_path: Path) -> None:
-    folders = {"environment": ROOT, "agent": ROOT, older: extract(tmp_path)}
+@pytest.mark.parametrize(
+    ("older", "version"),
+    [("environment", "0.6.0"), ("environment", PREVIOUS.version), ("agent", PREVIOUS.version)],
+)
+def test_the_public_names_work(older: str, version: str) -> None:
+    folders = {"environment": ROOT, "agent": ROOT, older: shared_release(RELEASE[version]).packages}
     command = [sys.executable, "-P", "-c", PROGRAM, *folders.values()]
-    done = subprocess.run(command, capture_output=True, text=True, check=False)
+    env = PreviousRelease.env(os.environ)
+    done = subprocess.run(command, env=env, capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stderr
 
 
@@ -73,7 +77,16 @@ for package in ("client", "services", "celery"):
 """
 
 
-def test_the_whole_client_of_the_previous_release_loads(tmp_path: Path) -> None:
-    command = [sys.executable, "-P", "-c", ALL_MODULES, extract(tmp_path), ROOT]
-    done = subprocess.run(command, capture_output=True, text=True, check=False)
+@pytest.mark.parametrize("version", ["0.6.0", PREVIOUS.version])
+def test_the_whole_client_of_an_earlier_release_loads(version: str) -> None:
+    command = [
+        sys.executable,
+        "-P",
+        "-c",
+        ALL_MODULES,
+        shared_release(RELEASE[version]).packages,
+        ROOT,
+    ]
+    env = PreviousRelease.env(os.environ)
+    done = subprocess.run(command, env=env, capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stderr

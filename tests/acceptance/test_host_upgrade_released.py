@@ -121,7 +121,8 @@ def test_no_call_is_lost_or_repeated_in_upgrades_that_fail_and_succeed(
         assert done.returncode == 0, done.stderr
 
     run(released, "db", "migrate")
-    hosts.install(cluster.env, released)
+    # Without the management API, its daemons get no accounts.
+    hosts.install({k: v for k, v in cluster.env.items() if k != "FLOWCTL_MANAGEMENT"}, released)
     run(released, "apply", str(hosts.recipe), "--wait", "-y")
     with cluster.control() as control:
         store = control.store

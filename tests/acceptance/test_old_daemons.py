@@ -1,4 +1,4 @@
-"""`db migrate` refuses real daemons and workers of 0.5.0, until its advice has been followed."""
+"""`db migrate` refuses real daemons and workers of old releases, until its advice has been followed."""
 
 from __future__ import annotations
 
@@ -12,13 +12,11 @@ import pytest
 
 from tests.cluster import Cluster, Daemon, until
 from tests.cluster_fixtures import prepare_cluster
-from tests.previous_release import PreviousRelease, shared_release
-from tests.released.table import RELEASES
+from tests.previous_release import PREVIOUS, RELEASE, PreviousRelease, shared_release
 
 pytestmark = pytest.mark.slow("releases")
 
 
-RELEASE = {release.version: release for release in RELEASES}
 RECIPE = """
 network: shop
 processors:
@@ -26,11 +24,6 @@ processors:
     source: {code: "def double(n): return 2 * n"}
     sockets: {double: double}
 """
-
-
-@pytest.fixture
-def old() -> PreviousRelease:
-    return shared_release(RELEASE["0.5.0"])
 
 
 @pytest.fixture
@@ -52,9 +45,15 @@ def start(release: PreviousRelease, cluster: Cluster, name: str, *words: str) ->
     cluster.daemons[name] = Daemon(command, release.env(cluster.env), log)
 
 
-def test_daemons_are_refused_until_they_have_stopped(
-    old: PreviousRelease, cluster: Cluster
-) -> None:
+def refused_processes(cluster: Cluster, *words: str) -> list[tuple[str, str, str]]:
+    """Return kind, pid and release of the processes for which a command is refused."""
+    refused = cluster.invoke(*words)
+    assert refused.returncode == 5, refused.stderr
+    return re.findall(r"^ +(\w+) .*?(\d*), release (.*)$", refused.stderr, re.MULTILINE)
+
+
+def test_daemons_are_refused_until_they_have_stopped(cluster: Cluster) -> None:
+    old = shared_release(RELEASE["0.5.0"])
     old.flowctl(cluster.env, "up", "-d")
     apply(old, cluster)
     for words in (("db", "migrate"), ("up", "-d")):
@@ -62,9 +61,9 @@ def test_daemons_are_refused_until_they_have_stopped(
         assert refused.returncode == 5, refused.stderr
         kinds = re.findall(r"^ +(\w+) .*, release (.*)$", refused.stderr, re.MULTILINE)
         assert kinds == [
-            ("scheduler", "before 0.6.0"),
+            ("scheduler", "before 0.7.0"),
             ("agent", "0.5.0"),
-            ("worker", "before 0.6.0"),
+            ("worker", "before 0.7.0"),
         ]
         assert "flowctl down" in refused.stderr
     assert old.flowctl(cluster.env, "call", "shop/p.double", "2").strip() == "4"
@@ -72,28 +71,45 @@ def test_daemons_are_refused_until_they_have_stopped(
     assert "0044_" in cluster.invoke("db", "migrate").stderr
 
 
-def test_a_worker_that_outlived_the_upgrade_to_the_next_release_is_refused(
-    old: PreviousRelease, cluster: Cluster
-) -> None:
-    following = shared_release(RELEASE["0.6.0"])
+def test_the_release_before_the_previous_one_never_runs_beside_this_one(cluster: Cluster) -> None:
+    old, following = shared_release(RELEASE["0.6.0"]), shared_release(PREVIOUS)
     old.flowctl(cluster.env, "db", "migrate")
     start(old, cluster, "s1", "schedulerd")
     start(old, cluster, "a1", "agentd")
     apply(old, cluster)
+    running = refused_processes(cluster, "db", "migrate")
+    assert [(kind, release) for kind, _, release in running] == [
+        ("scheduler", "0.6.0"),
+        ("agent", "0.6.0"),
+        ("worker", "before 0.7.0"),
+    ]
+    sent = cluster.invoke("send", "shop/p.double", "2")
+    assert sent.returncode != 0
+    assert "run `flowctl db migrate`" in sent.stderr
+
     following.flowctl(cluster.env, "db", "migrate")
+    for words in (("db", "migrate"), ("up", "-d"), ("send", "shop/p.double", "2")):
+        assert refused_processes(cluster, *words) == running
+
+    # The worker outlives the upgrade of its agent.
     for daemon in cluster.daemons.values():
         daemon.stop()
     start(following, cluster, "s1", "schedulerd")
     start(following, cluster, "a1", "agentd", "--stop-workers")
     until(
-        lambda: "0.6.0" in following.flowctl(cluster.env, "ls", "agents", "-o", "json"),
+        lambda: PREVIOUS.version in following.flowctl(cluster.env, "ls", "agents", "-o", "json"),
         "the agent runs",
     )
-
-    refused = cluster.invoke("db", "migrate")
-    assert refused.returncode == 5, refused.stderr
-    ((kind, pid),) = re.findall(r"^ +(\w+) .*?(\d*), release ", refused.stderr, re.MULTILINE)
+    ((kind, pid, _),) = refused_processes(cluster, "db", "migrate")
     assert kind == "worker"
     os.kill(int(pid), signal.SIGTERM)
     until(lambda: cluster.invoke("db", "migrate").returncode == 0, "the worker is replaced")
     assert cluster.flowctl("call", "shop/p.double", "2").strip() == "4"
+
+    start(old, cluster, "s2", "schedulerd")
+    start(old, cluster, "a2", "agentd")
+    for log in (cluster.home / "s2.log", cluster.home / "a2.log"):
+        until(lambda log=log: "upgrade flowctl on this host" in log.read_text(), "it is refused")
+    with cluster.control() as control:
+        assert [agent.name for agent in control.store.fleet.agents()] == ["a1"]
+        assert [scheduler.name for scheduler in control.store.schedulers.schedulers()] == ["s1"]

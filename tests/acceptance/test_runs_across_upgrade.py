@@ -9,8 +9,7 @@ from flowctl.model.states import CallStatus
 from tests.cluster import Daemon, until
 from tests.cluster_fixtures import prepare_cluster
 from tests.network_driver import STEPS, stage
-from tests.previous_release import PREVIOUS, shared_release
-from tests.released.table import RELEASES
+from tests.previous_release import PREVIOUS, RELEASE, shared_release
 
 pytestmark = pytest.mark.slow("releases")
 
@@ -51,7 +50,7 @@ PLUGS = [
     [("0.5.0", ""), (PREVIOUS.version, "last"), (PREVIOUS.version, "early paused")],
 )
 def test_gathers_joins_and_streams_complete(request, tmp_path, version, restarted):
-    (release,) = (release for release in RELEASES if release.version == version)
+    release = RELEASE[version]
     previous = shared_release(release)
     agent = ["agentd", "--cpus", "4"]
     if release != PREVIOUS:

@@ -11,15 +11,12 @@ import pandas as pd
 import pytest
 
 from flowctl import Flow
-from flowctl.errors import Refused, SchemaMismatch
+from flowctl.errors import SchemaMismatch
 from flowctl.features.hosts.services.worker_replacement import replace_workers
-from flowctl.model.calls.canvas import Deadline, Step
-from flowctl.services.calls import canvases
-from flowctl.services.calls.calls import json_payload
 from tests.cluster import Daemon, until
 from tests.cluster_fixtures import BACKENDS, prepare_cluster
 from tests.network_driver import STEPS, Stage, stage
-from tests.previous_release import PREVIOUS, PreviousRelease, shared_release
+from tests.previous_release import PREVIOUS, RELEASE, PreviousRelease, shared_release
 
 pytestmark = pytest.mark.slow("releases")
 
@@ -77,12 +74,6 @@ def sends_everything(flow: Flow) -> None:
     assert flow.last.cells(frame, timeout=60) == ["Timestamp('2030-01-31 00:00:00')", "1"]
 
 
-def refuses_new_nodes(net: Stage) -> None:
-    program = Deadline(body=Step(socket="last.size"), at=60)
-    with pytest.raises(Refused, match="uses a deadline, but the cluster still runs"):
-        canvases.send(net.control, program, [json_payload('"a"')], network=net.name)
-
-
 def replace_agent(net: Stage) -> None:
     cluster, fleet = net.cluster, net.control.store.fleet
     cluster.daemons["a1"].stop()
@@ -95,7 +86,6 @@ def test_a_client_sends_before_during_and_after_the_upgrade(net: Stage) -> None:
     with open_flow(net) as flow:
         sends_everything(flow)
         assert net.command("call", "last.size", '"abcd"') == "4\n"
-        refuses_new_nodes(net)
         with pytest.raises(SchemaMismatch, match=f"schema version {PREVIOUS.schema}"):
             flow.apply(net.cluster.home / "senders.yaml")
         flow.first.step.send("never", key="c", delay=3600).cancel()
@@ -104,7 +94,6 @@ def test_a_client_sends_before_during_and_after_the_upgrade(net: Stage) -> None:
         assert "applications need a client" in net.cluster.invoke("db", "migrate").stderr
         replace_agent(net)
         sends_everything(flow)
-        refuses_new_nodes(net)
 
         # The running call ends before its worker is replaced.
         running = flow.first.gated.send("long")
@@ -128,19 +117,41 @@ def test_a_client_sends_before_during_and_after_the_upgrade(net: Stage) -> None:
         assert net.executions() == ["keyed", "again", "long"]
 
 
-def test_a_client_of_the_previous_release_starts_after_the_migration(
-    net: Stage, previous: PreviousRelease
-) -> None:
-    net.cluster.flowctl("db", "migrate")
-    replace_agent(net)
-    net.command("restart", "last", "--wait")
-    program = """
+SENDER = """
 from flowctl import Flow
 with Flow("senders") as flow:
-    print(flow.last.size.send("abc", key="k").result(60))
-    print(flow.last.size.send("ab", delay=0.1).result(60))
-    print(flow.canvas("last.names | last.size")({"a": 1}, timeout=60))
+    for key in iter(input, ""):
+        print(
+            flow.last.size.send("abc", key=key).result(60),
+            flow.last.size.send("ab", delay=0.1).result(60),
+            flow.canvas("last.names | last.size")({"a": 1}, timeout=60),
+            flush=True,
+        )
 """
+
+
+def test_clients_of_earlier_releases_send_after_the_migration_or_are_refused(
+    net: Stage, previous: PreviousRelease
+) -> None:
     env = previous.env(net.cluster.env)
-    output = subprocess.check_output([*previous.python, "-c", program], env=env, text=True)
-    assert output.split() == ["3", "2", "1"]
+    oldest = [*shared_release(RELEASE["0.6.0"]).python, "-c", SENDER]
+
+    def send(command: list[str]) -> subprocess.CompletedProcess[str]:
+        return subprocess.run(
+            command, env=env, input="k\n\n", capture_output=True, text=True, check=False
+        )
+
+    pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE}
+    with subprocess.Popen(oldest, env=env, text=True, **pipes) as opened:
+        print("before", file=opened.stdin, flush=True)
+        assert opened.stdout.readline() == "3 2 1\n"
+        net.cluster.flowctl("db", "migrate")
+        replace_agent(net)
+        net.command("restart", "last", "--wait")
+        assert opened.communicate("after\n\n")[0] == "3 2 1\n"
+    sent = send([*previous.python, "-c", SENDER])
+    assert sent.stdout == "3 2 1\n", sent.stderr
+    refused = send(oldest)
+    assert (refused.returncode, refused.stdout) == (1, "")
+    schemas = f"schema version {net.control.store.schema()[0]}, this version of flowctl needs 43"
+    assert refused.stderr.endswith(f"SchemaMismatch: the database has {schemas}\n")

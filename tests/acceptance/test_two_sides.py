@@ -15,7 +15,6 @@ import pytest
 from agentd.worker.call.status_file import read_status
 from flowctl import CallFailed
 from flowctl.client import Flow
-from flowctl.model.cluster.reports import SchedulerBeat
 from flowctl.model.cluster.rollouts import Rollout
 from flowctl.model.states import Desired
 from flowctl.process.workers import agent_folder
@@ -196,16 +195,3 @@ def test_only_the_canary_runs_a_task_that_it_adds(shop: Shop) -> None:
     canaries.promote(shop.control, shop.rollout, "")
     assert {handle.result(TIMEOUT) for handle in sent} == {"added"}
     until(lambda: set(results(20)) == {"added"}, "the new code has all runs")
-
-
-def test_a_returned_guard_fails_until_the_previous_release_has_ended(shop: Shop) -> None:
-    release_app(shop, 'start.s(0).catch(rescue) if n else "inner"')
-    beat = SchedulerBeat(holder="old", name="old", hostname="h", pid=7, release="0.6.0")
-    shop.control.store.schedulers.beat(beat, 600)
-    handle = shop.flow["tasks.start"].send(1)
-    with pytest.raises(CallFailed, match=r"uses `catch`, but the cluster still runs flowctl 0\.6"):
-        handle.result(TIMEOUT)
-    assert shop.control.store.traffic.canvases.page() == []
-    shop.control.store.schedulers.beat(beat, -1)
-    shop.cluster.flowctl("-n", "shop", "errors", "retry", "--all", "-y")
-    until(lambda: handle.status == "finished", "the retry runs the composition")

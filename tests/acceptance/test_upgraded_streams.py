@@ -10,8 +10,7 @@ from flowctl.model.ids import CallId
 from tests.cluster import Daemon, until
 from tests.cluster_fixtures import prepare_cluster
 from tests.network_driver import STEPS, Stage
-from tests.previous_release import shared_release
-from tests.released.table import RELEASES
+from tests.previous_release import RELEASE, shared_release
 
 pytestmark = pytest.mark.slow("releases")
 
@@ -27,8 +26,7 @@ def half(_):
 def test_its_stream_continues_and_its_canvas_runs(
     request: pytest.FixtureRequest, tmp_path: Path
 ) -> None:
-    (release,) = (release for release in RELEASES if release.version == "0.5.0")
-    old = shared_release(release)
+    old = shared_release(RELEASE["0.5.0"])
     cluster = prepare_cluster(request, home=tmp_path / "home")
     old.flowctl(cluster.env, "db", "migrate")
     daemons = {"s": ["schedulerd"], "a": ["agentd", "--name", "old", "--stop-workers"]}

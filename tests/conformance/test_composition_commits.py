@@ -1,4 +1,4 @@
-"""The commits of compositions where they race, lack their task, or meet the schema of 0.6.0."""
+"""The commits of compositions where they race, lack their task, or meet what earlier releases left."""
 
 from __future__ import annotations
 
@@ -15,16 +15,14 @@ from typing import Any
 import pytest
 from msgspec import structs
 
-from flowctl.errors import Refused
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.cancellation_keys import keys_of
 from flowctl.model.calls.canvas import FAILURE, Deadline, Guard, Parallel
 from flowctl.model.calls.commits import Finished
 from flowctl.model.calls.messages import RESULT_PLUG, Outgoing
 from flowctl.model.calls.pointers import read_pointer
-from flowctl.model.ids import CallId, alone, steps_of
+from flowctl.model.ids import CallId, steps_of
 from flowctl.model.states import CallStatus
-from flowctl.state.calls import previous_release
 from flowctl.state.calls.canvas import Canvases
 from flowctl.state.db.drivers import Mode
 from flowctl.state.schema import Schema
@@ -47,15 +45,6 @@ from tests.canvases import (
 from tests.previous_release import PREVIOUS
 
 ONE = pipeline(step())
-NEW_NODES = {
-    "`catch`": Guard(body=ONE, handler=step()),
-    "`always`": Guard(body=ONE, handler=step(), always=True),
-    "a deadline": Deadline(body=ONE, at=60),
-    '"keep"': Parallel(branches=(step(),), keep=True, catch=True),
-    "a delay": structs.replace(step(), delay=5),
-    "the priority": structs.replace(step(), priority="high"),
-}
-"""What the previous release cannot read."""
 
 
 def commit(store: Store, outcome: Finished) -> list[Outgoing]:
@@ -202,9 +191,7 @@ def test_a_cancelled_composition_is_not_deleted_before_its_steps_have_come_back(
     assert store.traffic.calls.delete(CallFilter(call_id=outer.message.id)) == 1
 
 
-def commit_as_previous_release(
-    store: Store, monkeypatch: pytest.MonkeyPatch, outcome: Finished
-) -> None:
+def commit_as_0_6_0(store: Store, monkeypatch: pytest.MonkeyPatch, outcome: Finished) -> None:
     """Record a step without checking whether another one is left."""
     with monkeypatch.context() as patch:
         patch.setattr(Canvases, "_end", lambda *_: None)
@@ -220,22 +207,21 @@ def end_stalled(store: Store) -> list[str]:
 
 
 @pytest.mark.parametrize("keep", [False, True])
-def test_the_scheduler_ends_a_part_whose_last_step_the_previous_release_has_recorded(
+def test_the_scheduler_ends_a_part_whose_last_step_0_6_0_has_recorded(
     store: Store, monkeypatch: pytest.MonkeyPatch, keep: bool
 ) -> None:
     program = pipeline(parallel(parallel(step(), step()), keep=keep), step("b.mark"))
     bad, last = commit(store, launch_commit(program, 5, exit="shop.flow.complete"))
     commit(store, failure_commit(bad))
     assert end_stalled(store) == []
-    commit_as_previous_release(store, monkeypatch, success_commit(last))
+    commit_as_0_6_0(store, monkeypatch, success_commit(last))
     assert end_stalled(store) == ["shop.b.mark" if keep else "shop.flow.complete"]
     assert end_stalled(store) == []
 
 
-def test_the_scheduler_ends_a_closed_composition_whose_steps_the_previous_release_has_dropped(
+def test_the_scheduler_ends_a_closed_composition_whose_steps_0_6_0_has_dropped(
     store: Store, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(previous_release, "has_daemons", lambda _: True)
     launch = returned_commit(parallel(step(), step()), run_id="task")
     launch.launch = structs.replace(
         launch.launch, canvas=structs.replace(launch.launch.canvas, run_id="task")
@@ -243,10 +229,7 @@ def test_the_scheduler_ends_a_closed_composition_whose_steps_the_previous_releas
     decided, outer = commit(store, launch)
     (inner,) = commit(store, returned_commit(ONE, outer))
     commit(store, rejection_commit(decided))
-    # The plain ID of the outer canvas would cancel the whole run.
-    former_keys = {outer.message.id, alone(outer.message.id)}
-    assert store.traffic.cancels.are_dropped(["task", *former_keys]) == former_keys
-    commit_as_previous_release(store, monkeypatch, cancel_commit(inner))
+    commit_as_0_6_0(store, monkeypatch, cancel_commit(inner))
     assert store.traffic.calls.get("task").status is CallStatus.WAITING
     end_stalled(store)
     assert store.traffic.calls.get("task").failure.type == "rejected"
@@ -264,11 +247,6 @@ def test_a_canvas_is_sent_before_the_migration_and_ends_after_it(
         database.driver.create()
         database.run(lambda: Schema(database).migrate_to(PREVIOUS.schema), Mode.WRITE)
         store.check_for_sender()
-        check = store.traffic.previous_daemons.check_composition
-        check(program)
-        for feature, node in NEW_NODES.items():
-            with pytest.raises(Refused, match=f"uses {feature}"):
-                check(pipeline(step(), node))
         steps = commit(store, launch_commit(program, 5))
         assert commit(store, launch_commit(parallel(), 5, "empty", run_id="empty")) == []
         assert value_of(store, "empty") == []
@@ -276,10 +254,10 @@ def test_a_canvas_is_sent_before_the_migration_and_ends_after_it(
         assert store.traffic.calls.get("no list").status is CallStatus.FAILED
         (cancelled,) = commit(store, launch_commit(ONE, 5, "cancelled", run_id="cancelled"))
         assert store.traffic.cancels.cancel_canvas(CallId("cancelled"))
-        assert store.traffic.calls.get("cancelled").status is CallStatus.CANCELLED
-        assert store.traffic.cancels.are_dropped([alone(cancelled.message.id)])
+        assert store.traffic.cancels.are_dropped(keys_of(cancelled.message))
         store.migrate()
-        check(pipeline(*NEW_NODES.values()))
+        commit(store, cancel_commit(cancelled))
+        assert store.traffic.calls.get("cancelled").status is CallStatus.CANCELLED
         for sent in steps:
             commit(store, success_commit(sent))
         assert value_of(store) == evaluate(program, 5)

@@ -10,14 +10,12 @@ import pytest
 from msgspec import structs
 
 from flowctl import App, Composition, Failure, LocalFlow, parallel
-from flowctl.errors import Refused
 from flowctl.features.backup.services import backups
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.networks.limits import PartitionLimit
-from flowctl.services.networks import recipes, renaming
+from flowctl.services.networks import renaming
 from flowctl.services.runs import removed_failures
 from flowctl.services.waits import waits
-from flowctl.state.calls import previous_release
 from tests.scoped_app import flow, retry  # noqa: F401 - a fixture
 
 app = App("orders")
@@ -297,18 +295,6 @@ def test_a_place_is_kept_under_a_new_name(shop: LocalFlow, task: Any, renamed: s
     store.traffic.cancels.cancel_canvas(first.id)
     store.traffic.dropped_steps.end(first.id, [(0,)])
     assert taken() == 1
-
-
-def test_the_key_is_refused_while_daemons_of_the_previous_release_run(
-    shop: LocalFlow, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    control = shop._control
-    spec = structs.replace(recipes.present(control, "orders")[0], name="other")
-    planned = recipes.plan(control, recipes.from_spec(spec))
-    recipes.check(control, planned)
-    monkeypatch.setattr(previous_release, "has_daemons", lambda _database: True)
-    with pytest.raises(Refused, match="would ignore `covers`"):
-        recipes.check(control, planned)
 
 
 @app.task

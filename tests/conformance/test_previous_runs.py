@@ -1,4 +1,4 @@
-"""The state of runs in which 0.6.0 has taken part, whose workers write no rows for them."""
+"""The state of runs in which 0.6.0 has taken part, whose workers wrote no rows for them."""
 
 from __future__ import annotations
 
@@ -16,7 +16,6 @@ from flowctl.model.calls.calls import Event
 from flowctl.model.calls.commits import Finished
 from flowctl.model.calls.messages import Failure, Outgoing
 from flowctl.model.calls.runs import RunStatus
-from flowctl.model.cluster.reports import Confirmation
 from flowctl.model.networks.flow import PlugSpec, Track
 from flowctl.model.states import CallStatus
 from flowctl.services.calls import run_states
@@ -43,7 +42,7 @@ SHOP = shop(
 
 
 @pytest.fixture
-def control(state_url: str, tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[Control]:
+def unmigrated(state_url: str, tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[Control]:
     """A network that was applied before the migration that added the rows of runs."""
     fresh_url = f"sqlite:///{tmp_path / 'previous.db'}"
     if not state_url.startswith("sqlite"):
@@ -55,8 +54,13 @@ def control(state_url: str, tmp_path: Path, request: pytest.FixtureRequest) -> I
         database.driver.create()
         Schema(database).migrate_to(46)
         apply(opened.store, SHOP)
-        opened.store.migrate()
         yield opened
+
+
+@pytest.fixture
+def control(unmigrated: Control) -> Control:
+    unmigrated.store.migrate()
+    return unmigrated
 
 
 def commit(control: Control, outcome: Finished) -> None:
@@ -86,13 +90,6 @@ def numbers(control: Control, run_id: str = "run") -> tuple[RunStatus, int, int]
     return state.status, state.finished, state.open
 
 
-def report_worker(control: Control, release: str) -> None:
-    process = Confirmation(
-        network="shop", deployment="log@h1", worker="w", pid=7, position=0, release=release
-    )
-    control.store.worker_reports.confirm(process, 3600)
-
-
 def check_twice(control: Control) -> None:
     watch = DrainWatch(control)
     watch.check()
@@ -120,11 +117,7 @@ def test_an_output_with_a_row_counts_once(control: Control) -> None:
     assert control.store.dump()["queued_call"] == []
 
 
-@pytest.mark.parametrize("release", [PREVIOUS.version, "0.7.0"])
-def test_a_lost_output_is_awaited_until_its_queue_is_drained(
-    control: Control, release: str
-) -> None:
-    report_worker(control, release)
+def test_a_lost_output_is_awaited_until_its_queue_is_drained(control: Control) -> None:
     commit_as_previous(control, finished_commit("run", to_save("a")))
     queues.ensure(control, [SAVE])
     control.broker.publish([to_save("a")])
@@ -138,13 +131,11 @@ def test_a_lost_output_is_awaited_until_its_queue_is_drained(
 
 
 def test_untracked_calls_do_not_keep_a_run_open(control: Control) -> None:
-    report_worker(control, PREVIOUS.version)
     sent = outgoing("a", LOG, parent="run")
     commit(control, finished_commit("run", sent, socket="parse.tick"))
     commit_as_previous(control, replace(finished_commit("a", parent="run"), record=False))
     assert numbers(control) == (RunStatus.DONE, 1, 0)
     assert control.store.traffic.runs.unrecorded("run") == []
-    report_worker(control, "0.7.0")
     DrainWatch(control).check()
     assert (numbers(control), control.store.dump()["queued_call"]) == ((RunStatus.DONE, 1, 0), [])
 
@@ -162,16 +153,23 @@ def test_a_later_run_does_not_depend_on_its_queues(control: Control) -> None:
     assert numbers(control) == (RunStatus.QUEUED, 1, 2)
 
 
-def test_a_return_to_the_previous_release_is_noticed(control: Control) -> None:
+@pytest.mark.parametrize("has_rows", [True, False])
+def test_the_migration_notices_a_return_to_0_6_0(unmigrated: Control, has_rows: bool) -> None:
+    control = unmigrated
+    Schema(control.store.scheduling.database).migrate_to(PREVIOUS.schema)
     check_twice(control)
+    if not has_rows:
+        DrainWatch(control).check()
+    assert bool(control.store.dump()["previous_queue"]) is has_rows
     now = control.clock.now()
     database = control.store.scheduling.database
     process = {"holder": "s1#1", "name": "s1", "hostname": "h1", "pid": 7}
-    row = process | {"release": PREVIOUS.version, "heartbeat_at": now, "expires_at": now}
+    row = process | {"release": "0.6.0", "heartbeat_at": now, "expires_at": now}
     database.run(lambda: insert(database, SchedulerRow, [row]), Mode.WRITE)
     commit_as_previous(
         control, finished_commit("run", to_save("a"), received_at=now, finished_at=now)
     )
+    control.store.migrate()
     assert numbers(control) == (RunStatus.QUEUED, 1, 1)
     watch = DrainWatch(control)
     watch.check()

@@ -16,10 +16,10 @@ from flowctl.model.calls.canvas import Canvas
 from flowctl.model.calls.messages import RESULT_PLUG
 from flowctl.model.calls.pointers import read_pointer
 from flowctl.planning import canvas_transaction
-from flowctl.services.calls import calls, cancellations, queued, replays
+from flowctl.services.calls import calls, queued, replays
 from flowctl.services.local import trials
 from flowctl.services.queues import queues, unrun_calls
-from flowctl.state.calls import canvas_ends, previous_release
+from flowctl.state.calls import canvas_ends
 from flowctl.state.db.drivers import Mode
 from flowctl.state.store import Store
 from tests.scoped_app import (
@@ -34,7 +34,6 @@ from tests.scoped_app import (
     on_error,
     retry,
     review,
-    scatter,
     waiting,
     work,
 )
@@ -158,22 +157,3 @@ def test_an_outcome_that_its_task_has_not_taken_is_no_input(
             use(control, left)
     flow.resume()
     assert handle.run_result(after) == "a"
-
-
-@pytest.mark.parametrize("task", ["part", "inner"])
-def test_a_cancellation_does_not_rely_on_workers_of_the_previous_release(
-    flow: LocalFlow, store: Store, monkeypatch: pytest.MonkeyPatch, task: str
-) -> None:
-    """They record a dropped step, but do not end its canvas."""
-    monkeypatch.setattr(previous_release, "has_daemons", lambda _: True)
-    monkeypatch.setattr(canvas_ends.CanvasEnds, "end_cancelled", lambda *_: None)
-    PLANS["top"] = lambda: inner.s("below")
-    PLANS["below"] = lambda: review.s("a") | work
-    handle = scatter.send(["top"])
-    cancellations.request(flow._control, calls_at(handle, task)[0].id)
-    flow.advance(10)
-    assert (waiting(flow), RAN) == ({}, [])
-    assert "waiting" not in {call.status for call in calls_at(handle, "part")}
-    awaited = store.traffic.runs.state(handle.id).awaited
-    incomplete = [call.failure.type for call in calls_at(handle, "gathered") if call.failure]
-    assert (len(awaited), incomplete) == ((0, ["incomplete"]) if task == "part" else (1, []))

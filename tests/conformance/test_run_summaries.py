@@ -13,7 +13,6 @@ from flowctl.model.ids import new_id
 from flowctl.portable.tasks.run_summaries import Parts
 from flowctl.presenters import kinds
 from flowctl.services.calls.run_progress import RunProgress
-from flowctl.state.db import database, older_schema
 from flowctl.state.store import Store
 from tests.scoped_app import BROKEN, PLANS, after, entry, flow, inner, retry, review, waiting, work
 
@@ -127,15 +126,3 @@ def test_the_counts_expire_with_the_last_call(flow: LocalFlow, store: Store) -> 
     while store.traffic.calls.expire(datetime.now(UTC) + timedelta(days=9), 100):
         pass
     assert store.dump()["part_count"] == []
-
-
-def test_the_database_of_0_6_0_shows_the_open_lists(
-    flow: LocalFlow, store: Store, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    handle = send_batch()
-    newest = max(int(file.name[:4]) for file in older_schema._MIGRATIONS.glob("*.sql"))
-    monkeypatch.setattr(database, "OLDEST_SCHEMA", newest)
-    monkeypatch.setattr(store._database, "is_older", True)
-    monkeypatch.setattr(database.Database, "for_older_schema", lambda _, sql: sql)
-    parts = store.traffic.parts.of_run(handle.id)
-    assert parts == {"tasks.inner": Parts(2, 3), "tasks.work": Parts(2, 2)}

@@ -1,4 +1,4 @@
-"""A migration is refused while daemons or workers of a release before 0.6.0 run, on each of their schemas."""
+"""A migration is refused while daemons or workers of a release before 0.7.0 run, on each of their schemas."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from flowctl.errors import Refused
+from flowctl.errors import Refused, SchemaMismatch
 from flowctl.state.db.drivers import Mode
 from flowctl.state.db.fields import micros
 from flowctl.state.db.rows import server_time
@@ -17,7 +17,7 @@ from flowctl.state.schema import Schema, required_version
 from flowctl.state.store import Store, open_store
 
 WORKER = "a1.shop.parse.worker.1"
-LISTED_WORKER = f"worker {WORKER} on host h1, pid 9, release before 0.6.0"
+LISTED_WORKER = f"worker {WORKER} on host h1, pid 9, release before 0.7.0"
 HOUR = 3600
 
 
@@ -75,13 +75,18 @@ class OldDatabase:
             pid=9, heartbeat_at=self.at(beat),
         )  # fmt: skip
 
-    def confirmation(self, expires: float) -> None:
+    def confirmation(self, expires: float, release: str = "0.6.0") -> None:
         until = self.at(expires)
         if self.store.schema()[0] < 24:
             name = "cancelled/shop/parse.deploy1"
             self.insert("lease", name=name, holder=f"{WORKER}:9", expires_at=until)
         else:
-            self.insert("worker_report", worker=WORKER, pid=9, expires_at=until)
+            values = {"release": release} if self.store.schema()[0] >= 43 else {}
+            self.insert("worker_report", worker=WORKER, pid=9, expires_at=until, **values)
+
+    def scheduler(self, name: str, release: str) -> None:
+        process = {"holder": f"{name}#abcdef", "name": name, "hostname": "h1", "pid": 5}
+        self.insert("scheduler", **process, release=release, expires_at=self.at(10))
 
     def refusal(self) -> Refused:
         """Return the error of a migration, after checking that it has changed nothing."""
@@ -118,6 +123,7 @@ def old(state_url: str, tmp_path: Path, request: pytest.FixtureRequest) -> Itera
         (35, "0.4.0", "0.4.0"),
         (39, "0.5.0", "0.5.0"),
         (43, "0.5.0", "0.5.0"),
+        (43, "0.6.0", "0.6.0"),
     ],
 )
 def test_running_processes_are_named_until_they_have_stopped(
@@ -128,7 +134,7 @@ def test_running_processes_are_named_until_they_have_stopped(
     old.agent(version)
     old.worker()
     assert old.listed() == [
-        "scheduler s1, release before 0.6.0",
+        "scheduler s1, release before 0.7.0",
         f"agent a1 on host h1, pid 7, release {release}",
         LISTED_WORKER,
     ]
@@ -139,7 +145,9 @@ def test_running_processes_are_named_until_they_have_stopped(
     old.check_migrates()
 
 
-@pytest.mark.parametrize(("schema", "version"), [(19, "0.1.0"), (39, "0.5.0"), (43, "0.6.0")])
+@pytest.mark.parametrize(
+    ("schema", "version"), [(19, "0.1.0"), (39, "0.5.0"), (43, "0.6.0"), (51, "0.7.0")]
+)
 def test_a_worker_without_its_agent_runs_while_it_confirms(
     old: OldDatabase, schema: int, version: str
 ) -> None:
@@ -148,19 +156,20 @@ def test_a_worker_without_its_agent_runs_while_it_confirms(
     old.worker(beat=-60)
     old.confirmation(50)
     assert old.listed() == [LISTED_WORKER]
-    assert old.refusal().remedy.startswith("run `kill PID`")
+    first = "complete the upgrade to 0.7.0 first, or " if schema >= 43 else ""
+    assert old.refusal().remedy.startswith(f"{first}run `kill PID`")
     table = "lease" if schema == 19 else "worker_report"
     old.sql(f"UPDATE {table} SET expires_at = {old.at(-1)}")
     old.check_migrates()
 
 
-@pytest.mark.parametrize("schema", [35, 43])
+@pytest.mark.parametrize("schema", [35, 43, 51])
 def test_a_worker_of_a_lost_host_is_found_by_its_confirmation(
     old: OldDatabase, schema: int
 ) -> None:
     old.create(schema)
     old.confirmation(50)
-    assert old.listed() == [f"worker {WORKER}, pid 9, release before 0.6.0"]
+    assert old.listed() == [f"worker {WORKER}, pid 9, release before 0.7.0"]
 
 
 def test_a_worker_of_the_first_release_runs_until_it_would_exit(old: OldDatabase) -> None:
@@ -189,19 +198,45 @@ def test_a_worker_with_a_long_lease_runs_while_its_agent_reports_it(old: OldData
 
 
 def test_processes_of_the_previous_release_may_run(old: OldDatabase) -> None:
-    old.create(43)
+    old.create(51)
     old.leader()
-    old.insert("scheduler", holder="s1#abcdef")
-    old.agent("0.6.0")
+    old.scheduler("s1", "0.7.0")
+    old.agent("0.7.0")
     old.worker()
-    old.confirmation(50)
-    old.sql("UPDATE worker_report SET release_expires_at = expires_at")
+    old.confirmation(50, "0.7.0")
+    old.store.check_for_sender()
     old.check_migrates()
 
 
-def test_a_worker_that_outlived_the_upgrade_of_its_agent_is_named(old: OldDatabase) -> None:
-    old.create(43)
+@pytest.mark.parametrize("schema", [43, 51])
+def test_a_scheduler_that_does_not_lead_is_named(old: OldDatabase, schema: int) -> None:
+    old.create(schema)
+    old.leader()
+    old.scheduler("s1", "0.6.0")
+    old.scheduler("s2", "0.6.0")
+    assert old.listed() == [f"scheduler s{n} on host h1, pid 5, release 0.6.0" for n in (1, 2)]
+    old.sql(f"UPDATE scheduler SET expires_at = {old.at(0)}")
+    old.check_migrates()
+
+
+def test_a_sender_is_refused_beside_an_old_agent(old: OldDatabase) -> None:
+    old.create(51)
     old.agent("0.6.0")
+    assert old.listed() == ["agent a1 on host h1, pid 7, release 0.6.0"]
+    with pytest.raises(Refused, match="agent a1"):
+        old.store.check_for_sender()
+
+
+def test_a_sender_is_refused_on_an_old_schema(old: OldDatabase) -> None:
+    old.create(43)
+    with pytest.raises(SchemaMismatch, match="schema version 43") as caught:
+        old.store.check_for_sender()
+    assert "flowctl db migrate" in caught.value.remedy
+
+
+def test_a_worker_that_outlived_the_upgrade_of_its_agent_is_named(old: OldDatabase) -> None:
+    old.create(51)
+    old.agent("0.7.0")
     old.worker()
     old.confirmation(50)
     assert old.listed() == [LISTED_WORKER]

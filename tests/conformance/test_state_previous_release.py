@@ -13,7 +13,7 @@ import pytest
 from msgspec import json
 
 from flowctl import __version__
-from flowctl.errors import SchemaMismatch
+from flowctl.errors import Refused, SchemaMismatch
 from flowctl.model.calls.commits import Claim
 from flowctl.model.cluster.access import Role
 from flowctl.model.cluster.journal import Entry
@@ -292,16 +292,28 @@ def test_a_caller_of_either_release_reads_the_schema_of_the_other(
     rights = "role=Role.CALLER, networks=('shop',), sockets=('shop/parse.rows',)"
     account = f"Account(name='mixed_caller', {rights}, created_by='', created_at=after(0))"
     old(f"store.accounts.add({account}, 'secret')")
+    rights = "role=Role.OPERATOR, networks=('shop',)"
+    account = f"Account(name='mixed_sender', {rights}, created_by='', created_at=after(0))"
+    old(f"store.accounts.add({account}, 'secret')")
     caller_url = f"postgresql://mixed_caller@{url.partition('@')[2]}"
-    with closing(open_store(caller_url)) as caller, closing(open_store(url)) as owner:
+    with (
+        closing(open_store(caller_url)) as caller,
+        closing(open_store(caller_url.replace("mixed_caller", "mixed_sender"))) as sender,
+        closing(open_store(url)) as owner,
+    ):
         caller.check_for_sender()
         assert caller.flows.sockets("shop") == []
         assert caller.traffic.keys.present("shop", [A]) == {A: A}
         assert not caller.renaming.history().changes
+        # Whoever can send a composition finds the daemons that would ignore its handlers.
+        stores.beat(owner, "h1", version="0.6.0")
+        caller.check_for_sender()
+        with pytest.raises(Refused, match="agent h1"):
+            sender.check_for_sender()
+        stores.beat(owner, "h1", version=PREVIOUS.version)
         owner.migrate()
-        assert (
-            PreviousStore(interpreter, caller_url)("store.upgrades.has_older_processes()") is False
-        )
+        old_caller = PreviousStore(interpreter, caller_url)
+        assert old_caller("store.check_for_sender(), store.flows.sockets('shop')") == [None, []]
         owner.drop()
 
 
@@ -315,7 +327,6 @@ def test_its_workers_are_known_by_their_release(store: Store, old: PreviousStore
     )
     store.worker_reports.confirm(present, HOUR)
     assert set(store.worker_reports.releases().values()) == {__version__}
-    assert old("store.upgrades.has_older_processes()") is False
 
 
 def test_a_sender_writes_the_history_before_the_migration(tmp_path: Path) -> None:

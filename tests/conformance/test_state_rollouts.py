@@ -143,13 +143,6 @@ def test_an_added_socket_belongs_to_the_canary_and_ends_with_it(me: Control) -> 
     assert [socket.name for socket in assignment(me).stable_sockets] == ["p.f", "p.g"]
 
 
-def test_agents_of_the_previous_release_get_no_canary_with_an_added_socket(me: Control) -> None:
-    stores.beat(me.store, "old", version="0.6.0")
-    with pytest.raises(Refused, match=r"p\.g is added, which daemons of 0\.6\.0"):
-        apply(me, WITH_G, 10, sockets=BOTH)
-    assert apply(me, NEW, 10)
-
-
 def test_runs_are_divided_when_all_workers_have_loaded_the_canary(me: Control) -> None:
     rollout, rollouts = apply(me, NEW, 10), me.store.rollouts
     report(me, replace(rollout, id="earlier"))

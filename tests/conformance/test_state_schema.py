@@ -14,7 +14,6 @@ import pytest
 from flowctl.errors import InvalidInput, Misconfigured, SchemaMismatch
 from flowctl.state.backends import statement_timeout
 from flowctl.state.db import postgres_commit
-from flowctl.state.db.database import OLDEST_SCHEMA
 from flowctl.state.schema import Schema
 from flowctl.state.store import Store, open_store
 from tests.cluster import until
@@ -72,7 +71,7 @@ def test_calls_are_recorded_while_postgres_builds_their_index(
         closing(psycopg2.connect(postgres_empty_url)) as other,
         ThreadPoolExecutor(1) as thread,
     ):
-        Schema(store._database).migrate_to(OLDEST_SCHEMA)
+        Schema(store._database).migrate_to(43)
         other.autocommit = True
         cursor = other.cursor()
 
@@ -108,7 +107,7 @@ def test_a_migration_may_take_long(
     postgres_empty_url: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     with closing(open_store(postgres_empty_url)) as store:
-        Schema(store._database).migrate_to(OLDEST_SCHEMA)
+        Schema(store._database).migrate_to(43)
         limits = []
 
         def apply_slowly(self: Schema, _number: int, name: str) -> str:

@@ -62,7 +62,6 @@ SUBJECTS = {
     "canvases": (
         "agentd/worker/call/canvas_steps.py",
         "agentd/worker/call/compositions.py",
-        "agentd/worker/commit/unreadable_compositions.py",
         "flowctl/model/calls/canvas.py",
         "flowctl/model/calls/pointers.py",
         "flowctl/planning/canvas.py",

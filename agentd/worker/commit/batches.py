@@ -48,8 +48,6 @@ class Commit(Struct):
     finished: Finished
     outcome: CallEnd | None = None
     """Kept for a stream, and for a call that may have been one in an earlier attempt."""
-    launching: CallEnd | None = None
-    """The outcome, if it starts a canvas: that can still be refused."""
 
 
 def commit_of(item: ActiveCall, outcome: CallEnd) -> Commit:
@@ -78,7 +76,7 @@ def commit_of(item: ActiveCall, outcome: CallEnd) -> Commit:
         finished.entries = attempt_entries(finished.call, outcome.classes)
     if outcome.sends and (inputs := input_entries(finished, outcome.sends)):
         finished.entries = [*finished.entries, *inputs]
-    commit = _commit(item, finished, outcome if finished.launch else None)
+    commit = _commit(item, finished)
     message = item.message  # a dead letter that is sent again has only its `reason`
     may_have_run = item.redelivered or message.again or message.reason or message.attempt > 1
     if item.stream or may_have_run:
@@ -172,12 +170,12 @@ def _refused_input(item: ActiveCall) -> Value | None:
     return item.shown_input()
 
 
-def _commit(item: ActiveCall, finished: Finished, launching: CallEnd | None = None) -> Commit:
+def _commit(item: ActiveCall, finished: Finished) -> Commit:
     finished.is_scheduled = item.message.scheduled
     if not finished.record and (item.redelivered or item.message.again):
         # No record shows whether it has run before, and has sent the same messages.
         finished.outgoing = tuple(sent.as_resent() for sent in finished.outgoing)
-    return Commit(item, add_place(item, finished) if item.place else finished, None, launching)
+    return Commit(item, add_place(item, finished) if item.place else finished)
 
 
 @dataclass(frozen=True, slots=True)

@@ -49,7 +49,6 @@ from agentd.worker.commit.single_starts import record_starts, refuse_started, wi
 from agentd.worker.commit.start_counts import crash_loop_failure, start_event
 from agentd.worker.commit.streams import QueueWatch, commit_values, end_stream, stream_commits
 from agentd.worker.commit.timers import TimerThread
-from agentd.worker.commit.unreadable_compositions import fail_unreadable
 from agentd.worker.commit.work_queue import Handler, WorkQueue
 from agentd.worker.intake.consumer import Consumer
 from agentd.worker.intake.partition_demand import Demand
@@ -414,7 +413,6 @@ class Committer:
             self._retry(lambda: self._duplicates.release(c.item.message.id for c in commits))
 
     def _record(self, commits: list[Commit], sent: list[Outgoing]) -> Committed:
-        fail_unreadable(self._control, commits)
         if streams := stream_commits(self._control, commits):
             self._commit_values([commit.item for commit in streams])
             for commit in streams:

@@ -93,7 +93,7 @@ def setup_of(assignment: Assignment, identity: Identity) -> dict[str, Any]:
         "key_scopes": assignment.names.key_scopes,
         "overrides": _overrides(assignment),
         "memory_in_use": spec.memory,
-        "counts_sends": True,
+        "counts_sends": True,  # executors of 0.7.0 require it
         "output_cap": OUTPUT_CAP,
         "frame_cap": MAX_RESULT,
     }
@@ -177,7 +177,7 @@ def built_identity(present: Identity, generation: int) -> Identity | None:
     except Misconfigured as error:
         logging.getLogger(__name__).warning("%s", error)
         return None
-    return new if new.environment_generation == generation else None
+    return new if new.built_generation == generation else None
 
 
 def _build_inputs(spec: ProcessorSpec) -> tuple[object, ...]:

@@ -48,7 +48,7 @@ def init(ctx: typer.Context) -> None:
 def migrate(ctx: typer.Context) -> None:
     """Migrate the database schema to this version of flowctl.
 
-    It refuses, and changes nothing, while a daemon or worker of a release before 0.6.0 runs.
+    It refuses, and changes nothing, while a daemon or worker of a release before 0.7.0 runs.
     """
     session = session_of(ctx)
     with _open_unchecked(session) as control:

@@ -33,5 +33,5 @@ def keys_of_parts(pointer: Pointer) -> list[str]:
         return []
     parts = (path_text(pointer.path[:depth]) for depth in range(len(pointer.path) + 1))
     keys = [steps_of(pointer.canvas, part) for part in parts]
-    # Commands of 0.6.0 cancel a canvas by its plain ID, which may also be that of a run.
+    # Commands of 0.6.0 cancelled a canvas by its plain ID, which may also be that of a run.
     return keys if pointer.cleans_up else [*keys, pointer.canvas]

@@ -108,7 +108,7 @@ RESERVED_TYPES = frozenset(
 """The types that change what follows from a failure, or how it is counted."""
 RESULT_PLUG = "(result)"
 """The `plug` of a message that brings the outcome of a composition to the task that returned it,
-for its plugs. Only workers of 0.6.0 send one, and a composition whose task was removed.
+for its plugs. A composition sends one if its task was removed; those of 0.6.0 may still be queued.
 """
 
 UNKNOWN_TOTAL = 2**62

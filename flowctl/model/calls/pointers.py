@@ -15,7 +15,7 @@ Path = tuple[int, ...]
 CAUGHT_MARK = "+"
 HANDLER_MARK = "^"
 _MARKS = f"?!{CAUGHT_MARK}{HANDLER_MARK}*@"
-"""The marks in the text of a pointer, in the order of its flags. 0.6.0 knows the first two."""
+"""The marks in the text of a pointer, in the order of its flags."""
 MARKS_AFTER_CAUGHT = _MARKS.partition(CAUGHT_MARK)[2]
 
 

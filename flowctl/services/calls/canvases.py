@@ -138,13 +138,11 @@ def prepare(
     Raises:
         InvalidInput: the tree cannot be, or it is too large.
         NotFound: there is no such socket.
-        Refused: daemons of the previous release could not run it.
     """
     if options.lifetime:
         remedy = "set `queue: {ttl: ...}` on its sockets"
         raise InvalidInput("a canvas cannot expire", remedy=remedy)
     program, home, known = resolve_canvas(control, whole(program), network)
-    control.store.traffic.previous_daemons.check_composition(program)
     payloads = sendable(control, home, payloads)
     now = control.clock.now()
     reply_to = control.broker.reply_address(home) if expects_reply else ""

@@ -3,9 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from contextlib import suppress
 
-from flowctl.errors import StateDenied
 from flowctl.model.calls.runs import RunState, RunStatus
 from flowctl.model.ids import CallId, RunId
 from flowctl.portable.tasks.run_summaries import Parts, RunSummary
@@ -42,9 +40,7 @@ def parts(control: Control, run_id: str) -> dict[str, Parts]:
 
 def parts_of_runs(control: Control, run_ids: Sequence[str]) -> dict[str, dict[str, Parts]]:
     """Return the same for each of these runs that has parts."""
-    with suppress(StateDenied):  # an account that may only call, in the database of 0.6.0
-        return control.store.traffic.parts.of_runs(run_ids)
-    return {}
+    return control.store.traffic.parts.of_runs(run_ids)
 
 
 def describe_parts(by_socket: Mapping[str, Parts]) -> str:

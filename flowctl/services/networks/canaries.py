@@ -15,7 +15,6 @@ from msgspec.structs import replace
 
 from flowctl.errors import Refused, TimedOut
 from flowctl.model.cluster.access import Right
-from flowctl.model.cluster.releases import PREVIOUS
 from flowctl.model.cluster.rollouts import SCHEDULER, PlannedRollout, Rollout, RolloutState
 from flowctl.model.networks.flow import ProcessorSpec
 from flowctl.model.networks.limits import DECIDE_WITHIN, Canary
@@ -109,9 +108,6 @@ def _obstacles(control: Control, planned: Plan, names: Collection[str]) -> Itera
     """Yield why the present versions of these processors could not keep running."""
     if planned.changes.names:
         yield "processors are renamed"
-    added = canary_changes.new_sockets(planned.changes, names)
-    if added and control.store.traffic.previous_daemons.may_run():
-        yield f"{first_of(added)} is added, which daemons of {PREVIOUS} would give to both versions"
     replaced = planned.env_files.changed if planned.env_files else {}
     network = planned.changes.network
     present = [

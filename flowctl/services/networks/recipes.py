@@ -30,7 +30,6 @@ from flowctl.errors import (
 )
 from flowctl.model.addresses import QueueName, has_network, network_in
 from flowctl.model.cluster.access import Right
-from flowctl.model.cluster.releases import PREVIOUS
 from flowctl.model.cluster.rollouts import PlannedRollout
 from flowctl.model.networks.flow import (
     Argument,
@@ -38,7 +37,6 @@ from flowctl.model.networks.flow import (
     NetworkSpec,
     PlugSpec,
     ProcessorSpec,
-    SocketSpec,
     Source,
 )
 from flowctl.model.networks.words import Words, words_for
@@ -575,27 +573,6 @@ def check(control: Control, planned: Plan) -> None:
     check_links(control, planned.changes)
     check_engines(control, planned.recipe.spec)
     foreign_queues.check(control, planned.changes)
-    _check_previous_daemons(control, planned.changes)
-
-
-def _check_previous_daemons(control: Control, changes: Changes) -> None:
-    """Refuse settings while daemons run that would ignore them."""
-    ignored = []
-    for change in changes.of("socket"):
-        if isinstance(spec := change.after, SocketSpec):
-            if spec.limit and spec.limit.covers_composition:
-                ignored.append(f"`covers` in the limit of {change.name}")
-            new_keys = ("at_most_once", "hide_input", "celery_queue")
-            ignored += [f"`{key}` of {change.name}" for key in new_keys if getattr(spec, key)]
-    for change in changes.of("processor"):
-        if isinstance(after := change.after, ProcessorSpec):
-            keys = {"fork_executors": after.fork_executors, "replace_after": after.replace_after}
-            ignored += [f"`{key}` of {change.name}" for key, value in keys.items() if value]
-    if ignored and control.store.traffic.previous_daemons.may_run():
-        raise Refused(
-            f"daemons of {PREVIOUS} would ignore {ignored[0]}",
-            remedy="upgrade all hosts first; see flowctl ls agents",
-        )
 
 
 def check_links(control: Control, changes: Changes) -> None:

@@ -19,9 +19,8 @@ T = TypeVar("T")
 
 LONGEST_NAME = 63
 """Bytes in the name of a role."""
-# Quoted as by peewee, since `older_schema.py` finds columns in that form.
-_COLUMNS = ", ".join(f'"a"."{name}"' for name in Account.__struct_fields__)
-_SELECT = f'SELECT {_COLUMNS} FROM "account" AS "a" WHERE a.name = '
+_COLUMNS = ", ".join(f'"{name}"' for name in Account.__struct_fields__)
+_SELECT = f"SELECT {_COLUMNS} FROM account WHERE name = "
 _JSON_COLUMNS = {
     "networks": tuple[str, ...],
     "sockets": tuple[str, ...],

@@ -41,7 +41,6 @@ from flowctl.model.calls.tickets import Tickets
 from flowctl.model.ids import CallId, RunId, alone, in_network, not_spared, spared
 from flowctl.model.networks.collectors import Collectors
 from flowctl.model.states import ACTIVE, TERMINAL, CallStatus
-from flowctl.state.calls import previous_release
 from flowctl.state.calls.approvals import released_ids
 from flowctl.state.calls.call_rows import write_omissions
 from flowctl.state.calls.canvas_closing import Closing, close_for_handlers, has_succeeded
@@ -188,8 +187,6 @@ class Cancels(Repository):
                 remedy=f"to stop a handler, cancel its own call: flowctl trace {canvas_id}",
             )
         Closing(rows, CANCELLED).cancel(canvas)
-        if previous_release.has_daemons(self.database):
-            previous_release.end_cancelled(rows, canvas.tree)
         return True
 
     @writing
@@ -251,7 +248,7 @@ class Cancels(Repository):
         database = self.database
         in_run = CallRow.run_id == run_id
         is_handler = CallRow.canvas.contains(HANDLER_MARK)
-        if database.is_older or not select(database, [CallRow.id], in_run, is_handler, limit=1):
+        if not select(database, [CallRow.id], in_run, is_handler, limit=1):
             return []
         ids = CallRow.select(CallRow.id).where(in_run)
         tables: tuple[Any, ...] = (SlotRow, HeldCallRow)

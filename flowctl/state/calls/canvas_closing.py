@@ -154,7 +154,6 @@ class Closing:
         for tree, part in self._parts:
             keys += map(with_dropped_steps, (tree.run_id, tree.nest or tree.id))
             keys.append(steps_of(tree.id, path_text(part)))
-        keys += previous_release.former_keys(self._rows, self._parts)
         bump_revision(self._rows.database)
         drop(self._rows.database, [*dict.fromkeys(keys)])
 

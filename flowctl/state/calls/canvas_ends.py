@@ -71,7 +71,7 @@ class CanvasEnds:
             self._changes.report_result(canvas, result, owner)
             outputs = 1
         if any(getattr(node, "keep", False) for _, node in nodes(canvas.program)):
-            # Workers of 0.6.0 leave the patterns around a kept failure waiting.
+            # Workers of 0.6.0 have left the patterns around a kept failure waiting.
             self._rows.end_patterns(canvas.id, (), _status_of_patterns(canvas), self._now)
         # First: an account may not change the finished call of another host.
         self._update(canvas, size=len(result.body), outputs=CallRow.outputs + outputs)

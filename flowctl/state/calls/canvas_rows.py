@@ -158,9 +158,7 @@ class CanvasRows:
 
     def save(self, canvas: LockedCanvas) -> None:
         """Write the changed state of a canvas."""
-        state: dict[str, Any] = {"failed": canvas.has_failures}
-        if not self.database.is_older:  # a sender may be upgraded before the database
-            state["closed"] = canvas.closed
+        state = {"failed": canvas.has_failures, "closed": canvas.closed}
         update(self.database, CanvasRow, [CanvasRow.id == canvas.tree.id], **state)
 
     def forget(self, ids: Sequence[CallId]) -> None:

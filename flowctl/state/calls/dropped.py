@@ -87,6 +87,6 @@ def cancelled_names(keys: Iterable[str]) -> Iterator[CancelledNames]:
         calls = [name.removeprefix(alone("")) for name in names if name.startswith(alone(""))]
         groups = [name for name in names if name and not name.startswith(alone(""))]
         runs = [name for name in groups if not canvas_of_key(name)]
-        # Commands of 0.6.0 cancel a canvas by its plain ID.
+        # Commands of 0.6.0 cancelled a canvas by its plain ID.
         canvases = sorted({canvas_of_key(name) or name for name in groups})
         yield CancelledNames(network, frozenset(names), calls, runs, canvases)

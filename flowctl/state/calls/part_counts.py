@@ -11,11 +11,9 @@ from collections import Counter, defaultdict
 from collections.abc import Sequence
 
 from flowctl.model.calls.canvas import Canvas
-from flowctl.model.calls.pointers import Path, read_path
-from flowctl.model.ids import CallId
+from flowctl.model.calls.pointers import Path
 from flowctl.planning.canvas import at, first_socket
 from flowctl.portable.tasks.run_summaries import Parts
-from flowctl.state.calls.canvas_rows import CanvasRows
 from flowctl.state.calls.run_rows import writer_of
 from flowctl.state.db.bulk_sql import Row, insert_rows, look_up
 from flowctl.state.db.database import Database, Repository, reading
@@ -26,9 +24,6 @@ _ADD = "ON CONFLICT (run_id, socket, writer) DO UPDATE SET " + ", ".join(
     f"{name} = part_count.{name} + excluded.{name}" for name in _NUMBERS
 )
 _OF_RUN = "SELECT run_id, socket, done, total, failed FROM part_count WHERE run_id = {0}"
-_STORED_LISTS = """SELECT canvas, path, total, arrived FROM canvas_node WHERE total > 0
-AND canvas IN (SELECT id FROM call WHERE run_id = {0} AND status IN ('waiting', 'failed'))"""
-_ARRIVED = "SELECT position FROM canvas_slot WHERE canvas = {0} AND path = {1}"
 
 
 class PartCounter:
@@ -64,8 +59,7 @@ class PartCounter:
 
     def write(self, database: Database) -> None:
         """Add what was collected to the stored counts."""
-        # A sender may be upgraded before the database.
-        if (counts := self.take()) and not database.is_older:
+        if counts := self.take():
             writer = writer_of(database)
             rows = [(run_id, socket, writer, *numbers) for run_id, socket, *numbers in counts]
             insert_rows(database, "part_count", _COLUMNS, rows, _ADD)
@@ -81,32 +75,13 @@ class PartCounts(Repository):
     @reading
     def of_runs(self, run_ids: Sequence[str]) -> dict[str, dict[str, Parts]]:
         """Return the same for each of these runs that has parts."""
-        if self.database.is_older:
-            rows = [row for run_id in run_ids for row in self._of_stored_canvases(run_id)]
-        else:
-            rows = look_up(self.database, _OF_RUN, [(run_id,) for run_id in run_ids])
+        rows = look_up(self.database, _OF_RUN, [(run_id,) for run_id in run_ids])
         sums = defaultdict[tuple[str, str], Counter[str]](Counter)
         for run_id, socket, *numbers in rows:
             sums[run_id, socket].update(dict(zip(_NUMBERS, numbers, strict=True)))
         by_run: dict[str, dict[str, Parts]] = {}
         for (run_id, socket), counted in sorted(sums.items()):
-            # 0.6.0 does not count the lists that it starts.
+            # 0.6.0 did not count the lists that it started.
             counted["total"] = max(counted["total"], counted["done"])
             by_run.setdefault(run_id, {})[socket] = Parts(**counted)
         return by_run
-
-    def _of_stored_canvases(self, run_id: str) -> list[Row]:
-        """Return rows as `_OF_RUN` does, from the lists that the database of 0.6.0 still has."""
-        lists = look_up(self.database, _STORED_LISTS, [(run_id,)])
-        trees = CanvasRows(self.database).trees(CallId(row[0]) for row in lists)
-        counter = PartCounter()
-        for canvas_id, text, total, arrived in lists:
-            if canvas := trees.get(canvas_id):
-                path = read_path(text) or ()
-                counter.start(canvas, path, total)
-                slots = look_up(self.database, _ARRIVED, [(canvas_id, text)])
-                # A full list has no slots any more.
-                ended = range(total) if arrived >= total else [index for (index,) in slots]
-                for index in ended:
-                    counter.end(canvas, (*path, index), has_failed=False)
-        return counter.take()

@@ -1,10 +1,10 @@
-"""What the daemons, the open work and the records of 0.6.0 need.
+"""What the open work and the records of 0.6.0 need; none of its daemons runs any more.
 
 Its steps have no `Call.canvas`, and its compositions return through the queue of their task. Such a
 message leaves a *relay* (`Call.is_relay`), as does that of a task that was removed meanwhile.
 Readers get the records in their present form: without relays, and with the positions of steps.
 
-Its workers write no rows for their runs (`run_rows.py`). `previous_queue` has the queues that it
+Its workers wrote no rows for their runs (`run_rows.py`). `previous_queue` has the queues that it
 has used, and until when it may have; a database that it never used has no such row. The runs that
 began until then are *previous runs*. Their finished calls are counted from the records, and an
 output with neither a record nor a row is *presumed* to be queued. It may also be lost, or its
@@ -15,7 +15,7 @@ from __future__ import annotations
 
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator, Sequence
-from datetime import UTC, datetime, timedelta
+from datetime import UTC, datetime
 from functools import cached_property
 from itertools import cycle, islice
 from typing import NamedTuple
@@ -23,7 +23,6 @@ from typing import NamedTuple
 from msgspec import structs
 from peewee import SQL, fn
 
-from flowctl.errors import Refused
 from flowctl.model.addresses import (
     QueueName,
     SocketName,
@@ -36,48 +35,36 @@ from flowctl.model.addresses import (
     socket_queue,
     split_queue,
 )
-from flowctl.model.calls.call_events import AS_NEW_CALL, BY_USER
+from flowctl.model.calls.call_events import AS_NEW_CALL
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.canvas import (
     COMPLETE,
     START,
-    Canvas,
-    Deadline,
-    Guard,
-    Node,
-    Parallel,
-    Step,
-    name_of,
-    nodes,
     place_id,
     result_id,
 )
 from flowctl.model.calls.messages import RESULT_PLUG
 from flowctl.model.calls.pointers import Path, Pointer, read_path, read_pointer
 from flowctl.model.calls.runs import OpenCalls, RunStatus, SentCall
-from flowctl.model.cluster.releases import PREVIOUS
-from flowctl.model.ids import CallId, RunId, alone
+from flowctl.model.ids import CallId, RunId
 from flowctl.model.networks.flow import Plug, PlugKind, ProcessorSpec, Track
 from flowctl.model.networks.name_history import NameHistory
 from flowctl.model.networks.naming import target_place
-from flowctl.model.states import ALIVE, TERMINAL, CallStatus
+from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.planning.canvas_transaction import CanvasChanges
-from flowctl.planning.composition_ends import Exits, after_cancelled
-from flowctl.state.calls.call_rows import write_omissions
 from flowctl.state.calls.canvas_rows import (
     FROM_OUTSIDE,
     CanvasRows,
     LockedCanvas,
 )
 from flowctl.state.calls.open_canvases import OpenCanvases
-from flowctl.state.calls.outbox import put
 from flowctl.state.calls.run_rows import CallInRun, close_calls
 from flowctl.state.db.bulk_sql import chunks, insert_new, look_up
 from flowctl.state.db.canvas_tables import CanvasFailureRow, CanvasRow
 from flowctl.state.db.database import Database, Repository, idempotent_writing, reading
 from flowctl.state.db.fields import micros, moment
 from flowctl.state.db.rows import delete, select, server_time, update
-from flowctl.state.db.tables import AgentRow, ProcessorRow, SocketRow
+from flowctl.state.db.tables import ProcessorRow, SocketRow
 from flowctl.state.db.traffic_tables import (
     FAILS_WITH_STEP,
     CallRow,
@@ -85,112 +72,22 @@ from flowctl.state.db.traffic_tables import (
     PreviousQueueRow,
     QueuedCallRow,
     SchedulerRow,
-    WorkerReportRow,
 )
 from flowctl.state.networks import flow_queries, name_changes
-from flowctl.state.networks.collectors import read_collectors
 
 NOT_RELAY = SQL(
     f"NOT (plug = '{RESULT_PLUG}' AND (status IN ('finished', 'superseded') OR {FAILS_WITH_STEP}))"
 )
 """The opposite of `Call.is_relay`."""
 
-_AGENT_SILENCE = timedelta(seconds=30)
-"""An agent without a heartbeat for this time has ended."""
-
 FindCalls = Callable[[Sequence[str]], list[Call]]
 """Returns the records with these IDs as they are stored."""
 
 
-def has_daemons(database: Database) -> bool:
-    """Return whether workers or schedulers of 0.6.0 run; both record the ends of steps."""
-    if database.is_older:
-        return True
-    now = server_time(database)
-    return any(
-        select(
-            database, [table.release], table.expires_at > now, table.release == PREVIOUS, limit=1
-        )
-        for table in (WorkerReportRow, SchedulerRow)
-    )
-
-
-class PreviousDaemons(Repository):
-    """Keeps from the daemons of 0.6.0 what they cannot read."""
-
-    @reading
-    def may_run(self) -> bool:
-        """Return whether one runs; an agent can start a worker of its release at any time."""
-        if has_daemons(self.database):
-            return True
-        is_recent = AgentRow.heartbeat_at > server_time(self.database) - _AGENT_SILENCE
-        is_alive = AgentRow.status.in_(sorted(ALIVE))
-        is_previous = AgentRow.version == PREVIOUS
-        return bool(select(self.database, [AgentRow.version], is_previous, is_alive, is_recent))
-
-    def check_composition(self, program: Node) -> None:
-        """Raise `Refused` if one of them could meet a node or a pointer that it does not know.
-
-        Other compositions need no query.
-        """
-        features = (_new_feature(node) for _, node in nodes(program))
-        feature = next(filter(None, features), "")
-        if feature and self.may_run():
-            raise Refused(
-                f"the composition uses {feature}, but the cluster still runs flowctl {PREVIOUS}",
-                remedy="upgrade the database and all hosts first; see docs/guides/upgrading.md",
-            )
-
-
-def _new_feature(node: Node) -> str:
-    """Return what 0.6.0 lacks for a node, as users know it; empty if it can run the node."""
-    if isinstance(node, Step):
-        if node.delay:
-            return "a delay"
-        return "the priority of a step" if node.priority else ""
-    if isinstance(node, Guard):
-        return f"`{name_of(node)}`"
-    if isinstance(node, Deadline):
-        return "a deadline"
-    return '"keep" for its failures' if isinstance(node, Parallel) and node.catch else ""
-
-
-def end_cancelled(rows: CanvasRows, canvas: Canvas) -> None:
-    """End a cancelled canvas at once: these daemons do not end it when its steps have come back."""
-    database = rows.database
-    now = database.clock.now()
-    if canvas.outer:
-        changes = CanvasChanges(now)
-        changes.report_failure(canvas, BY_USER, canvas.id, 0, canvas.id)
-        put(database, changes.outgoing)
-    elif canvas.exit:
-        queue = name_changes.history(database).present(canvas.exit)
-        collectors = read_collectors(database, network_of(queue))
-        exits = Exits(queue=queue, plugs=(), collectors=collectors, delayed_targets={})
-        after = after_cancelled(exits, canvas, now)
-        put(database, [(canvas.id, sent) for sent in after.outgoing])
-        write_omissions(database, after.records)
-    rows.end_patterns(canvas.id, (), CallStatus.CANCELLED, now)
-    rows.forget([canvas.id])
-
-
-def former_keys(rows: CanvasRows, parts: Sequence[tuple[Canvas, Path]]) -> list[str]:
-    """Return the keys by which these daemons drop the steps in parts, if any of them runs."""
-    if not has_daemons(rows.database):
-        return []
-    keys: list[str] = []
-    for canvas, part in parts:
-        if part or canvas.id == canvas.run_id:  # the plain ID would cancel more
-            keys += [alone(place_id(canvas.id, path)) for path in rows.steps(canvas, part)]
-        else:
-            keys.append(canvas.id)
-    return keys
-
-
 def stalled_canvases(database: Database) -> list[CallId]:
-    """Return the canvases that may not have ended, because these daemons recorded the last step.
+    """Return the canvases that may not have ended, because 0.6.0 has recorded the last step.
 
-    They have failed or closed parts, and such a daemon does not check whether a step is left.
+    They have failed or closed parts, and that release did not check whether a step was left.
     """
     is_closed = (CallRow.status == CallStatus.CANCELLED) & SQL("closed <> '{}'")
     query = CanvasRow.select(CanvasRow.id).join(CallRow, on=(CallRow.id == CanvasRow.id))
@@ -360,17 +257,16 @@ def _steps_of_root(root: Call, unplaced: dict[CallId, Call]) -> Iterator[tuple[C
 
 # The state of runs
 
-_STILL_SERVED = datetime(3000, 1, 1, tzinfo=UTC)
-"""The value of `served_until` while daemons of 0.6.0 may run; the migration writes it, too."""
+_NOT_NOTED = datetime(3000, 1, 1, tzinfo=UTC)
+"""The value of `served_until` from a migration until the scheduler replaces it by the time."""
 _FIRST_RECORD = "SELECT id, at FROM call WHERE id = {0}"
 # With the range and the order, Postgres uses the index although all calls may belong to one run.
 _EARLY_RECORD = """SELECT run_id, at FROM call WHERE run_id >= {0} AND run_id <= {0}
 ORDER BY run_id LIMIT 1"""
 _FINISHED = f"""SELECT COUNT(*) FROM call
 WHERE run_id = {{0}} AND status = 'finished' AND plug <> '{RESULT_PLUG}'"""
-# `older_schema.py` replaces a new column only in this spelling.
-_RECORDS = """SELECT id, parent, network, socket, plug, status, outputs, replays, "own"."canvas",
-COALESCE(finished_at, at) FROM "call" AS "own" WHERE run_id = {0}"""
+_RECORDS = """SELECT id, parent, network, socket, plug, status, outputs, replays, canvas,
+COALESCE(finished_at, at) FROM call WHERE run_id = {0}"""
 _ROWS = "SELECT call_id, queue, parent FROM queued_call WHERE run_id = {0}"
 _RETRIES = f"""SELECT object, note, at FROM event WHERE object = {{0}} AND action = 'sent again'
 AND substr(note, 1, {len(AS_NEW_CALL)}) = '{AS_NEW_CALL}'"""
@@ -382,19 +278,20 @@ class PreviousQueues(Repository):
 
     @idempotent_writing
     def update(self) -> list[QueueName]:
-        """Note whether daemons of 0.6.0 run; return the queues that may have messages of them."""
+        """Note the end of 0.6.0, once; return the queues that may still have its messages."""
         database = self.database
         row = PreviousQueueRow
-        is_served = has_daemons(database)
         until = _served_until(database)
-        if is_served or until == _STILL_SERVED:
-            until = _STILL_SERVED if is_served else server_time(database)
+        if until == _NOT_NOTED:
+            until = server_time(database)
             self._note_served(until)
         if until is None:
             return []
         undrained = select(database, [row.queue], row.drained_at < row.served_until)
         records = select(database, [CallRow.id], CallRow.at <= until, limit=1)
-        if not (undrained or records or _ends_of_schedulers(database)):
+        # For programs of 0.7.0, such a record without the rows means that 0.6.0 runs again.
+        schedulers = select(database, [SchedulerRow.holder], SchedulerRow.release == "0.6.0")
+        if not (undrained or records or schedulers):
             delete(database, row, row.served_until <= until)
         return sorted(queue for (queue,) in undrained)
 
@@ -437,18 +334,9 @@ class PreviousQueues(Repository):
 
 def _served_until(database: Database) -> datetime | None:
     """Return the time until which 0.6.0 may have recorded calls; None if none of them is left."""
-    if database.is_older:
-        return _STILL_SERVED
     rows = select(database, [PreviousQueueRow.served_until], limit=1)
     noted: datetime | None = rows[0][0] if rows else None
-    # After a return to 0.6.0, no scheduler notes anything.
-    has_returned = any(noted is None or end > noted for end in _ends_of_schedulers(database))
-    return _STILL_SERVED if has_returned else noted
-
-
-def _ends_of_schedulers(database: Database) -> list[datetime]:
-    rows = select(database, [SchedulerRow.expires_at], SchedulerRow.release == PREVIOUS)
-    return [end for (end,) in rows]
+    return noted
 
 
 class _Flows:
@@ -503,12 +391,11 @@ class PreviousRuns:
     @cached_property
     def _drained_at(self) -> dict[QueueName, int]:
         """When each queue was last drained, unless no message of 0.6.0 can be left in it."""
-        drained = dict.fromkeys(self._flows.targets, 0) if self._until == _STILL_SERVED else {}
-        if not self._database.is_older:
-            row = PreviousQueueRow
-            fields = (row.queue, row.drained_at)
-            for queue, at in select(self._database, fields, row.drained_at < row.served_until):
-                drained[self._names.present(queue)] = micros(at)
+        drained = dict.fromkeys(self._flows.targets, 0) if self._until == _NOT_NOTED else {}
+        row = PreviousQueueRow
+        fields = (row.queue, row.drained_at)
+        for queue, at in select(self._database, fields, row.drained_at < row.served_until):
+            drained[self._names.present(queue)] = micros(at)
         return drained
 
     def among(self, run_ids: Sequence[RunId]) -> list[RunId]:
@@ -532,7 +419,7 @@ class PreviousRuns:
 
     def may_leave_rows(self, queue: QueueName) -> bool:
         """Return whether a call of a queue may have ended with its row, and without a record."""
-        return self._until == _STILL_SERVED and self._flows.is_untracked(self._names.present(queue))
+        return self._until == _NOT_NOTED and self._flows.is_untracked(self._names.present(queue))
 
     def count_finished(self, run_id: RunId) -> int:
         """Return the number of the finished calls of a run."""

@@ -51,15 +51,14 @@ def open_calls(database: Database, messages: Iterable[Outgoing]) -> None:
         for sent in messages
         if may_have_row(message := sent.message)
     }
-    # A sender may be upgraded before the database.
-    if rows and not database.is_older:
+    if rows:
         # Sorted, so that transactions lock the rows in the same order.
         insert_new(database, "queued_call", _QUEUED, sorted(rows))
 
 
 def close_calls(database: Database, calls: Iterable[CallInRun]) -> None:
     """Note that these calls have a record, or have ended without one."""
-    if (keys := sorted(calls)) and not database.is_older:
+    if keys := sorted(calls):
         delete_rows(database, "queued_call", _KEY, keys)
 
 
@@ -89,7 +88,7 @@ def count_finished(
     Do so once in a transaction, so that all lock the rows in the same order.
     """
     counted = _counted(calls)
-    if (runs := [*map(_run_id, counted), *further]) and not database.is_older:
+    if runs := [*map(_run_id, counted), *further]:
         writer = writer_of(database)
         last_calls = {call.run_id: call.id for call in counted}
         rows = [

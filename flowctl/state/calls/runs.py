@@ -71,9 +71,8 @@ _UNRECORDED = f"""SELECT COUNT(*), MIN(call_id), run_id, queue, cleans_up,
 FROM queued_call WHERE run_id = {{0}} AND {_HAS_NO_RECORD} GROUP BY 3, 4, 5, 6, 7"""
 _QUEUED = f"""SELECT call_id, queue, parent, cleans_up FROM queued_call
 WHERE run_id = {{0}} AND {_HAS_NO_RECORD} ORDER BY call_id LIMIT {{1}}"""
-# `older_schema.py` replaces the column `canvas` only in this spelling.
 _LOST = f"""SELECT run_id, id, network, socket, status, substr(error, 1, 20), finished_at,
-"own"."canvas" FROM "call" AS "own"
+canvas FROM call
 WHERE run_id = {{0}} AND {IS_UNFINISHED} AND status IN ('failed', 'cancelled')
 AND substr(error, 1, {len(SKIPPED.type) + 1}) <> '{SKIPPED.type}:'"""
 _RETRIES = "SELECT replays, run_id FROM call WHERE replays = {0} AND replays <> ''"
@@ -82,8 +81,8 @@ OR action = 'sent again' AND substr(note, 1, {len(AS_NEW_CALL)}) = '{AS_NEW_CALL
 _VISIBLE = f"""SELECT run_id, id, network, socket,
 CASE WHEN status = 'waiting' AND started_at IS NOT NULL THEN 'running' ELSE status END,
 outputs, {FAILS_WITH_STEP},
-CASE WHEN replays = '' THEN parent ELSE '' END, "own"."canvas"
-FROM "call" AS "own" WHERE run_id = {{0}}"""
+CASE WHEN replays = '' THEN parent ELSE '' END, canvas
+FROM call WHERE run_id = {{0}}"""
 """A caller sees no steps, so the call that waits for them counts as running."""
 # With EXISTS, Postgres may read the open calls of all runs.
 _OPEN_FIRES = f"""SELECT call_id FROM (

@@ -130,11 +130,6 @@ class UnrunCalls(Repository):
         write_omissions(self.database, [call for after in ends.values() for call in after.records])
 
     @reading
-    def has_previous_daemons(self) -> bool:
-        """Return whether daemons of 0.6.0 run, which can leave `stalled_canvases`."""
-        return previous_release.has_daemons(self.database)
-
-    @reading
     def stalled_canvases(self) -> list[CallId]:
         """See `previous_release.stalled_canvases`."""
         return previous_release.stalled_canvases(self.database)

@@ -11,7 +11,7 @@ from functools import cache
 from itertools import compress
 from typing import TYPE_CHECKING, Any, TypeVar, cast
 
-from flowctl.state.db.database import OLDEST_SCHEMA, UNSTORABLE, Database, representable, unstorable
+from flowctl.state.db.database import UNSTORABLE, Database, representable, unstorable
 
 if TYPE_CHECKING:
     from flowctl.state.db.network_scope import ScopedDatabase
@@ -33,8 +33,6 @@ def insert_rows(
     database: Database, table: str, columns: Sequence[str], rows: Sequence[Row], rule: str = ""
 ) -> None:
     """Insert rows under a conflict rule; without one, an existing key is an error."""
-    if database.is_older:
-        columns, rows = _for_older_schema(table, columns, rows)
     try:
         for chunk in chunks(rows, _ROWS):
             database.driver.insert(database.cursor(), table, columns, chunk, rule)
@@ -46,8 +44,6 @@ def upsert(
     database: Database, table: str, columns: Sequence[str], rows: Sequence[Row], rule: str
 ) -> set[str]:
     """Insert rows of different ids under a conflict rule and return the ids that were written."""
-    if database.is_older:
-        columns, rows = _for_older_schema(table, columns, rows)
     written: set[str] = set()
     try:
         for chunk in chunks(rows, _ROWS):
@@ -55,14 +51,6 @@ def upsert(
     except UNSTORABLE as error:
         raise unstorable(error) from error
     return written
-
-
-def _for_older_schema(
-    table: str, columns: Sequence[str], rows: Sequence[Row]
-) -> tuple[Sequence[str], Sequence[Row]]:
-    from flowctl.state.db.older_schema import without_new_columns
-
-    return without_new_columns(table, columns, rows, OLDEST_SCHEMA)
 
 
 def delete_keys(database: Database, table: str, column: str, keys: Sequence[str]) -> None:
@@ -90,8 +78,6 @@ def look_up(database: Database, query: str, looks: Sequence[Row]) -> list[Row]:
         return []
     if database.unlimited is not database:
         query = cast("ScopedDatabase", database).limit(query)
-    if database.is_older:
-        query = database.for_older_schema(query)
     with representable():
         return list(database.driver.look_up(database.cursor(), query, looks))
 

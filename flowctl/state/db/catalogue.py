@@ -469,7 +469,7 @@ AGENT = Declaration(
             " version, status)",
             "scheduler": "UPDATE (status)",
         },
-        # Senders of 0.6.0 check whether processes of 0.5.0 run, here and in three more tables.
+        # Senders of 0.6.0 that opened before the migration read this, and three more tables.
         callers=Callers(privileges="SELECT (version, status, heartbeat_at)"),
     ),
     renaming=_OF_CLUSTER,
@@ -699,7 +699,6 @@ QUEUED_CALL = Declaration(
         "calls/run_rows.py", "A row goes with the record or cancellation of its call."
     ),
     backup=ByCode("backup/restoring.py", "Rows whose message is missing are deleted."),
-    older_schema="'' AS run_id, '' AS call_id, '' AS queue, '' AS parent, FALSE AS cleans_up",
 )
 
 _ADD_TO_COUNT = "INSERT, UPDATE (calls, last_call)"
@@ -723,7 +722,6 @@ FINISHED_COUNT = Declaration(
     deletion=ByCode("networks/network_deletion.py", "A run may continue in another network."),
     retention=ByCode("calls/run_rows.py", "Counts are deleted with the last call of their run."),
     backup=Backup.RESTORED,
-    older_schema="'' AS run_id, 0 AS writer, 0 AS calls, '' AS last_call",
 )
 
 _ADD_TO_PARTS = "INSERT, UPDATE (done, total, failed)"

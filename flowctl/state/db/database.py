@@ -58,8 +58,8 @@ SCHEMA_VERSION = (
 """Finds no version in the table of another application."""
 UNSTORABLE = (ValueError, OverflowError)
 """What drivers raise for a number or text that the database cannot store."""
-OLDEST_SCHEMA = 43
-"""The schema of 0.6.0: senders work on it, and that release may run during a migration."""
+PREVIOUS_SCHEMA = 51
+"""The schema of 0.7.0: senders work on it, and that release may run during a migration."""
 
 
 class _DatabaseSession:
@@ -133,8 +133,6 @@ class Database(ProcessBound):
         self._clock_due = 0.0
         self._partly_hidden: frozenset[str] = frozenset()
         """The tables of which the server has refused a column with payloads."""
-        self.is_older = False
-        """Whether a sender has found the schema of 0.6.0, and no migration since."""
         self.lost_at: float | None = None
         """The monotonic time since which the server is unreachable; None while it answers."""
         self._begin()
@@ -213,19 +211,11 @@ class Database(ProcessBound):
         cursor = self.cursor()
         if self._partly_hidden:
             sql = with_visible_parts(sql, self._partly_hidden)
-        if self.is_older:
-            sql = self.for_older_schema(sql)
         try:
             cursor.execute(sql, tuple(params) if params else ())
         except UNSTORABLE as error:
             raise unstorable(error) from error
         return cursor
-
-    def for_older_schema(self, sql: str) -> str:
-        """Return a statement as it runs while the schema `is_older`."""
-        from flowctl.state.db.older_schema import for_older_schema
-
-        return for_older_schema(sql, OLDEST_SCHEMA)
 
     def cursor(self) -> Any:
         """Return a new cursor on the connection of the present unit of work."""
@@ -332,8 +322,6 @@ class Database(ProcessBound):
             with self.driver.at_work():
                 if self.driver.now and self._timer.monotonic() >= self._clock_due:
                     self._read_clock()
-                if self.is_older:  # each time: a renaming may follow the migration at once
-                    self.is_older = self.execute(SCHEMA_VERSION).fetchone()[0] == OLDEST_SCHEMA
                 return work() if mode is Mode.READ else self._transact(session, work, mode)
         finally:
             session.working = False

@@ -27,7 +27,6 @@ class DeferredWrites:
         """Accept inserts into these tables with just these columns, and deletes by these keys."""
         self.clock = database.clock
         self.publisher = database.publisher
-        self.is_older = database.is_older
         self._inserts = inserts
         self._deletes = deletes
         self.deleted: dict[str, Rows] = {}

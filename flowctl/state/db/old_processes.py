@@ -1,9 +1,9 @@
-"""Finds running daemons and workers of releases before 0.6.0, which cannot use the present schema.
+"""Finds running daemons and workers of releases before 0.7.0, which cannot use the present schema.
 
 The statements are plain SQL, because they run on every schema from that of the first release on.
 
-On a schema before that of 0.6.0, every process is old. On that schema, an old one is known by the
-release that it does not record. A scheduler that does not lead then writes nothing, so it is not
+On a schema before that of 0.7.0, every process is old. On that schema, an old one is known by the
+release that it records. Before 0.6.0, a scheduler that does not lead writes nothing, so it is not
 found.
 """
 
@@ -16,13 +16,15 @@ from typing import NamedTuple
 from flowctl.errors import Refused
 from flowctl.model.cluster.releases import PREVIOUS, is_older
 from flowctl.model.cluster.reports import process_name
-from flowctl.state.db.database import OLDEST_SCHEMA, Database
+from flowctl.state.db.database import PREVIOUS_SCHEMA, Database
 from flowctl.state.db.fields import micros
 from flowctl.state.db.rows import server_time
 
 _EARLIER = f"before {PREVIOUS}"
 _REPORTS_SCHEMA = 24
 """From this schema on, workers confirm in `worker_report` instead of `lease`."""
+_SCHEDULERS_SCHEMA = 43
+"""From this schema on, each scheduler has a record."""
 _FINISHING_SCHEMA = 27
 """That of 0.3.0, the first release whose stopping workers finish calls of any length."""
 _PAUSE_FIRST = (
@@ -43,11 +45,12 @@ _AGENTS = """
 SELECT agent.name, node.hostname, pid, version, status, heartbeat_at
 FROM agent JOIN node ON node.name = agent.node ORDER BY agent.name
 """
+_SCHEDULERS = 'SELECT name, hostname, pid, "release", expires_at FROM scheduler ORDER BY name'
 _WORKERS = "SELECT name, pid, agent, heartbeat_at FROM worker WHERE pid <> 0 ORDER BY name"
 
 
 class OldProcess(NamedTuple):
-    """A daemon or worker of a release before 0.6.0."""
+    """A daemon or worker of a release before 0.7.0."""
 
     kind: str
     name: str
@@ -69,13 +72,13 @@ class _Agent(NamedTuple):
     host: str
     pid: int
     old_release: str
-    """Empty from 0.6.0 on."""
+    """Empty from 0.7.0 on."""
     until: int
 
 
 def refuse(database: Database, schema: int) -> None:
-    """Raise `Refused` while a release before 0.6.0 uses a database with this schema version."""
-    if not 0 < schema <= OLDEST_SCHEMA:
+    """Raise `Refused` while a release before 0.7.0 uses a database with this schema version."""
+    if not 0 < schema <= PREVIOUS_SCHEMA:
         return
     now = micros(server_time(database))
     running = [
@@ -93,6 +96,8 @@ def refuse(database: Database, schema: int) -> None:
     steps = _how_to_stop(running)
     if schema < _FINISHING_SCHEMA:
         steps += _PAUSE_FIRST
+    elif schema >= _SCHEDULERS_SCHEMA:
+        steps = f"complete the upgrade to {PREVIOUS} first, or {steps}"
     raise Refused(
         "\n".join(lines),
         remedy=f"{steps}; a process that has ended can stay listed for {seconds} s;"
@@ -112,7 +117,7 @@ def _how_to_stop(running: list[OldProcess]) -> str:
 
 def _recorded(database: Database, schema: int, now: int) -> Iterator[OldProcess]:
     """Yield the old processes that have a record, also those that have ended."""
-    yield from _leader(database, schema)
+    yield from _schedulers(database, schema)
     agents = _agents(database, schema)
     for name, agent in agents.items():
         if agent.old_release:
@@ -120,14 +125,18 @@ def _recorded(database: Database, schema: int, now: int) -> Iterator[OldProcess]
     yield from _workers(database, schema, agents, now)
 
 
-def _leader(database: Database, schema: int) -> Iterator[OldProcess]:
-    """Yield the leader, unless it has a record in `scheduler`, as those of 0.6.0 do."""
-    query = "SELECT holder, expires_at FROM lease WHERE name = 'leader'"
-    if schema == OLDEST_SCHEMA:
-        query += " AND holder NOT IN (SELECT holder FROM scheduler)"
-    for holder, expires_at in database.execute(query).fetchall():
-        name = holder.partition("#")[0]  # by default the name of its host
-        yield OldProcess("scheduler", name, "", 0, _EARLIER, expires_at)
+def _schedulers(database: Database, schema: int) -> Iterator[OldProcess]:
+    """Yield the old schedulers with a record, and a leader that is too old to have one."""
+    leader = "SELECT holder, expires_at FROM lease WHERE name = 'leader'"
+    if schema >= _SCHEDULERS_SCHEMA:
+        leader += " AND holder NOT IN (SELECT holder FROM scheduler)"
+        for name, host, pid, release, expires_at in database.execute(_SCHEDULERS).fetchall():
+            if is_older(release, PREVIOUS):
+                yield OldProcess("scheduler", name, host, pid, release, expires_at)
+    if schema < PREVIOUS_SCHEMA:
+        for holder, expires_at in database.execute(leader).fetchall():
+            name = holder.partition("#")[0]  # by default the name of its host
+            yield OldProcess("scheduler", name, "", 0, _EARLIER, expires_at)
 
 
 def _agents(database: Database, schema: int) -> dict[str, _Agent]:
@@ -139,16 +148,16 @@ def _agents(database: Database, schema: int) -> dict[str, _Agent]:
 
 
 def _old_release(version: str, schema: int) -> str:
-    """Return the release of an agent that reports this version; empty from 0.6.0 on.
+    """Return the release of an agent that reports this version; empty from 0.7.0 on.
 
-    >>> [_old_release(version, 43) for version in ("0.1.0", "0.5.0", "0.6.0", "0.10.0")]
-    ['0.1.0 or 0.2.0', '0.5.0', '', '']
+    >>> [_old_release(version, 51) for version in ("0.1.0", "0.6.0", "0.7.0", "0.10.0")]
+    ['0.1.0 or 0.2.0', '0.6.0', '', '']
     """
     if version == "0.1.0":
         return "0.1.0 or 0.2.0"
     if is_older(version, PREVIOUS):
         return version
-    return "" if schema == OLDEST_SCHEMA else _EARLIER
+    return "" if schema == PREVIOUS_SCHEMA else _EARLIER
 
 
 def _workers(
@@ -164,7 +173,7 @@ def _workers(
     for name, pid, agent_name, heartbeat_at in database.execute(_WORKERS).fetchall():
         agent = agents.get(agent_name, _Agent("", 0, "", 0))
         process = process_name(name, pid)
-        if schema == OLDEST_SCHEMA and not agent.old_release and process not in confirmed:
+        if schema == PREVIOUS_SCHEMA and not agent.old_release and process not in confirmed:
             continue
         until = confirmed.pop(process, heartbeat_at + _WORKER_SILENCE)
         if agent.old_release:
@@ -179,8 +188,8 @@ def _workers(
 def _old_confirmations(database: Database, schema: int) -> dict[str, int]:
     """Return when the confirmation of each old worker process expires; a running one renews it."""
     query = "SELECT worker || ':' || pid, expires_at FROM worker_report WHERE expires_at > 0"
-    if schema == OLDEST_SCHEMA:
-        query += " AND release_expires_at <> expires_at"
+    if schema == PREVIOUS_SCHEMA:
+        query += """ AND "release" = '0.6.0'"""  # no older one can use this schema
     if schema < _REPORTS_SCHEMA:
         query = "SELECT holder, expires_at FROM lease WHERE substr(name, 1, 10) = 'cancelled/'"
     return dict(database.execute(query).fetchall())

@@ -212,11 +212,6 @@ class Declaration(Struct, frozen=True, kw_only=True):
     messages: Messages | None = None
     excerpt: Excerpt | None = None
     """None for tables with accounts, secrets, payloads, or messages between programs."""
-    older_schema: str = ""
-    """A value for each column of a new table that senders read before the migration.
-
-    For example: `'' AS name, 0 AS at`.
-    """
 
     def __post_init__(self) -> None:
         """Refuse a table whose rows would be open to all networks by mistake."""

@@ -25,13 +25,12 @@ The rules and triggers of accounts contain it, too.
 """
 _TASK = Task.__struct_fields__
 _SOCKET = tuple(name for name in Socket.__struct_fields__ if name not in ("task", "paused"))
-# Quoted as by peewee, since `older_schema.py` finds columns in that form.
 _COLUMNS = ", ".join([*(f'"t"."{name}"' for name in _TASK), *(f'"s"."{name}"' for name in _SOCKET)])
 _SELECT = f"""SELECT {_COLUMNS},
     EXISTS (SELECT 1 FROM "counter" AS "c" WHERE c.name = '{PAUSE_PREFIX}' || s.id)
 FROM "socket" AS "s" LEFT JOIN "task" AS "t"
     ON t.network = s.network AND t.processor = s.processor AND t.name = s.task"""
-_PROCESSORS = 'SELECT "p"."network", "p"."name", "p"."spec" FROM "processor" AS "p"'
+_PROCESSORS = "SELECT p.network, p.name, p.spec FROM processor AS p"
 _TIMES = ("created_at", "updated_at", "timed_at")
 _decode_spec = partial(decoding.decode, kind=SocketSpec)
 _decode_arguments = partial(decoding.decode, kind=tuple[Argument, ...])

@@ -77,7 +77,7 @@ def test_a_new_generation_is_built_before_the_old_worker_ends() -> None:
     assert play.machine.restarts == 0
 
 
-def test_previous_worker_of_a_project_stays_unless_its_packages_change() -> None:
+def test_worker_of_a_project_is_offered_each_version_while_it_can_change() -> None:
     play, source = Playbook(), Source(kind=SourceKind.PROJECT, project="/shop", snapshot="a" * 64)
     edited = replace(SITE, paths=("/edited",), commit="edited")
 
@@ -87,7 +87,7 @@ def test_previous_worker_of_a_project_stays_unless_its_packages_change() -> None
         return replace(found, processor=replace(found.processor, spec=spec))
 
     play.runs(version(1))
-    play.writes(PARSE, WorkerStatus.RUNNING, project_generation=1)
+    play.writes(PARSE, WorkerStatus.RUNNING, project_generation=1, built_generation=1)
     for generation in (2, 3):  # the second has the same files, which the worker has not taken yet
         play.lists(version(generation))
         offer = play.machine.handle(
@@ -96,8 +96,9 @@ def test_previous_worker_of_a_project_stays_unless_its_packages_change() -> None
         assert offer[0] == UpdateProject(Key("shop", PARSE), Version(generation, 0), edited)
         play.lives(5)
         assert play.machine.deployments[Key("shop", PARSE)].outdated
-    play.writes(PARSE, WorkerStatus.RUNNING, project_generation=3)
+    play.writes(PARSE, WorkerStatus.RUNNING, project_generation=3, built_generation=3)
     assert (play.statuses[PARSE], play.seen[-1].beat.commit) == (DeploymentStatus.RUNNING, "edited")
+    play.writes(PARSE, WorkerStatus.RUNNING, project_generation=3, built_generation=-1)
     play.lists(version(4))
     assert play.builds(PARSE, replace(edited, python="/other"))[0] == f"drain {PARSE}"
 

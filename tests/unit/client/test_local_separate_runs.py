@@ -6,13 +6,11 @@ from collections.abc import Iterator
 
 import pytest
 
-from agentd.runtime.sends import Sends
 from flowctl import App, Composition, Context, Flow
 from flowctl.client.local_flow import LocalFlow
 from flowctl.features.monitoring.jobs.send_learner import SendLearner
 from flowctl.model.calls.call_events import BATCH, unpack
 from flowctl.model.calls.runs import RunStatus
-from flowctl.portable.tasks.sending import Request
 from flowctl.render.calls.callpage import call_lines
 from flowctl.services.calls import queued
 from flowctl.services.local import started_runs
@@ -182,11 +180,3 @@ def test_the_graph_learns_of_separate_sends(flow: LocalFlow) -> None:
 def test_a_step_cannot_be_separate() -> None:
     with pytest.raises(TypeError, match="separate"):
         receive.options(separate=True).s(1)
-
-
-def test_a_worker_of_the_previous_release_refuses() -> None:
-    sends = Sends({"place": {"network": "separate", "home": "separate", "prefix": ""}})
-    call = {"id": "a"}
-    with pytest.raises(RuntimeError, match="too old to start a separate run"):
-        sends._collect(call, Request(rest, {}, separate=True))
-    assert "sends" not in call

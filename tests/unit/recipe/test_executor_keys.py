@@ -5,12 +5,9 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from msgspec import structs
 
 from flowctl import LocalFlow
-from flowctl.errors import FlowError, Refused
-from flowctl.services.networks import recipes
-from flowctl.state.calls import previous_release
+from flowctl.errors import FlowError
 
 COMMAND = {"command": ["cat"]}
 
@@ -39,18 +36,3 @@ def test_a_key_without_effect_is_refused(
         flow.load(write(tmp_path, **keys))
     (problem,) = refused.value.problems
     assert message in problem.message
-
-
-@pytest.mark.parametrize("keys", [{"fork_executors": True}, {"replace_after": {"calls": 5}}])
-def test_a_key_is_refused_while_daemons_of_the_previous_release_run(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, keys: dict[str, Any]
-) -> None:
-    with LocalFlow() as flow:
-        flow.load(write(tmp_path, **keys))
-        control = flow._control
-        spec = structs.replace(recipes.present(control, "n")[0], name="other")
-        planned = recipes.plan(control, recipes.from_spec(spec))
-        recipes.check(control, planned)
-        monkeypatch.setattr(previous_release, "has_daemons", lambda _database: True)
-        with pytest.raises(Refused, match=f"would ignore `{min(keys)}` of p"):
-            recipes.check(control, planned)

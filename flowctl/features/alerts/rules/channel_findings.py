@@ -20,15 +20,11 @@ def check_channels(
     """Yield the schedulers that cannot use a channel, or else which channels there are."""
     running = [scheduler for scheduler in schedulers if scheduler.is_running]
     reports = {scheduler.name: scheduler.alerting for scheduler in running if scheduler.alerting}
-    earlier = [scheduler.name for scheduler in running if not scheduler.alerting]
     problems = [
         (f"scheduler {name} cannot use the channel {fault}", _KEYS)
         for name, report in reports.items()
         for fault in report.faults
     ]
-    if stored and earlier:
-        text = f"schedulers of an earlier release use no stored channel: {first_of(earlier)}"
-        problems.append((text, "flowctl host upgrade"))
     without = [name for name, report in reports.items() if not (report.channels or report.faults)]
     is_in_settings = len(without) < len(reports)
     if not stored and without and is_in_settings:
@@ -41,6 +37,6 @@ def check_channels(
         yield Finding(CHECK, Severity.OK, f"channels: {names}")
     elif is_in_settings:
         yield Finding(CHECK, Severity.OK, "each scheduler has channels in its settings")
-    elif not earlier:  # the channels in their settings are unknown
+    elif all(scheduler.alerting for scheduler in running):  # a new leader may not have reported
         severity = Severity.NOTICE if is_production else Severity.OK
         yield Finding(CHECK, severity, "no channel, so alerts reach nobody", _SET)

@@ -95,7 +95,7 @@ def test_an_executor_of_the_previous_release_returns_the_same(
     stand: Stand, kinds: list[Kind], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     expected = stand.run(*mixed_calls()[:5])
-    released = previous_release.extract(tmp_path / "released")
+    released = previous_release.shared_release(previous_release.PREVIOUS).packages
     monkeypatch.setattr(Stand, "program", released / "agentd/runtime/executor.py")
     with closing((older := Stand(tmp_path)).crew):
         kinds.clear()

@@ -180,7 +180,6 @@ def test_a_missing_key_is_reported_until_it_arrives(
     assert leader.test() == fault
     assert [text for _, text in findings(control)] == [
         f"scheduler s2 cannot use the channel chat: {fault}",
-        "schedulers of an earlier release use no stored channel: me",  # a lease without a record
     ]
     newest = control.settings.secret_keys.read_text().split()[-1]
     other.settings.secret_keys.write_text(newest)
