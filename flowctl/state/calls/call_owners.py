@@ -173,10 +173,14 @@ def _agents_with(statuses: frozenset[AgentStatus]) -> Any:
     return AgentRow.select(AgentRow.name).where(AgentRow.status.in_(sorted(statuses)))
 
 
+def is_leased(database: Database) -> Any:
+    """Return the condition that a lease has not expired."""
+    return CallOwnerRow.expires_at > server_time(database)
+
+
 def leased_ids(database: Database) -> Any:
     """Return the query for the IDs of all calls that have an owner."""
-    is_live = CallOwnerRow.expires_at > server_time(database)
-    return CallOwnerRow.select(CallOwnerRow.call_id).where(is_live)
+    return CallOwnerRow.select(CallOwnerRow.call_id).where(is_leased(database))
 
 
 def attended_ids(database: Database) -> Any:

@@ -28,7 +28,7 @@ from flowctl.state.db.bulk_sql import Row, delete_rows, insert_new, look_up
 from flowctl.state.db.database import Database, Repository, idempotent_writing, reading, writing
 from flowctl.state.db.drivers import Rows
 from flowctl.state.db.fields import encode, micros
-from flowctl.state.db.rows import select, server_time, write_events
+from flowctl.state.db.rows import cached_sql, select, server_time, write_events
 from flowctl.state.db.traffic_tables import CallOwnerRow, OutboxRow
 
 _COLUMNS = ("message_id", "attempt", "owner", "queue", "created_at", "outgoing")
@@ -80,16 +80,21 @@ class Outbox(Repository):
         Those for the queues `without` are omitted, and those that a worker still sends or runs: it
         has leased the call that sends them, or the call that they are.
         """
+        is_leased = call_owners.is_leased(self.database)
         where = [OutboxRow.created_at < older_than]
-        where += [
-            id_.not_in(call_owners.leased_ids(self.database))
-            for id_ in (OutboxRow.owner, OutboxRow.message_id)
-        ]
         if without:
             where.append(OutboxRow.queue.not_in(sorted(without)))
-        order = (OutboxRow.created_at,)
-        rows = select(self.database, _MESSAGE, *where, order=order, limit=limit)
-        return [_message(queue, outgoing) for queue, outgoing in rows]
+
+        def build() -> Any:
+            leased = CallOwnerRow.select(CallOwnerRow.call_id).where(is_leased)
+            is_free = (id_.not_in(leased) for id_ in (OutboxRow.owner, OutboxRow.message_id))
+            query = OutboxRow.select(*_MESSAGE).where(*where, *is_free)
+            return query.order_by(OutboxRow.created_at).limit(limit)
+
+        parts = [*where, is_leased, is_leased, limit]
+        rows = self.database.execute(*cached_sql(self.database, ("unsent",), parts, build))
+        decode = OutboxRow.outgoing.python_value
+        return [_message(queue, decode(outgoing)) for queue, outgoing in rows.fetchall()]
 
     @idempotent_writing
     def add_sent(self, sender: Finished) -> list[Outgoing]:

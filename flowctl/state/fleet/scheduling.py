@@ -13,7 +13,6 @@ from collections.abc import Sequence
 from datetime import datetime, timedelta
 from typing import Any
 
-from msgspec import structs
 from peewee import SQL, fn
 
 from flowctl.model.addresses import QueueName, split_queue
@@ -44,6 +43,11 @@ KEPT_RUNS = 1000
 """Due times of each socket that are kept at any age, so that a backfill knows what has run."""
 _LEADER = LeaseRow.name == "leader"
 _WAITS = FireRow.waiting_since.is_null(is_null=False)
+_FIRE_COLUMNS = ("socket", "due_at", "call_id", "sent_at", "waiting_since", "backfill")
+_RECORD_FIRE = f"""INSERT INTO fire ({", ".join(_FIRE_COLUMNS)})
+VALUES ({", ".join("{0}" for _ in _FIRE_COLUMNS)}) ON CONFLICT (socket, due_at) DO UPDATE
+SET call_id = excluded.call_id, sent_at = excluded.sent_at, waiting_since = excluded.waiting_since
+WHERE fire.waiting_since IS NOT NULL"""
 
 
 class Scheduling(Repository):
@@ -265,13 +269,9 @@ class Scheduling(Repository):
 
     def _first(self, fire: Fire) -> bool:
         """Record a due time; return False if it was recorded before and does not wait."""
-        row = {name: value for name, value in structs.asdict(fire).items() if name != "missed"}
-        statement = FireRow.insert(**row).on_conflict(
-            conflict_target=[FireRow.socket, FireRow.due_at],
-            preserve=[FireRow.call_id, FireRow.sent_at, FireRow.waiting_since],
-            where=_WAITS,
-        )
-        if not self.database.change(statement):
+        values = [getattr(FireRow, name).db_value(getattr(fire, name)) for name in _FIRE_COLUMNS]
+        sql = _RECORD_FIRE.format(self.database.driver.parameter)
+        if not self.database.execute(sql, values).rowcount:
             return False
         if fire.missed:
             network, socket = split_queue(fire.socket)
