@@ -33,5 +33,8 @@ def open_local(settings: Settings, *, follows_system: bool = True) -> Iterator[L
     clock = SimulatedClock(follows_system=follows_system)
     broker = MemoryBroker(clock)
     lazy_broker = LazyBroker(lambda: cast("Broker", broker))
-    with open_control(settings, clock=clock) as control:
-        yield LocalControl(replace(control, lazy_broker=lazy_broker), broker, clock)
+    # The queues are in memory, so no run could continue after a power cut: syncs are useless.
+    unsynced = replace(settings, state=f"{settings.state}?synchronous=off")
+    with open_control(unsynced, clock=clock) as control:
+        local = replace(control, settings=settings, lazy_broker=lazy_broker)
+        yield LocalControl(local, broker, clock)

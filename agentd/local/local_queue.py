@@ -133,11 +133,14 @@ class LocalQueue:
             # The scheduler may have ended a composition that kept a place.
             if self._has_messages() or (not self.is_paused and self._take_held()):
                 continue
-            due = min(self.next_due, self._clock.skipped + schedules)
+            next_due = self.next_due
+            due = min(next_due, self._clock.skipped + schedules)
             if due == inf or due > until:
                 break
             if due > self._clock.skipped:
                 self._clock.skip(due - self._clock.skipped)
+                if self._clock.skipped < next_due:  # the other steps would find nothing yet
+                    self.scheduler.fire_schedules()
         if self._clock.skipped < until < inf:
             self._clock.skip(until - self._clock.skipped)
             self.run(self._clock.skipped)

@@ -170,9 +170,10 @@ def _variables(values: Mapping[str, str]) -> Iterator[None]:
     try:
         yield
     finally:
-        for name in os.environ.keys() - before.keys():
+        after = dict(os.environ)  # each reading decodes all variables
+        for name in after.keys() - before.keys():
             del os.environ[name]
-        os.environ.update(before.items() - os.environ.items())
+        os.environ.update(before.items() - after.items())
 
 
 @contextmanager
