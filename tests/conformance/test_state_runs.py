@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from contextlib import closing
 from datetime import timedelta
+from itertools import cycle
 from pathlib import Path
 from typing import Any
 
@@ -223,6 +224,43 @@ def test_the_queued_calls_of_a_cancelled_run_are_not_open(store: Store) -> None:
     store.traffic.runs.forget_cancelled(later)
     store.traffic.cancels.forget_dropped(later)
     assert (state(store).has_ended, rows(store)[0]) == (True, 0)
+
+
+def fire(store: Store, *run_ids: str, socket: str = SAVE) -> None:
+    fires = [
+        (
+            Fire(socket=socket, due_at=NOON + timedelta(minutes=minute), call_id=run_id),
+            stores.outgoing(run_id, run_id=run_id, scheduled=True),
+        )
+        for minute, run_id in enumerate(run_ids)
+    ]
+    store.scheduling.fire(fires, term=None)
+
+
+@pytest.mark.parametrize("few", [1000, 2])
+def test_open_runs_of_a_schedule_are_found_among_few_or_many_open_calls(
+    store: Store, monkeypatch: pytest.MonkeyPatch, few: int
+) -> None:
+    monkeypatch.setattr("flowctl.state.calls.runs.FEW_OPEN_CALLS", few)
+    fire(store, "another", socket="shop.parse.rows")
+    fire(store, "ended", "retried", "sent", "sent-later")
+    for run_id, status in (("ended", CallStatus.FINISHED), ("retried", CallStatus.RETRYING)):
+        commit(
+            store, replace(finished_commit(run_id, run_id=run_id, status=status), is_scheduled=True)
+        )
+    assert sorted(store.traffic.runs.open_scheduled(SAVE)) == ["retried", "sent", "sent-later"]
+
+
+def test_the_search_for_open_runs_of_a_schedule_does_not_read_ended_ones(store: Store) -> None:
+    run_ids = [f"run-{minute}" for minute in range(1000)]
+    fire(store, *run_ids)
+    outcomes = (
+        finished_commit(run_id, run_id=run_id, status=status)
+        for run_id, status in zip(run_ids, cycle([CallStatus.FINISHED, CallStatus.FAILED]))
+    )
+    commit(store, *(replace(outcome, is_scheduled=True) for outcome in outcomes))
+    assert store.traffic.runs.open_scheduled(SAVE) == []
+    assert work_of(store, lambda: store.traffic.runs.open_scheduled(SAVE)) < 200
 
 
 @pytest.mark.parametrize("record", [True, False])

@@ -90,7 +90,15 @@ _OPEN_FIRES = f"""SELECT call_id FROM (
 ) AS fired
 WHERE (SELECT 1 FROM queued_call WHERE run_id = fired.call_id LIMIT 1) IS NOT NULL
 OR (SELECT 1 FROM call WHERE run_id = fired.call_id AND {IS_OPEN_CALL} LIMIT 1) IS NOT NULL"""
+# The orders keep the planner on indexes, which have no ended calls between the open ones.
+_OPEN_RUNS = (
+    "SELECT run_id FROM queued_call ORDER BY run_id LIMIT {0}",
+    f"SELECT run_id FROM call WHERE {IS_OPEN_CALL} ORDER BY status, at LIMIT {{0}}",
+)
+_SCHEDULE_OF_RUN = "(SELECT socket FROM fire WHERE call_id = opened.run_id LIMIT 1)"
 _ALL = 2**62
+FEW_OPEN_CALLS = 1000
+"""Below this number, the open runs of a schedule are found from the open calls of all runs."""
 
 _OF_HELD: dict[str, RunStatus] = {
     HoldReason.APPROVAL: RunStatus.APPROVAL,
@@ -194,11 +202,29 @@ class Runs(Repository):
 
     @snapshot
     def open_scheduled(self, socket: QueueName, newest: int = 0) -> list[RunId]:
-        """Return the runs of a schedule that may have open calls: of its `newest`, or of all."""
-        rows = look_up(self.database, _OPEN_FIRES, [(socket, newest or _ALL)])
-        run_ids = [run_id for (run_id,) in rows]
+        """Return the runs of a schedule that may have open calls.
+
+        With `newest`, the search may end after this number of its runs.
+        """
+        run_ids = self._among_few_open(socket)
+        if run_ids is None:
+            rows = look_up(self.database, _OPEN_FIRES, [(socket, newest or _ALL)])
+            run_ids = [run_id for (run_id,) in rows]
         last = PreviousRuns(self.database).last_scheduled(socket)
         return [*dict.fromkeys([*run_ids, *last])]
+
+    def _among_few_open(self, socket: QueueName) -> list[RunId] | None:
+        """Return the open runs of a schedule without reading its past; None if many are open."""
+        if self.database.unlimited is not self.database:
+            return None  # LIMIT would not count the rows of other networks
+        run_ids = []
+        for runs in _OPEN_RUNS:
+            query = f"SELECT run_id, {_SCHEDULE_OF_RUN} FROM ({runs}) AS opened"
+            rows = look_up(self.database, query, [(FEW_OPEN_CALLS,)])
+            if len(rows) == FEW_OPEN_CALLS:
+                return None
+            run_ids += [run_id for run_id, schedule in rows if schedule == socket]
+        return run_ids
 
     def expect(self, messages: Iterable[Outgoing]) -> None:
         """Count messages in their runs before they are published without the outbox."""

@@ -152,8 +152,9 @@ def test_a_run_lasts_while_a_worker_holds_its_first_message(floor):
     assert floor.after(10) == 1
 
 
-@pytest.mark.parametrize("searched", [1000, 1])
-def test_an_earlier_run_that_is_reopened_holds_the_schedule(floor, monkeypatch, searched):
+@pytest.mark.parametrize(("searched", "few"), [(1000, 1000), (1000, 0), (1, 0)])
+def test_an_earlier_run_that_is_reopened_holds_the_schedule(floor, monkeypatch, searched, few):
+    monkeypatch.setattr("flowctl.state.calls.runs.FEW_OPEN_CALLS", few)
     monkeypatch.setattr("schedulerd.schedules.overlap.NEWEST_RUNS", searched)
     floor.schedule(every=60, overlap=Overlap.SKIP)
     floor.after(60)
