@@ -50,13 +50,13 @@ processors:
 CELERY = """
 from celery import Celery
 
-app = Celery("beats")
+app = Celery("beats", set_as_current=False)
 app.conf.beat_schedule = {
     "Clean often": {"task": "clean", "schedule": 600, "args": ["often"]},
     "Clean rarely": {"task": "clean", "schedule": 1800, "args": ["rarely"]},
 }
 
-@app.task(name="clean")
+@app.task(name="clean", shared=False)  # else the app of a later test would get it
 def clean(text):
     with open(__file__ + ".log", "a") as log:
         print(text, file=log)
