@@ -25,9 +25,8 @@ class Team:
         self._server = server
         if not server.query(f"SELECT 1 FROM pg_roles WHERE rolname = '{OWNER}'"):
             server.query(f"CREATE ROLE {OWNER} LOGIN CREATEROLE")
-        self._url = server.database()
+        self._url = server.migrated_database(owner=OWNER)
         self.database = self._url.rpartition("/")[2]
-        server.query(f"ALTER DATABASE {self.database} OWNER TO {OWNER}")
         self.owner = open_store(self.url(OWNER))
         self.owner.migrate()
 

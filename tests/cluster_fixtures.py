@@ -21,7 +21,7 @@ def start_cluster(
     request: pytest.FixtureRequest, backend: str = "embedded", **options: Any
 ) -> Cluster:
     """Return a running cluster; the options are those of `prepare_cluster`."""
-    return prepare_cluster(request, backend, **options).start()
+    return prepare_cluster(request, backend, is_migrated=True, **options).start()
 
 
 def prepare_cluster(
@@ -30,23 +30,27 @@ def prepare_cluster(
     *,
     home: Path | None = None,
     kind: type[Cluster] = Cluster,
+    is_migrated: bool = False,
     **options: Any,
 ) -> Cluster:
     """Return a cluster whose daemons have not started; further options are those of `Cluster`.
 
+    With `is_migrated`, a Postgres database of a single test already has the tables of flowctl.
     The cluster stops after the code that follows a fixture's `yield`, and also if the fixture fails.
     """
     assert backend in BACKENDS, f"unknown back end {backend!r}"
-    urls = _server_urls(request) if backend == "servers" else {}
+    urls = _server_urls(request, is_migrated) if backend == "servers" else {}
     home = home or request.getfixturevalue("tmp_path_factory").mktemp("home")
     cluster = kind(home, **urls, **options)
     request.addfinalizer(cluster.stop)
     return cluster
 
 
-def _server_urls(request: pytest.FixtureRequest) -> dict[str, str]:
+def _server_urls(request: pytest.FixtureRequest, is_migrated: bool) -> dict[str, str]:
     """Return a database for the scope of the request, and the current virtual host."""
-    database = "postgres_empty_url" if request.scope == "function" else "postgres_module_url"
+    database = "postgres_module_url"
+    if request.scope == "function":
+        database = "postgres_migrated_url" if is_migrated else "postgres_empty_url"
     return {
         "state": request.getfixturevalue(database),
         "broker": request.getfixturevalue("shared_rabbit").url,

@@ -86,8 +86,7 @@ def _close_celery_session() -> Iterator[None]:
 
 
 @pytest.fixture(scope="session")
-def shared_rabbit() -> Iterator[rabbitmq.RabbitServer]:
-    """A RabbitMQ that all tests of this process share; those that stop it use `rabbit_server`."""
+def _rabbit_of_process() -> Iterator[rabbitmq.RabbitServer]:
     need(rabbitmq.is_installed(), "RabbitMQ", SERVERS)
     server = rabbitmq.RabbitServer()
     try:
@@ -100,9 +99,17 @@ def shared_rabbit() -> Iterator[rabbitmq.RabbitServer]:
         server.close()
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="module")
+def shared_rabbit(_rabbit_of_process: rabbitmq.RabbitServer) -> Iterator[rabbitmq.RabbitServer]:
+    """A RabbitMQ that all tests of this process share; those that stop it use `rabbit_server`."""
+    yield _rabbit_of_process
+    # A thousand idle queues cost a seventh of a core, and half a core with the management plugin.
+    _rabbit_of_process.delete_queues()
+
+
+@pytest.fixture(scope="module")
 def rabbit_url(shared_rabbit: rabbitmq.RabbitServer) -> str:
-    """The URL of a RabbitMQ that all tests of this process share; use queue names of your own."""
+    """The URL of a RabbitMQ that the tests of this module share; use queue names of your own."""
     return shared_rabbit.url
 
 
@@ -133,8 +140,7 @@ def quick_ears(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.fixture(scope="session")
-def shared_postgres() -> Iterator[postgres.PostgresServer]:
-    """A Postgres that all tests of this process share; those that stop it use `postgres_server`."""
+def _postgres_of_process() -> Iterator[postgres.PostgresServer]:
     need(postgres.is_installed(), "Postgres", SERVERS)
     server = postgres.PostgresServer()
     try:
@@ -146,16 +152,26 @@ def shared_postgres() -> Iterator[postgres.PostgresServer]:
         server.close()
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="module")
+def shared_postgres(
+    _postgres_of_process: postgres.PostgresServer,
+) -> Iterator[postgres.PostgresServer]:
+    """A Postgres that all tests of this process share; those that stop it use `postgres_server`."""
+    yield _postgres_of_process
+    # Autovacuum starts a process for each database once a minute.
+    _postgres_of_process.drop_databases()
+
+
+@pytest.fixture(scope="module")
 def postgres_url(shared_postgres: postgres.PostgresServer) -> str:
-    """The URL of a Postgres database that all tests of this process share."""
+    """The URL of a Postgres database that is empty when the first test of this module gets it."""
     return shared_postgres.database()
 
 
 @pytest.fixture(scope="module")
 def postgres_module_url(shared_postgres: postgres.PostgresServer) -> Iterator[str]:
-    """The URL of a Postgres database for the cluster of one module: agents of others would count in it."""
-    url = shared_postgres.database()
+    """The URL of a migrated Postgres database for the cluster of one module."""
+    url = shared_postgres.migrated_database()
     yield url
     # The login roles of its accounts belong to the whole server, and other modules use the same names.
     with closing(open_store(url)) as store:
@@ -166,6 +182,12 @@ def postgres_module_url(shared_postgres: postgres.PostgresServer) -> Iterator[st
 def postgres_empty_url(shared_postgres: postgres.PostgresServer) -> str:
     """The URL of a Postgres database that was made for this test."""
     return shared_postgres.database()
+
+
+@pytest.fixture
+def postgres_migrated_url(shared_postgres: postgres.PostgresServer) -> str:
+    """The URL of a migrated Postgres database that was made for this test."""
+    return shared_postgres.migrated_database()
 
 
 @pytest.fixture(scope="module")
@@ -193,13 +215,13 @@ def state_url(
 ) -> Iterator[str]:
     """The URL of a migrated database of this module's, once for each kind of database."""
     if request.param == "postgres":
-        url = request.getfixturevalue("postgres_url")
+        url = request.getfixturevalue("shared_postgres").migrated_database()
     else:
         url = f"sqlite:///{tmp_path_factory.mktemp('state') / 'state.db'}"
     owner = open_store(url)
     stores.migrate(owner)
     yield url
-    if request.param == "postgres":  # the next module uses the same database
+    if request.param == "postgres":  # the login roles of accounts belong to the whole server
         owner.drop()
     owner.close()
 

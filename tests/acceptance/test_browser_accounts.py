@@ -27,9 +27,9 @@ def management(shared_rabbit: RabbitServer) -> Iterator[str]:
 
 
 @pytest.fixture
-def home(rabbit_url: str, postgres_empty_url: str, tmp_path: Path) -> Iterator[Home]:
+def home(rabbit_url: str, postgres_migrated_url: str, tmp_path: Path) -> Iterator[Home]:
     """The networks `shop` and `secret` on servers; no daemons run."""
-    cluster = Cluster(tmp_path / "home", state=postgres_empty_url, broker=rabbit_url)
+    cluster = Cluster(tmp_path / "home", state=postgres_migrated_url, broker=rabbit_url)
     with cluster.control() as control:
         control.store.migrate()
         made = Home(cluster.home, control, StillClock())

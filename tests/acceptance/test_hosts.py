@@ -60,14 +60,14 @@ def cluster(
     server: SshServer,
     rabbit_url: str,
     management_url: str,
-    postgres_empty_url: str,
+    postgres_migrated_url: str,
     tmp_path: Path,
 ) -> Cluster:
     """Servers that nobody serves yet."""
     return start_cluster(
         request,
         home=tmp_path / "here",
-        state=postgres_empty_url,
+        state=postgres_migrated_url,
         broker=rabbit_url,
         agents=0,
         schedulers=0,

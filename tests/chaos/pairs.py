@@ -26,7 +26,7 @@ def pair(
         urls: dict[str, str] = {}
         if name == "servers":
             rabbit, postgres = servers or stack.enter_context(_servers())
-            urls = {"broker": rabbit.url, "state": postgres.database()}
+            urls = {"broker": rabbit.url, "state": postgres.migrated_database()}
             outages = [broker_killed(rabbit), database_killed(postgres)]
         cluster = Cluster(home, agents=2, slots=6, schedulers=2, **urls)
         stack.callback(cluster.stop)

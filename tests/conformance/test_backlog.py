@@ -217,7 +217,7 @@ def stage(request, tmp_path, monkeypatch):
     if request.param == "rabbit":
         environment["FLOWCTL_BROKER"] = request.getfixturevalue("rabbit_url")
     if request.param == "postgres":
-        environment["FLOWCTL_STATE"] = request.getfixturevalue("postgres_empty_url")
+        environment["FLOWCTL_STATE"] = request.getfixturevalue("postgres_migrated_url")
     settings = load(environment)
     settings.paths.make()
     with open_control(settings) as control:

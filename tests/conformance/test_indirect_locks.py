@@ -49,7 +49,11 @@ plugs:
 @pytest.fixture(params=["sqlite", "postgres"])
 def ana(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Control]:
     is_file = request.param == "sqlite"
-    url = f"sqlite:///{tmp_path}/s.db" if is_file else request.getfixturevalue("postgres_empty_url")
+    url = (
+        f"sqlite:///{tmp_path}/s.db"
+        if is_file
+        else request.getfixturevalue("postgres_migrated_url")
+    )
     with open_control(load({"FLOWCTL_HOME": str(tmp_path)})) as control:
         store = open_store(url)
         stores.migrate(store)

@@ -60,7 +60,7 @@ def stage(request, tmp_path):
     if "rabbit" in request.param:
         environment["FLOWCTL_BROKER"] = request.getfixturevalue("rabbit_url")
     if "postgres" in request.param:
-        environment["FLOWCTL_STATE"] = request.getfixturevalue("postgres_empty_url")
+        environment["FLOWCTL_STATE"] = request.getfixturevalue("postgres_migrated_url")
     settings = load(environment)
     settings.paths.make()
     with open_control(settings) as control:

@@ -98,7 +98,7 @@ def store(
     """An empty store; its URL and that of a broker are in the environment."""
     state, broker = f"sqlite:///{tmp_path}/state.db", f"embedded:///{tmp_path}/broker.db"
     if request.param == "servers":
-        state = request.getfixturevalue("postgres_empty_url")
+        state = request.getfixturevalue("postgres_migrated_url")
         broker = request.getfixturevalue("rabbit_url")
     for name, value in (("HOME", str(tmp_path)), ("STATE", state), ("BROKER", broker)):
         monkeypatch.setenv(f"FLOWCTL_{name}", value)

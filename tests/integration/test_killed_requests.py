@@ -28,7 +28,7 @@ def marker(tmp_path: Path) -> Path:
 def cluster(
     request: pytest.FixtureRequest,
     shared_rabbit: RabbitServer,
-    postgres_empty_url: str,
+    postgres_migrated_url: str,
     tmp_path: Path,
     marker: Path,
 ) -> Cluster:
@@ -36,7 +36,7 @@ def cluster(
         request,
         home=tmp_path / "home",
         kind=AccountCluster,
-        state=postgres_empty_url,
+        state=postgres_migrated_url,
         broker=shared_rabbit.url,
         agents=0,
         env={

@@ -32,7 +32,7 @@ from tests.transactions import recorded_transactions
 
 @pytest.fixture
 def url(postgres_server: PostgresServer) -> str:
-    return postgres_server.database()
+    return postgres_server.migrated_database()
 
 
 @pytest.fixture

@@ -34,7 +34,7 @@ LONG = 240.0
 
 @pytest.fixture
 def url(postgres_server: PostgresServer) -> str:
-    return postgres_server.database()
+    return postgres_server.migrated_database()
 
 
 @pytest.fixture

@@ -86,7 +86,7 @@ def env(request: pytest.FixtureRequest, tmp_path: Path) -> dict[str, str]:
     own = {k: v for k, v in os.environ.items() if not k.startswith("FLOWCTL_")}
     own |= {"FLOWCTL_HOME": str(tmp_path), **FAST, **LONG_TIMEOUTS}
     if request.param == "postgres":
-        own["FLOWCTL_STATE"] = request.getfixturevalue("postgres_empty_url")
+        own["FLOWCTL_STATE"] = request.getfixturevalue("postgres_migrated_url")
     return own
 
 

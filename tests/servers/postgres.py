@@ -13,11 +13,13 @@ import signal
 import subprocess
 import tempfile
 import time
+from contextlib import closing
 from itertools import count
 from pathlib import Path
 from threading import Event
 from typing import Any
 
+from flowctl.state.store import open_store
 from tests.servers.locations import conda_prefix
 from tests.servers.pgbouncer import PgBouncer
 from tests.servers.ports import free_port
@@ -76,6 +78,9 @@ class PostgresServer:
         self.port = free_port()
         self._careful = careful
         self._names = count(1)
+        self._databases: list[str] = []
+        self._templates: dict[str, str] = {}
+        """The names of migrated databases, by owner."""
         self._owner = "flow"
         self._poolers: list[PgBouncer] = []
         self._client_port = self.port
@@ -121,11 +126,31 @@ class PostgresServer:
         """The URL of one database, through another port where a proxy stands before the server."""
         return f"postgresql://flow@127.0.0.1:{port or self.port}/{database}"
 
-    def database(self) -> str:
-        """Make an empty database and return its URL."""
+    def database(self, *, owner: str = "", template: str = "template1") -> str:
+        """Make a database, by default an empty one, and return its URL for its owner."""
         name = f"flow{next(self._names)}"
-        self.query(f"CREATE DATABASE {name} OWNER {self._owner}")
-        return f"postgresql://{self._owner}@127.0.0.1:{self._client_port}/{name}"
+        owner = owner or self._owner
+        self.query(f"CREATE DATABASE {name} OWNER {owner} TEMPLATE {template}")
+        self._databases.append(name)
+        return f"postgresql://{owner}@127.0.0.1:{self._client_port}/{name}"
+
+    def migrated_database(self, *, owner: str = "") -> str:
+        """Make a database with the tables of flowctl; a copy costs a fifth of a migration."""
+        owner = owner or self._owner
+        if owner not in self._templates:
+            template = f"migrated_by_{owner}"
+            self.query(f"CREATE DATABASE {template} OWNER {owner}")
+            # Not through a pooler, whose open connection would prevent the copy.
+            url = f"postgresql://{owner}@127.0.0.1:{self.port}/{template}"
+            with closing(open_store(url)) as store:
+                store.migrate()
+            self._templates[owner] = template
+        return self.database(owner=owner, template=self._templates[owner])
+
+    def drop_databases(self) -> None:
+        """Drop the databases that `database` has made."""
+        while self._databases:
+            self.query(f"DROP DATABASE IF EXISTS {self._databases.pop()} WITH (FORCE)")
 
     def restrict(self, *, is_pooled: bool) -> None:
         """Give later databases to an owner who is no superuser, as managed servers do."""

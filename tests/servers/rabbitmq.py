@@ -110,6 +110,12 @@ class RabbitServer:
             self.recover()
             self._evaluate(f'rabbit_vhost:delete({name}, <<"tests">>)')
 
+    def delete_queues(self) -> None:
+        """Delete all queues with their messages."""
+        self._evaluate(
+            '[rabbit_amqqueue:delete(Q, false, false, <<"tests">>) || Q <- rabbit_amqqueue:list()], ok'
+        )
+
     def recover(self) -> None:
         """Let the node run as at first, whatever a failed test has left."""
         if self._beam is None or self._beam.poll() is not None:
