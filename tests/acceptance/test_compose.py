@@ -32,6 +32,8 @@ processors:
         def total(count):
             return [int(os.environ["RATE"]) * count // 1000, os.getuid()]
         def slow(seconds):
+            while not os.path.exists("/tmp/go"):
+                time.sleep(0.1)
             time.sleep(seconds)
             return time.time()
     sockets:
@@ -123,6 +125,8 @@ def check_restart(composition: Composition) -> None:
         lambda: flowctl.ok("show", "call", call, "--jq", ".status").out.strip() == "running",
         "it runs",
     )
+    # The eight seconds begin only now: on a busy machine, the test could miss them.
+    composition.engine.run("exec", "flowctl_agent2_1", "touch", "/tmp/go")
     composition("down")
     stopped_at = time.time()
     composition("up", "--detach")
