@@ -84,7 +84,7 @@ OLDEST_COCKPIT := $(patsubst %,tests/tui/test_tui_%.py,basics keyboard textual_i
 
 .slow-tests:
 	@sh .ci/servers slow || true
-	$(PY) $(PYTEST) -n $(PROCESSES) $(addprefix --part ,$(PARALLEL_PARTS))
+	$(PY) $(PYTEST) -n $(PROCESSES) $(addprefix --part ,$(PARALLEL_PARTS)) $(SLOW_OPTIONS)
 
 NEWEST := $(VENV)-newest
 # Under Python 3.15, hypothesis warns of its own random generator.

@@ -84,7 +84,6 @@ def test_the_record_of_a_large_result_has_no_link(api: Api, web: str) -> None:
     assert recorded.json() == page + "***"
 
 
-@pytest.mark.quick
 def test_a_request_calls_a_socket(api: Api, web: str) -> None:
     answer = api("POST", at("scaled"), web, json=[1, 2.5])
     assert (answer.status_code, answer.json()) == (200, 3.5)
@@ -98,7 +97,6 @@ def test_a_request_calls_a_socket(api: Api, web: str) -> None:
     assert api("POST", at("echo"), web, data="ü\n".encode(), headers=plain).json() == "ü\n"
 
 
-@pytest.mark.quick
 def test_errors_are_those_of_the_command_line(api: Api, web: str, cluster: Cluster) -> None:
     failed = api("POST", at("fail"), web, json=7)
     assert failed.headers["content-type"] == "application/problem+json"
@@ -118,7 +116,6 @@ def test_errors_are_those_of_the_command_line(api: Api, web: str, cluster: Clust
         assert api(method, path, web).status_code == 405
 
 
-@pytest.mark.quick
 def test_request_wait_time_is_bounded(api: Api, web: str, shop: Stage) -> None:
     late = api("POST", at("gated"), web, json=1, headers={"Prefer": "wait=4"})
     assert late.status_code == 504
@@ -152,7 +149,6 @@ def test_a_queued_call_can_be_cancelled(api: Api, web: str, cluster: Cluster, sh
     assert "815" not in shop.executions()
 
 
-@pytest.mark.quick
 def test_requests_with_one_key_run_once(api: Api, web: str, shop: Stage) -> None:
     def order(_number: int) -> int:
         answer = api("POST", at("step"), web, json=4711, headers={"Idempotency-Key": "order-1"})
@@ -165,7 +161,6 @@ def test_requests_with_one_key_run_once(api: Api, web: str, shop: Stage) -> None
     assert (other.json(), "other arguments" in other.headers["Flowctl-Warning"]) == (4711, True)
 
 
-@pytest.mark.quick
 def test_token_grants_the_permissions_of_its_role(api: Api, cluster: Cluster) -> None:
     viewer = token(cluster, "ana", "--network", "shop")
     assert api("GET", "/v1/processors", viewer).json()["items"][0]["name"] == "price"
@@ -214,7 +209,6 @@ def test_two_teams_do_not_see_each_other(api: Api, cluster: Cluster, web: str) -
         assert "shop" not in api("GET", "/openapi.json", team).text
 
 
-@pytest.mark.quick
 def test_the_description_has_an_operation_for_each_socket(api: Api, web: str) -> None:
     found = api("GET", "/openapi.json", web).json()
     assert found["openapi"].startswith("3.1")
@@ -225,7 +219,6 @@ def test_the_description_has_an_operation_for_each_socket(api: Api, web: str) ->
     assert api("GET", "/").headers["content-type"].startswith("text/html")
 
 
-@pytest.mark.quick
 def test_events_continue_after_the_last_one(api: Api, web: str) -> None:
     def stream(last: str = "") -> requests.Response:
         headers = {"Last-Event-ID": last}
@@ -311,7 +304,6 @@ def test_requests_follow_the_sockets_within_a_second(api: Api, cluster: Cluster)
         apply({"echo": "echo"}, 404)
 
 
-@pytest.mark.quick
 @pytest.mark.parametrize("prefer", [{}, LATER])
 @pytest.mark.parametrize(
     ("socket", "bad", "good", "kind"),
@@ -339,7 +331,6 @@ def test_a_refused_input_makes_no_call_and_keeps_its_key(
     assert shop.ready(f"price.{socket.partition('?')[0]}.dead") == 0
 
 
-@pytest.mark.quick
 def test_compressed_request_body(api: Api, web: str) -> None:
     def post(body: bytes, encoding: str = "gzip") -> requests.Response:
         return api("POST", at("echo"), web, data=body, headers={"Content-Encoding": encoding})
@@ -350,7 +341,6 @@ def test_compressed_request_body(api: Api, web: str) -> None:
     assert post(b"1", "br").status_code == 415
 
 
-@pytest.mark.quick
 def test_deep_values_are_refused_or_can_be_read(api: Api, shop: Stage, web: str) -> None:
     refused = api("POST", at("echo"), web, data="[" * 251 + "]" * 251)
     assert (refused.status_code, "250 levels" in refused.json()["detail"]) == (400, True)
@@ -362,7 +352,6 @@ def test_deep_values_are_refused_or_can_be_read(api: Api, shop: Stage, web: str)
     shop.command("queue", "purge", "price.fail.dead", "-y")
 
 
-@pytest.mark.quick
 def test_timeout_response_contains_the_result_url(api: Api, shop: Stage, web: str) -> None:
     late = api("POST", at("named?named"), web, json={"a": 2}, headers={"Prefer": "wait=4"})
     assert late.status_code == 504
@@ -372,7 +361,6 @@ def test_timeout_response_contains_the_result_url(api: Api, shop: Stage, web: st
     shop.command("cancel", "--run", late.json()["call"])
 
 
-@pytest.mark.quick
 def test_client_warns_if_its_options_collide_with_function_parameters(
     cluster: Cluster, shop: Stage
 ) -> None:
@@ -388,7 +376,6 @@ def test_client_warns_if_its_options_collide_with_function_parameters(
         assert flow.price.read.s(key="a.txt")("two", timeout=TIMEOUT) == "two/a.txt"
 
 
-@pytest.mark.quick
 def test_failures_are_explained(api: Api, web: str) -> None:
     assert api("POST", at("fail"), web, json=7).status_code == 500
     explained = api("GET", "/v1/errors/explain?socket=price.fail&type=LookupError", web)

@@ -41,7 +41,6 @@ def backup(fresh: Command, tmp_path: Path) -> Path:
     return file
 
 
-@pytest.mark.quick
 def test_backup_is_private_and_lists_its_contents(fresh: Command, backup: Path) -> None:
     assert backup.stat().st_mode & 0o777 == 0o600
     assert [path.name for path in backup.parent.glob("*.partial")] == []
@@ -51,7 +50,6 @@ def test_backup_is_private_and_lists_its_contents(fresh: Command, backup: Path) 
     assert "2 in 1 queue" in fresh.ok("recover", str(backup), "--dry-run").out
 
 
-@pytest.mark.quick
 def test_a_backup_can_be_piped(fresh: Command, backup: Path, other: Command) -> None:
     # Text streams of tests cannot carry compressed data.
     plain = gzip.decompress(backup.read_bytes()).decode()
@@ -80,7 +78,6 @@ def test_content_is_deleted_only_on_request(fresh: Command, backup: Path) -> Non
     assert (delayed["body"], bool(delayed["delayed_until"])) == (8, True)
 
 
-@pytest.mark.quick
 def test_messages_of_another_cluster_are_not_mixed_in(
     fresh: Command, backup: Path, other: Command
 ) -> None:
@@ -141,7 +138,6 @@ def test_a_store_of_the_release_is_restored_after_its_migration(
         assert other.ok(*listing).json["items"] == fresh.ok(*listing).json["items"]
 
 
-@pytest.mark.quick
 def test_a_dump_of_the_database_is_restored(fresh: Command, backup: Path, other: Command) -> None:
     dump = backup.with_suffix(".dump")
     fresh.ok("db", "dump", "--out", str(dump))
@@ -150,7 +146,6 @@ def test_a_dump_of_the_database_is_restored(fresh: Command, backup: Path, other:
     assert "dump without messages" in other.ok("recover", str(dump), "--dry-run").out
 
 
-@pytest.mark.quick
 def test_a_wrong_name_is_explained(fresh: Command) -> None:
     for name, remedy in (("shop", "shop@NUMBER"), ("shop.backup", "a version such as shop@12")):
         answer = fresh("restore", name)

@@ -86,7 +86,6 @@ def scene(played: Stage) -> Stage:
     return played
 
 
-@pytest.mark.quick("embedded")
 def test_canvases_in_python(scene: Stage) -> None:
     with Flow("sums") as flow:
         a, b = flow.a, flow.b
@@ -110,7 +109,6 @@ def test_canvases_in_python(scene: Stage) -> None:
         assert [call.socket for call in first.trace()] == ["pipeline", "a.inc", "b.inc"]
 
 
-@pytest.mark.quick("embedded")
 def test_a_result_is_sent_to_the_caller(scene: Stage, monkeypatch: pytest.MonkeyPatch) -> None:
     """Without a reply, the caller would find the result only in the records, much later."""
     monkeypatch.setattr(replies, "SLOW_POLL", Backoff(10 * TIMEOUT, 10 * TIMEOUT))
@@ -134,7 +132,6 @@ def test_a_thousand_branches_and_a_hundred_steps(scene: Stage) -> None:
         assert deep.result(TIMEOUT) == 101
 
 
-@pytest.mark.quick("embedded")
 def test_canvases_on_the_command_line(scene: Stage) -> None:
     assert json.loads(scene.command("call", "a.inc | [b.inc, a.add(right=5)] ", "1")) == [3, [2, 5]]
     (root,) = scene.command("send", "a.count | segment(b.total, 4)", "10").split()
@@ -145,7 +142,6 @@ def test_canvases_on_the_command_line(scene: Stage) -> None:
     assert "a.nothing" in result.stderr
 
 
-@pytest.mark.quick("embedded")
 def test_canvases_in_recipes(scene: Stage) -> None:
     scene.open_gate()
     before = len(scene.calls("b.gated"))
@@ -158,7 +154,6 @@ def test_canvases_in_recipes(scene: Stage) -> None:
     assert "type: funnel" in scene.command("export")
 
 
-@pytest.mark.quick("embedded")
 def test_failure_names_its_branch_and_can_be_repaired(scene: Stage) -> None:
     with Flow("sums") as flow:
         handle = parallel(flow.a.inc, flow.b.inc | flow.a.brittle, flow.b.inc).send(1)
@@ -182,7 +177,6 @@ def _actions(scene: Stage, call_id: str) -> list[str]:
     return [event["action"] for event in events]
 
 
-@pytest.mark.quick("embedded")
 def test_recipe_canvas_is_replayed_and_client_canvas_gets_a_hint(scene: Stage) -> None:
     with Flow("sums") as flow:
         (old,) = scene.send("wide.start", [1])
@@ -209,7 +203,6 @@ def test_recipe_canvas_is_replayed_and_client_canvas_gets_a_hint(scene: Stage) -
         until(lambda: flow.handle(broken.id).status == "finished", "its step mends it")
 
 
-@pytest.mark.quick("embedded")
 def test_a_cancelled_canvas_ends(scene: Stage) -> None:
     with Flow("sums") as flow:
         before = len(scene.calls("a.gated", CallStatus.CANCELLED))

@@ -83,7 +83,6 @@ def test_values_return_as_they_were_sent(tasks: Any, value: object) -> None:
     assert result.state == "PENDING"
 
 
-@pytest.mark.quick
 def test_a_task_that_returns_after_retry_succeeds_and_runs_again(
     tasks: Any, tmp_path: Path
 ) -> None:

@@ -52,7 +52,7 @@ def notes(kind: str = "") -> list[dict[str, Any]]:
     return [line for line in lines if kind in ("", line["kind"])]
 
 
-@pytest.mark.parametrize("pool", [pytest.param("prefork", marks=pytest.mark.quick), "threads"])
+@pytest.mark.parametrize("pool", ["prefork", "threads"])
 def test_beat_shares_the_import_of_a_worker(
     pool: str, request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

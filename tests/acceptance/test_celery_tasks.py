@@ -103,7 +103,6 @@ def release(path: Path) -> None:
     Path(f"{path}.go").touch()
 
 
-@pytest.mark.quick
 def test_a_task_is_a_call_with_named_arguments(tasks: Any, cluster: Cluster) -> None:
     result = tasks.add.delay(1, y=2)
     assert result.get(TIMEOUT) == 3
@@ -114,7 +113,6 @@ def test_a_task_is_a_call_with_named_arguments(tasks: Any, cluster: Cluster) -> 
     assert cluster.flowctl("call", "celery.add", "7").strip() == "7"
 
 
-@pytest.mark.quick
 def test_replay_runs_the_task_again(tasks: Any, cluster: Cluster, tmp_path: Path) -> None:
     result = tasks.write.delay(1, path=str(tmp_path / "notes"))
     cluster.flowctl("replay", ended(result.id).id)
@@ -157,14 +155,12 @@ def test_a_chain_stops_at_a_result_that_cannot_be_stored(tasks: Any, tmp_path: P
     assert not calls.ended_calls([call_id_of(last.id)])
 
 
-@pytest.mark.quick
 def test_a_serializer_that_is_not_accepted_is_not_decoded(tasks: Any) -> None:
     failure = ended(tasks.describe.apply_async((1,), serializer="unlisted").id).failure
     assert failure
     assert "ContentDisallowed" in failure.message
 
 
-@pytest.mark.quick
 @pytest.mark.parametrize("protocol", [1, 2])
 def test_a_program_without_the_task_sends_by_name(tasks: Any, protocol: int) -> None:
     other = Celery(set_as_current=False)
@@ -174,7 +170,6 @@ def test_a_program_without_the_task_sends_by_name(tasks: Any, protocol: int) -> 
         tasks.app.AsyncResult(other.send_task("missing").id).get(TIMEOUT)
 
 
-@pytest.mark.quick
 def test_a_result_of_rpc_raises_instead_of_staying_pending(tasks: Any) -> None:
     other = Celery(set_as_current=False, backend="rpc://")
     other.conf.broker_transport = "flowctl.celery:Transport"
@@ -182,7 +177,6 @@ def test_a_result_of_rpc_raises_instead_of_staying_pending(tasks: Any) -> None:
         other.send_task("add", (1, 2)).ready()
 
 
-@pytest.mark.quick
 def test_own_options_reach_the_task_unless_they_are_not_json(tasks: Any, caplog: Any) -> None:
     result = tasks.routed.apply_async(("properties",), user=uuid.UUID(int=1), lock=object())
     properties = result.get(TIMEOUT)["properties"]
@@ -191,7 +185,6 @@ def test_own_options_reach_the_task_unless_they_are_not_json(tasks: Any, caplog:
     assert ended(result.id).socket == "threads.routed"
 
 
-@pytest.mark.quick
 def test_numbers_become_priorities(tasks: Any) -> None:
     timers = CLUSTER.session.control.store.timers
     for number, priority in ((None, ""), (3, ""), (9, "high")):
@@ -235,7 +228,6 @@ def test_each_waiting_send_of_a_task_id_is_a_call(tasks: Any, tmp_path: Path, ta
     until(lambda: statuses() == ["cancelled"] * 2 + ["finished"] * 2, "the others are revoked")
 
 
-@pytest.mark.quick
 def test_a_send_follows_its_retry_policy_in_an_outage(
     tasks: Any, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -270,7 +262,6 @@ def test_a_send_follows_its_retry_policy_in_an_outage(
     assert (pauses, lines(tmp_path / "notes")) == ([0, 0.01, 0.02], ["(1,)", "(2,)"])
 
 
-@pytest.mark.quick
 def test_queues_and_exchanges_choose_the_processor(tasks: Any) -> None:
     for route in ({"queue": "threads"}, {"exchange": "media", "routing_key": "image.small"}):
         assert ended(tasks.add.apply_async((1,), **route).id).socket == "threads.other-tasks"
@@ -281,7 +272,6 @@ def test_queues_and_exchanges_choose_the_processor(tasks: Any) -> None:
         tasks.add.apply_async((1,), exchange="media", routing_key="video")
 
 
-@pytest.mark.quick
 def test_delays_and_rates(tasks: Any) -> None:
     eta = datetime.datetime.now(datetime.UTC) + datetime.timedelta(seconds=0.5)
     results = [tasks.limited.apply_async(eta=eta), tasks.limited.apply_async(countdown=0.5)]
@@ -291,19 +281,16 @@ def test_delays_and_rates(tasks: Any) -> None:
     assert times[-1] >= eta.timestamp() + 0.55
 
 
-@pytest.mark.quick
 def test_an_expired_task_is_a_cancelled_call(tasks: Any) -> None:
     assert ended(tasks.describe.apply_async(countdown=0.2, expires=0.1).id).status == "cancelled"
 
 
-@pytest.mark.quick
 def test_retries_are_attempts_of_one_call(tasks: Any) -> None:
     result = tasks.countdown.delay(2)
     assert result.get(TIMEOUT) == [result.id, 2]
     assert ended(result.id).attempt == 3
 
 
-@pytest.mark.quick
 def test_a_failure_keeps_its_sends_and_can_be_retried(
     tasks: Any, cluster: Cluster, tmp_path: Path
 ) -> None:
@@ -319,7 +306,6 @@ def test_a_failure_keeps_its_sends_and_can_be_retried(
     until(lambda: len(lines(sent)) == 3, "it has run again")
 
 
-@pytest.mark.quick
 def test_links_and_sends_of_threads_are_children(tasks: Any, tmp_path: Path) -> None:
     result = tasks.send_in_thread.apply_async(
         ("celery",), link=tasks.write.s(path=str(tmp_path / "notes"))
@@ -329,7 +315,6 @@ def test_links_and_sends_of_threads_are_children(tasks: Any, tmp_path: Path) -> 
     until(lambda: lines(tmp_path / "notes") == [f"({[child]},)"], "the link has run")
 
 
-@pytest.mark.quick
 def test_a_send_to_an_unknown_queue_raises_and_keeps_the_others(tasks: Any, tmp_path: Path) -> None:
     notes = tmp_path / "notes"
     result = tasks.send_to_queues.delay(str(notes), "celery", "threads", "unknown")
@@ -338,13 +323,11 @@ def test_a_send_to_an_unknown_queue_raises_and_keeps_the_others(tasks: Any, tmp_
     until(lambda: sorted(lines(notes)) == ["('celery',)", "('threads',)"], "the others have run")
 
 
-@pytest.mark.quick
 def test_a_chord_whose_body_has_an_unknown_queue_fails_a_call(cluster: Cluster, tasks: Any) -> None:
     celery.chord([tasks.add.s(1), tasks.add.s(2)], tasks.add.s([]).set(queue="late")).delay()
     until(lambda: "late" in cluster.flowctl("errors", "-o", "json"), "it can be retried")
 
 
-@pytest.mark.quick
 def test_a_local_flow_keeps_celery_from_the_cluster(tasks: Any) -> None:
     with LocalFlow():
         for signature in (tasks.add.s(1), group(tasks.add.s(1), tasks.add.s(2))):
@@ -353,7 +336,6 @@ def test_a_local_flow_keeps_celery_from_the_cluster(tasks: Any) -> None:
     assert tasks.add.delay(1).get(TIMEOUT) == 1
 
 
-@pytest.mark.quick
 def test_a_task_that_waits_or_runs_long_does_not_hold_its_sends(tasks: Any, tmp_path: Path) -> None:
     result = tasks.hold.delay(str(tmp_path / "held"), str(tmp_path / "child"))
     assert tasks.wait_for_child.delay().get(TIMEOUT) == 3
@@ -363,7 +345,6 @@ def test_a_task_that_waits_or_runs_long_does_not_hold_its_sends(tasks: Any, tmp_
     assert lines(tmp_path / "child") == ["('early',)"]
 
 
-@pytest.mark.quick
 def test_reject_and_ignore(tasks: Any) -> None:
     ignored, rejected = tasks.refuse.delay("ignore"), tasks.refuse.delay("reject")
     assert (ended(ignored.id).status, ignored.state) == ("finished", "PENDING")
@@ -371,7 +352,6 @@ def test_reject_and_ignore(tasks: Any) -> None:
     assert failure.type == "Reject"
 
 
-@pytest.mark.quick
 @pytest.mark.parametrize("queue", ["celery", "threads"])
 def test_time_limits(tasks: Any, tmp_path: Path, queue: str) -> None:
     arguments, errback = (str(tmp_path / "held"),), tasks.write.si(path=str(tmp_path / "errors"))
@@ -427,7 +407,6 @@ def test_revoke_ends_a_running_task_only_with_terminate(tasks: Any, tmp_path: Pa
     assert spared.get(TIMEOUT) == "released"
 
 
-@pytest.mark.quick
 def test_health_checks_get_answers_at_once(tasks: Any) -> None:
     control, name = tasks.app.control, f"celery@{os.uname().nodename}"
     began = time.monotonic()
@@ -438,7 +417,6 @@ def test_health_checks_get_answers_at_once(tasks: Any) -> None:
     assert {"celery", "mail.bulk"} <= active
 
 
-@pytest.mark.quick
 def test_a_command_of_the_application_reaches_each_worker(tasks: Any) -> None:
     control = tasks.app.control
     workers = [f"{processor}@{os.uname().nodename}" for processor in ("celery", "threads")]
@@ -450,7 +428,6 @@ def test_a_command_of_the_application_reaches_each_worker(tasks: Any) -> None:
         control.broadcast("misspelled")
 
 
-@pytest.mark.quick
 def test_queues_have_their_length(tasks: Any, cluster: Cluster) -> None:
     cluster.flowctl("pause", "processor", "threads", "--wait")
     try:
@@ -469,7 +446,6 @@ def test_queues_have_their_length(tasks: Any, cluster: Cluster) -> None:
     assert [result.get(TIMEOUT) for result in results] == [{}, {}, 1]
 
 
-@pytest.mark.quick
 def test_purge_discards_the_tasks_that_wait(tasks: Any) -> None:
     tasks.app.control.purge()
     results = [task.apply_async(countdown=3600) for task in (tasks.describe, tasks.routed)]
@@ -477,7 +453,6 @@ def test_purge_discards_the_tasks_that_wait(tasks: Any) -> None:
     assert [result.state for result in results] == ["REVOKED"] * 2
 
 
-@pytest.mark.quick
 def test_a_record_of_a_task_is_the_output_of_its_call(tasks: Any) -> None:
     result = tasks.started.delay()
     assert ended(result.id).output.endswith(f"INFO/MainProcess] started[{result.id}]: hello\n")
@@ -498,7 +473,6 @@ def test_groups_threads_and_forks_send(tasks: Any, tmp_path: Path) -> None:
     until(lambda: sorted(lines(tmp_path / "notes")) == expected, "each has run once")
 
 
-@pytest.mark.quick
 def test_a_group_that_is_refused_raises(tasks: Any, monkeypatch: pytest.MonkeyPatch) -> None:
     def refuse(*_: Any, **__: Any) -> None:
         raise PublishFailed({"a": "full"})

@@ -2,11 +2,7 @@
 
 from pathlib import Path
 
-import pytest
-
 from tests.command import Command
-
-pytestmark = pytest.mark.quick
 
 RECIPE = """\
 version: 1

@@ -12,8 +12,6 @@ import pytest
 
 from tests.command import ROOT, TIMEOUT, Command
 
-pytestmark = pytest.mark.quick
-
 RECIPE = """\
 version: 1
 network: shop

@@ -15,8 +15,6 @@ from flowctl.services.daemons import local_daemons
 from tests.cluster import until
 from tests.command import ROOT, TIMEOUT, Command, processes_in
 
-pytestmark = pytest.mark.quick
-
 RECIPE = """\
 version: 1
 network: talk

@@ -11,8 +11,6 @@ from flowctl.model.networks.flow import Task
 from flowctl.state.store import open_store
 from tests.command import Command
 
-pytestmark = pytest.mark.quick
-
 RECIPE = """\
 network: shop
 processors:

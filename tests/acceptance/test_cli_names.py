@@ -4,8 +4,6 @@ import pytest
 
 from tests.command import Command
 
-pytestmark = pytest.mark.quick
-
 RECIPE = """\
 version: 1
 network: shop

@@ -4,11 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-import pytest
-
 from tests.command import Command
-
-pytestmark = pytest.mark.quick
 
 RECIPE = """\
 version: 1

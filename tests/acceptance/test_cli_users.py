@@ -5,11 +5,7 @@ from __future__ import annotations
 import json
 import stat
 
-import pytest
-
 from tests.command import Command
-
-pytestmark = pytest.mark.quick
 
 CONTEXT = {
     "state": "postgresql://ana:secret@db/flow",

@@ -11,8 +11,6 @@ import yaml
 from tests.command import ROOT, Command
 from tests.servers.ports import free_port
 
-pytestmark = pytest.mark.quick
-
 RECIPE = """\
 version: 1
 network: shop

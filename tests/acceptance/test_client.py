@@ -15,8 +15,6 @@ from flowctl import CallFailed, Flow, TimedOut
 from tests.cluster import TIMEOUT, Cluster, until
 from tests.cluster_fixtures import BACKENDS, start_cluster
 
-pytestmark = pytest.mark.quick("embedded")
-
 SHOP = '''
 """A shop; it is marked up, and runs where flowctl is not installed."""
 import threading

@@ -10,8 +10,6 @@ import pytest
 from flowctl import CallFailed, Flow
 from flowctl.errors import InvalidInput, NotFound, Refused, TimedOut
 
-pytestmark = pytest.mark.quick
-
 RECIPE = """
 version: 1
 network: sums

@@ -119,7 +119,6 @@ def test_a_worker_that_another_agent_has_adopted_is_left_alone(orphaned: Command
             agent.kill()
 
 
-@pytest.mark.quick
 def test_the_call_of_an_agent_that_is_stopping_already_is_not_interrupted(
     running: Command, tmp_path: Path
 ) -> None:

@@ -4,11 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-import pytest
-
 from flowctl import Flow
-
-pytestmark = pytest.mark.quick
 
 RECIPE = """
 network: due

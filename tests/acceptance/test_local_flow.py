@@ -22,8 +22,6 @@ from flowctl import CallFailed, Flow, LocalFlow, TimedOut
 from flowctl.errors import Refused
 from flowctl.portable.tasks import sending
 
-pytestmark = pytest.mark.quick
-
 TASKS = """
 import os, threading
 from collections.abc import Iterator

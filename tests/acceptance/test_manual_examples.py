@@ -28,8 +28,7 @@ def cases():
         name = page.relative_to(DOCS).as_posix()
         kinds = {kind for kind, _ in examples(page)}
         if kinds & {"python", "pycon", "console"} and name not in WITH_OWN_TESTS:
-            marks = [] if needs_cluster(page) else [pytest.mark.quick]
-            yield pytest.param(page, id=name, marks=marks)
+            yield pytest.param(page, id=name)
 
 
 @pytest.fixture

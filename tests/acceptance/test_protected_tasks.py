@@ -84,7 +84,6 @@ def retry(cluster, call_id):
     until(lambda: cluster.json("show", "call", call_id)["status"] == "finished", "the retry ends")
 
 
-@pytest.mark.quick
 def test_a_crash_of_the_executor_is_final_until_a_user_retries(cluster, bank, ledger):
     handle = bank.pay.send(str(ledger), "exits")
     assert NOTE in failure_of(handle)

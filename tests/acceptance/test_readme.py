@@ -10,8 +10,6 @@ import pytest
 from tests.cluster_fixtures import start_cluster
 from tests.pages import FENCE, ROOT
 
-pytestmark = pytest.mark.quick
-
 
 def test_the_first_flow_runs_as_shown(request: pytest.FixtureRequest, tmp_path: Path) -> None:
     (kind, code), (_, session) = FENCE.findall((ROOT / "README.md").read_text())

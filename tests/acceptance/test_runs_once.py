@@ -98,7 +98,6 @@ def test_keyed_call_runs_once_regardless_of_repeats_and_senders(cluster: Cluster
         until(lambda: runs(net)["6"] == 3, "the dead letter runs again")
 
 
-@pytest.mark.quick("embedded")
 def test_a_key_with_other_arguments_is_reported(cluster: Cluster) -> None:
     with stage(cluster, "reused") as net, cluster.control() as control:
         net.apply({"a": net.code_processor(CODE, "gated", concurrency=1)})

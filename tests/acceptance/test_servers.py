@@ -106,7 +106,6 @@ def test_kills_in_the_middle_of_calls(cluster: Cluster) -> None:
         assert len(net.calls("a.gated")) == 2
 
 
-@pytest.mark.quick
 def test_joins_and_gathers(cluster: Cluster) -> None:
     with stage(cluster, "met") as net:
         net.apply(

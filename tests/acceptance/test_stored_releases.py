@@ -27,7 +27,6 @@ every_release = pytest.mark.parametrize("release", RELEASES, ids=lambda release:
 with_backups = pytest.mark.parametrize(
     "release", list(filter(files.has_backups, RELEASES)), ids=lambda release: release.version
 )
-pytestmark = pytest.mark.quick
 SLOW_POSTGRES = pytest.param("postgres", marks=pytest.mark.slow)
 ALL_CALLS = CallFilter(limit=1000)
 

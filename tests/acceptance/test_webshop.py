@@ -58,7 +58,6 @@ def test_the_lock_file_names_only_pypi() -> None:
     assert hosts == {"https://pypi.org", "https://files.pythonhosted.org"}
 
 
-@pytest.mark.quick
 def test_the_lock_file_is_current() -> None:
     """It records the dependencies of flowctl. After a change of those, run `uv lock` in the shop."""
     uv = Path(sys.executable).with_name("uv")

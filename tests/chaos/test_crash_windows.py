@@ -54,7 +54,6 @@ def send(cluster: Cluster) -> dict[str, int]:
     return numbers
 
 
-@pytest.mark.quick("worker.committed")
 @pytest.mark.parametrize("point", WINDOWS)
 def test_no_crash_window_loses_or_duplicates_messages(
     request: pytest.FixtureRequest, point: str, tmp_path: Path

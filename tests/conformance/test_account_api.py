@@ -52,7 +52,6 @@ def user(control: Control, name: str, role: Role) -> Control:
     return control.limit_to(token).for_user("api", "test")
 
 
-@pytest.mark.quick
 def test_api_account_verifies_other_logins(team: Team, tmp_path: Path) -> None:
     with open_as_server(team, tmp_path / "owner", OWNER) as control:
         made, secret = tokens.add(control, "shop", Role.VIEWER)
@@ -70,7 +69,6 @@ def test_api_account_verifies_other_logins(team: Team, tmp_path: Path) -> None:
     assert "role api" in error.value.remedy
 
 
-@pytest.mark.quick
 def test_locks_and_the_history_name_the_tokens(team: Team, tmp_path: Path) -> None:
     with open_as_server(team, tmp_path) as control:
         ana, bo = (user(control, name, Role.OPERATOR) for name in ("ana", "bo"))

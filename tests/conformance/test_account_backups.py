@@ -44,7 +44,6 @@ def test_backup_includes_messages_sent_by_daemons_with_accounts(team: Team) -> N
         admin.sent_messages.keep_sent("ben")
 
 
-@pytest.mark.quick
 def test_accounts_cannot_use_the_function_that_keeps_messages(team: Team) -> None:
     team.add("backup_viewer", Role.VIEWER)
     team.owner.sent_messages.keep_sent("ana")

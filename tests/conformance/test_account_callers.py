@@ -35,7 +35,6 @@ def privileges(team: Team, name: str, verb: str) -> set[str]:
     return {table for (table,) in team.sql(OWNER, query, list(RULES), name, verb)}
 
 
-@pytest.mark.quick
 def test_limited_accounts_have_few_privileges(team: Team) -> None:
     assert privileges(team, "grafana", "SELECT") == {
         "schema_version",
@@ -52,7 +51,6 @@ def test_limited_accounts_have_few_privileges(team: Team) -> None:
         assert privileges(team, "grafana", verb) == set()
 
 
-@pytest.mark.quick
 def test_a_caller_reads_no_stored_values_of_others(team: Team) -> None:
     for name in (OWNER, "till"):
         with team.store(name) as store:
@@ -63,7 +61,6 @@ def test_a_caller_reads_no_stored_values_of_others(team: Team) -> None:
     assert team.sql("till", "SELECT value_id FROM value_chunk") == [("till",)]
 
 
-@pytest.mark.quick
 def test_a_caller_delays_only_its_own_messages(team: Team) -> None:
     insert = (
         "INSERT INTO timer (message_id, attempt, queue, due_at, place, in_trash, run_id, canvas, message)"

@@ -93,7 +93,6 @@ def is_dropped(team: Team, inner: Outgoing) -> bool:
     return team.owner.traffic.cancels.are_dropped(keys, network="shop") == set(keys)
 
 
-@pytest.mark.quick
 def test_a_host_finishes_the_composition_of_another(team: Team) -> None:
     own, inner = start(team)
     assert commit(team, "h2", success_commit(own)) == []
@@ -229,7 +228,6 @@ def test_the_scheduler_fails_a_composition_at_its_deadline(team: Team) -> None:
     assert team.owner.traffic.calls.get(record.id).status is CallStatus.CANCELLED
 
 
-@pytest.mark.quick
 def test_the_scheduler_ends_only_the_steps_of_confirmed_keys(team: Team) -> None:
     guard = Guard(body=parallel(step(), step()), handler=step("b.mark"))
     steps = commit(team, "h1", returned_commit(parallel(guard, guard)))

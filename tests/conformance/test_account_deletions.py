@@ -100,7 +100,6 @@ def test_a_developer_deletes_a_processor_with_its_queue(
     assert actions == ["empty", "purge", "delete"]
 
 
-@pytest.mark.quick
 def test_another_client_cannot_delete_a_queue(developer: Control, scheduler: Control) -> None:
     queues.ensure(scheduler, [SAVE])
     with closing(RabbitBroker(developer.settings.broker)) as direct:

@@ -39,7 +39,6 @@ def team(shared_postgres: PostgresServer) -> Iterator[Team]:
     made.close()
 
 
-@pytest.mark.quick
 def test_copies_are_updated_by_an_authorised_account_or_the_scheduler(team: Team) -> None:
     def timeout() -> float:
         return team.owner.flows.processor("pay-till", "shop").spec.timeout

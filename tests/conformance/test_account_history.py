@@ -103,14 +103,12 @@ def test_a_change_by_a_developer_is_recorded(team: Team, statement: str) -> None
     assert (DEVELOPMENT[statement],) in {entry.objects for entry in entries}
 
 
-@pytest.mark.quick
 def test_statements_that_change_nothing_are_not_recorded(team: Team) -> None:
     team.sql("history_developer", "UPDATE processor SET spec = spec, closed = closed")
     team.sql("history_developer", "UPDATE socket SET spec = spec")
     assert not journal_entries(team)
 
 
-@pytest.mark.quick
 def test_changes_by_daemons_and_the_owner_are_not_recorded(team: Team) -> None:
     scale = "UPDATE processor SET spec = jsonb_set(spec::jsonb, '{cpus}', '7')::text"
     for name in ("history_scheduler", OWNER):
@@ -178,7 +176,6 @@ def test_an_operator_scales_within_the_bounds_of_a_policy(
     assert (scaled.concurrency, scaled.scale) == (5, scale)
 
 
-@pytest.mark.quick
 def test_unrelated_history_entry_does_not_hide_a_change(team: Team, operator: Control) -> None:
     """A client that records another change than the one that it makes."""
 

@@ -98,14 +98,12 @@ def work(store: Store, host: str) -> None:
     store.traffic.recorder.commit([stores.finished_commit(f"by_{host}", agent=host), failed])
 
 
-@pytest.mark.quick
 def test_an_account_writes_only_for_its_host(team: Team) -> None:
     own, other = ([statement.format(host=host) for statement in WRITES] for host in HOSTS)
     refused = team.refusals("hosts_h1", [*own, *other, *ALWAYS_REFUSED])
     assert set(refused) == {*other, *ALWAYS_REFUSED}, refused
 
 
-@pytest.mark.quick
 def test_hosts_continue_the_calls_of_others(team: Team) -> None:
     waiting = {"status": CallStatus.WAITING, "finished_at": None}
     completed = {}

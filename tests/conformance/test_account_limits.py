@@ -181,7 +181,6 @@ def test_sql_cannot_do_what_flowctl_refuses(team: Team, role: Role, acts: dict[s
     )
 
 
-@pytest.mark.quick
 def test_senders_can_record_only_permitted_actions(team: Team) -> None:
     team.add("limits_caller", Role.VIEWER, granted=(Right.SEND,))
     note, change = (
@@ -191,7 +190,6 @@ def test_senders_can_record_only_permitted_actions(team: Team) -> None:
     assert team.refusals("limits_caller", [note, change]).keys() == {change}
 
 
-@pytest.mark.quick
 def test_deleting_a_network_cannot_bypass_a_lock(team: Team) -> None:
     """Rows that a cascade deletes are checked as well."""
     with pytest.raises(
@@ -200,7 +198,6 @@ def test_deleting_a_network_cannot_bypass_a_lock(team: Team) -> None:
         team.sql("limits_developer", "DELETE FROM network")
 
 
-@pytest.mark.quick
 def test_a_cancellation_applies_only_to_the_networks_of_the_account(team: Team) -> None:
     queued = CallId("queued")
     with team.store("limits_guest") as store:
@@ -217,7 +214,6 @@ def test_a_cancellation_applies_only_to_the_networks_of_the_account(team: Team) 
     assert team.owner.traffic.cancels.cancelled_after(place, "orders")[1] == [alone(queued)]
 
 
-@pytest.mark.quick
 def test_new_names_in_another_network_are_refused(team: Team) -> None:
     """The scheduler moves the messages of renamed queues, also where the account may not send."""
     for old, new in (("shop.a.", "orders.b."), ("orders.b.", "shop.a.")):
@@ -245,7 +241,6 @@ def home(team: Team, tmp_path: Path) -> Home:
     return Home(team, tmp_path)
 
 
-@pytest.mark.quick
 def test_operators_make_and_undo_changes(home: Home) -> None:
     with home.login("limits_operator") as control:
         number = processors.find(control, "free/store").spec.concurrency
@@ -261,7 +256,6 @@ def test_operators_make_and_undo_changes(home: Home) -> None:
         assert processors.find(control, "free/store").requested_status is Desired.RUNNING
 
 
-@pytest.mark.quick
 def test_operators_purge_queues(home: Home) -> None:
     with home.login("limits_operator") as control:
         queue = "free.parse.rows"
@@ -285,7 +279,6 @@ def test_a_canvas_may_end_when_it_is_sent(home: Home, body: bytes, status: CallS
         assert call_changes.delete(control, CallFilter(run_id=id_)) == 1
 
 
-@pytest.mark.quick
 def test_operators_cancel_queued_calls(home: Home) -> None:
     with home.login("limits_operator") as control:
         program = Pipeline(steps=(Parallel(branches=(Step(socket="store.save"),)),))

@@ -37,7 +37,6 @@ def count(store: Store) -> None:
     store.call_totals.forget(store.call_totals.read(), [GONE])
 
 
-@pytest.mark.quick
 def test_a_scheduler_learns_sends_and_a_viewer_only_reads_them(team: Team) -> None:
     stores.apply(team.owner, stores.shop())
     sender, receiver, former = (socket.id for socket in team.owner.flows.sockets("shop"))
@@ -54,7 +53,6 @@ def test_a_scheduler_learns_sends_and_a_viewer_only_reads_them(team: Team) -> No
         assert store.learned_sends.read() == {(sender, receiver): 2}
 
 
-@pytest.mark.quick
 def test_a_scheduler_counts_and_the_api_reads(team: Team) -> None:
     with team.store("metrics_scheduler") as store:
         count(store)

@@ -108,7 +108,6 @@ def test_two_teams_do_not_see_each_other(two: Team) -> None:
         assert table in SHARED or not any("bank" in row for row in rows), (table, rows)
 
 
-@pytest.mark.quick
 def test_a_team_cannot_change_the_network_of_another(two: Team) -> None:
     with closing(psycopg2.connect(two.url("shop_ana"))) as connection:
         for table, rule in account_rules.RULES.items():
@@ -142,7 +141,6 @@ def test_a_team_cannot_make_workers_call_another_network(two: Team, statement: s
         two.sql("shop_ana", statement.format("bank"))
 
 
-@pytest.mark.quick
 def test_a_limited_account_does_not_stop_hosts(two: Team) -> None:
     with pytest.raises(psycopg2.errors.InsufficientPrivilege):
         two.sql("shop_ana", "UPDATE agent SET requested_status = 'paused'")

@@ -36,7 +36,6 @@ def team(shared_postgres: PostgresServer) -> Iterator[Team]:
     made.close()
 
 
-@pytest.mark.quick
 def test_undo_skips_an_update_of_copies(team: Team, tmp_path: Path) -> None:
     settings = load({"FLOWCTL_HOME": str(tmp_path), "FLOWCTL_STATE": team.url("dev")})
     settings.paths.make()

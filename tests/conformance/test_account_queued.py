@@ -79,7 +79,6 @@ def test_a_call_is_found_when_it_is_recorded(team: Team, tmp_path: Path, name: s
         assert queued.find(control, sent).call.socket == "parse.rows"
 
 
-@pytest.mark.quick
 def test_the_cockpit_offers_no_retry_with_hidden_payloads(team: Team, tmp_path: Path) -> None:
     with control_of(team, "queued_blind", tmp_path) as control:
         denied = denied_actions(control)
@@ -87,7 +86,6 @@ def test_the_cockpit_offers_no_retry_with_hidden_payloads(team: Team, tmp_path: 
     assert "socket.send" not in denied
 
 
-@pytest.mark.quick
 def test_without_a_record_the_error_names_the_reason(team: Team, tmp_path: Path) -> None:
     account = control_of(team, "queued_viewer", tmp_path)
     with account as control, pytest.raises(NotFound) as error:

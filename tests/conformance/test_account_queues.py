@@ -111,7 +111,6 @@ def test_request_requires_its_permission(team: Team, name: str) -> None:
     }
 
 
-@pytest.mark.quick
 def test_only_the_requesting_account_sees_the_response(team: Team) -> None:
     with (
         team.store("queues_guest") as store,
@@ -151,7 +150,6 @@ def test_request_is_rejected_where_permissions_are_not_checked(team: Team) -> No
         team.sql("queues_viewer", forged.replace("forged", "again"))
 
 
-@pytest.mark.quick
 def test_scheduler_receives_the_validated_request(team: Team) -> None:
     """Readers of JSON differ in which of several equal keys they use."""
     body = '{"act": "purge", "act": "peek", "network": "shop", "queues": ["shop.store.save"]}'

@@ -310,7 +310,6 @@ def test_plain_sql_grants_no_extra_permissions(team: Team, role: Role) -> None:
     assert refused.keys() == expected, refused
 
 
-@pytest.mark.quick
 @pytest.mark.usefixtures("shop")
 def test_an_account_without_any_right_has_none(team: Team) -> None:
     team.add("role_none", Role.VIEWER, revoked=(Right.READ,))

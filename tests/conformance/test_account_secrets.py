@@ -46,7 +46,6 @@ def test_a_developer_sets_secrets_and_is_recorded(team: Team) -> None:
         assert found.updated_by == "dev"
 
 
-@pytest.mark.quick
 def test_developer_of_another_network_cannot_set_secrets(team: Team) -> None:
     team.add("dev", Role.DEVELOPER, networks=("bank",))
     with team.store("dev") as store:

@@ -31,7 +31,6 @@ def team(shared_postgres: PostgresServer) -> Iterator[Team]:
     made.close()
 
 
-@pytest.mark.quick
 @pytest.mark.parametrize(
     ("name", "tags"),
     [

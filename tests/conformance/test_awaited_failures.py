@@ -37,7 +37,6 @@ def fail_awaited(store: Store, name: str) -> Call:
     return failed.call
 
 
-@pytest.mark.quick
 def test_an_awaited_failure_and_its_event_outlast_the_retention_time(store: Store) -> None:
     awaited, calls = fail_awaited(store, "a"), store.traffic.calls
     other = stores.finished_commit(

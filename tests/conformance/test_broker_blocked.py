@@ -2,13 +2,10 @@
 
 from collections.abc import Callable
 
-import pytest
-
 from flowctl.broker.base import Broker
 from tests.inbox import depth, publish
 
 
-@pytest.mark.quick
 def test_a_healthy_broker_accepts_messages(
     broker: Broker, queue: str, connect: Callable[[], Broker]
 ) -> None:

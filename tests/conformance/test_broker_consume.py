@@ -24,7 +24,6 @@ from tests.inbox import (
 Name = Callable[[str], str]
 
 
-@pytest.mark.quick
 def test_deliveries_do_not_exceed_the_prefetch_window(broker: Broker, queue: str) -> None:
     bodies = publish(broker, queue, 10)
     with consume_into_inbox(broker, queue, prefetch=4) as inbox:
@@ -34,7 +33,6 @@ def test_deliveries_do_not_exceed_the_prefetch_window(broker: Broker, queue: str
         assert inbox.bodies() == bodies[:4]
 
 
-@pytest.mark.quick
 def test_each_ack_makes_room_for_one_more(broker: Broker, queue: str) -> None:
     bodies = publish(broker, queue, 10)
     with consume_into_inbox(broker, queue, prefetch=4) as inbox:
@@ -48,7 +46,6 @@ def test_each_ack_makes_room_for_one_more(broker: Broker, queue: str) -> None:
         assert inbox.bodies() == bodies[:9]
 
 
-@pytest.mark.quick
 def test_acknowledged_messages_are_gone(connect: Callable[[], Broker], name: Name) -> None:
     broker = connect()
     broker.declare([QueueSpec(name=name("q"))])
@@ -59,7 +56,6 @@ def test_acknowledged_messages_are_gone(connect: Callable[[], Broker], name: Nam
     assert depth(connect(), name("q")).ready == 0
 
 
-@pytest.mark.quick
 def test_a_wider_window_lets_more_in_and_zero_stops_the_flow(broker: Broker, queue: str) -> None:
     publish(broker, queue, 10)
     with consume_into_inbox(broker, queue, prefetch=2) as inbox:
@@ -75,7 +71,6 @@ def test_a_wider_window_lets_more_in_and_zero_stops_the_flow(broker: Broker, que
         inbox.wait(8)
 
 
-@pytest.mark.quick
 def test_zero_window_delivers_nothing_from_the_start(broker: Broker, queue: str) -> None:
     publish(broker, queue, 3)
     with consume_into_inbox(broker, queue, prefetch=0) as inbox:
@@ -84,7 +79,6 @@ def test_zero_window_delivers_nothing_from_the_start(broker: Broker, queue: str)
         assert [one.redelivered for one in inbox.wait(3)] == [False] * 3
 
 
-@pytest.mark.quick
 def test_requeued_message_is_flagged_as_redelivered(broker: Broker, queue: str) -> None:
     publish(broker, queue, 1)
     with consume_into_inbox(broker, queue) as inbox:
@@ -98,7 +92,6 @@ def test_requeued_message_is_flagged_as_redelivered(broker: Broker, queue: str) 
     assert again.message == first.message
 
 
-@pytest.mark.quick("embedded")
 def test_a_returned_message_is_a_repeat_after_a_move(broker: Broker, queue: str) -> None:
     """Its call may have run, and the new queue does not count it as redelivered."""
     target = f"{queue}.target"
@@ -112,7 +105,6 @@ def test_a_returned_message_is_a_repeat_after_a_move(broker: Broker, queue: str)
     broker.delete(target, if_empty=False)
 
 
-@pytest.mark.quick
 def test_requeued_message_keeps_its_position(broker: Broker, queue: str) -> None:
     bodies = publish(broker, queue, 5)
     with consume_into_inbox(broker, queue, prefetch=2) as inbox:
@@ -121,7 +113,6 @@ def test_requeued_message_keeps_its_position(broker: Broker, queue: str) -> None
     assert [one.body.decode() for one in broker.peek(queue)] == bodies
 
 
-@pytest.mark.quick
 def test_closing_a_subscription_requeues_unacknowledged_messages(
     connect: Callable[[], Broker], name: Name
 ) -> None:
@@ -137,7 +128,6 @@ def test_closing_a_subscription_requeues_unacknowledged_messages(
         assert inbox.bodies() == ["1", "3"]
 
 
-@pytest.mark.quick
 def test_closing_the_broker_requeues_unacknowledged_messages(
     connect: Callable[[], Broker], name: Name
 ) -> None:
@@ -151,7 +141,6 @@ def test_closing_the_broker_requeues_unacknowledged_messages(
     until_ready(other, name("q"), 3)
 
 
-@pytest.mark.quick
 def test_no_callback_comes_after_closing(broker: Broker, queue: str) -> None:
     publish(broker, queue, 100)
     with consume_into_inbox(broker, queue, prefetch=1, ack=True) as inbox:
@@ -163,7 +152,6 @@ def test_no_callback_comes_after_closing(broker: Broker, queue: str) -> None:
     assert set(inbox.bodies()) | set(other.bodies()) == {str(n) for n in range(100)}
 
 
-@pytest.mark.quick
 def test_two_consumers_share_and_get_nothing_twice(
     connect: Callable[[], Broker], name: Name
 ) -> None:
@@ -179,7 +167,6 @@ def test_two_consumers_share_and_get_nothing_twice(
     assert sorted(one.bodies() + two.bodies()) == sorted(bodies)
 
 
-@pytest.mark.quick
 def test_consumers_are_counted(broker: Broker, queue: str) -> None:
     assert depth(broker, queue).consumers == 0
     with consume_into_inbox(broker, queue), consume_into_inbox(broker, queue):
@@ -187,7 +174,6 @@ def test_consumers_are_counted(broker: Broker, queue: str) -> None:
     until(lambda: depth(broker, queue).consumers == 0)
 
 
-@pytest.mark.quick
 def test_every_queue_of_a_subscription_is_served(broker: Broker, name: Name) -> None:
     queues = [name(str(number)) for number in range(4)]
     broker.declare([QueueSpec(name=queue) for queue in queues])
@@ -199,7 +185,6 @@ def test_every_queue_of_a_subscription_is_served(broker: Broker, name: Name) -> 
     assert min(shares) >= 10, shares
 
 
-@pytest.mark.quick
 def test_a_long_queue_does_not_starve_a_short_one(broker: Broker, name: Name) -> None:
     long, short = name("long"), name("short")
     broker.declare([QueueSpec(name=long), QueueSpec(name=short)])
@@ -251,7 +236,6 @@ def test_queues_can_be_added_and_dropped(broker: Broker, name: Name) -> None:
     assert inbox.bodies() == ["0", "2"]
 
 
-@pytest.mark.quick
 def test_adding_twice_and_dropping_an_unknown_queue_change_nothing(
     broker: Broker, queue: str, name: Name
 ) -> None:

@@ -66,7 +66,6 @@ def test_a_waiting_consumer_takes_over_from_a_killed_one(
     assert {one.redelivered for one in inbox.all} == {True}
 
 
-@pytest.mark.quick
 def test_messages_of_a_killed_consumer_become_ready_without_another_consumer(
     broker: Broker, queue: str, start: Start
 ) -> None:

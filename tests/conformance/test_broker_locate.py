@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-import pytest
-
 from flowctl.broker.base import Broker
 from flowctl.model.ids import new_id
 from tests.earlier_delays import delay_in_broker
@@ -14,7 +12,6 @@ from tests.inbox import outgoing, publish
 Name = Callable[[str], str]
 
 
-@pytest.mark.quick
 def test_queued_message_is_found_with_its_position(broker: Broker, queue: str) -> None:
     publish(broker, queue, 3)
     target = outgoing(queue, "wanted")

@@ -68,7 +68,6 @@ def test_the_longest_names_work(
 LONG = "x" * 256
 
 
-@pytest.mark.quick
 @pytest.mark.parametrize(
     "bad",
     [message(id="a"), message(id=LONG), message(id="a", extra={LONG: "x"})],

@@ -46,7 +46,6 @@ RICH = Message(
 )
 
 
-@pytest.mark.quick
 def test_all_fields_round_trip(broker: Broker, queue: str) -> None:
     broker.publish([Outgoing(queue=queue, message=RICH)])
     with consume_into_inbox(broker, queue) as inbox:
@@ -56,7 +55,6 @@ def test_all_fields_round_trip(broker: Broker, queue: str) -> None:
     assert (delivery.redelivered, delivery.deliveries) == (False, 0)
 
 
-@pytest.mark.quick
 def test_minimal_message_round_trips(broker: Broker, queue: str) -> None:
     plain = message(b"null")
     broker.publish([Outgoing(queue=queue, message=plain)])
@@ -64,7 +62,6 @@ def test_minimal_message_round_trips(broker: Broker, queue: str) -> None:
         assert inbox.wait(1)[0].message == plain
 
 
-@pytest.mark.quick
 @pytest.mark.parametrize("body", [b"", b"\x00\xff\xfe", b"x" * 1_000_000], ids=["0", "3", "1M"])
 def test_a_body_is_any_bytes(broker: Broker, queue: str, body: bytes) -> None:
     sent = message(body, content_type="application/octet-stream")
@@ -73,7 +70,6 @@ def test_a_body_is_any_bytes(broker: Broker, queue: str, body: bytes) -> None:
         assert inbox.wait(1)[0].message == sent
 
 
-@pytest.mark.quick
 def test_order_is_kept(broker: Broker, queue: str) -> None:
     bodies = publish(broker, queue, 50) + publish(broker, queue, 450, start=50)
     with consume_into_inbox(broker, queue, prefetch=64, ack=True) as inbox:
@@ -81,7 +77,6 @@ def test_order_is_kept(broker: Broker, queue: str) -> None:
     assert inbox.bodies() == bodies
 
 
-@pytest.mark.quick
 def test_one_publish_reaches_several_queues(broker: Broker, name: Name) -> None:
     queues = [name(str(number)) for number in range(5)]
     broker.declare([QueueSpec(name=queue) for queue in queues])
@@ -89,13 +84,11 @@ def test_one_publish_reaches_several_queues(broker: Broker, name: Name) -> None:
     assert [broker.peek(queue)[0].body.decode() for queue in queues] == queues
 
 
-@pytest.mark.quick
 def test_nothing_is_published_by_an_empty_publish(broker: Broker) -> None:
     broker.publish([])
     assert broker.publish_soon([]).result(TIMEOUT) is None
 
 
-@pytest.mark.quick
 def test_unknown_queue_is_reported_and_other_messages_are_delivered(
     broker: Broker, queue: str, name: Name
 ) -> None:
@@ -106,7 +99,6 @@ def test_unknown_queue_is_reported_and_other_messages_are_delivered(
     assert [one.body for one in broker.peek(queue)] == [b"before", b"after"]
 
 
-@pytest.mark.quick
 def test_oversized_body_is_reported_and_other_messages_are_delivered(
     broker: Broker, queue: str
 ) -> None:
@@ -117,7 +109,6 @@ def test_oversized_body_is_reported_and_other_messages_are_delivered(
     assert [one.body for one in broker.peek(queue)] == [b"before", b"after"]
 
 
-@pytest.mark.quick
 def test_unencodable_message_is_rejected(broker: Broker, queue: str) -> None:
     odd = [message(id="x" * 300), message(plug="\ud800"), message(extra={"n" * 300: "v"})]
     with pytest.raises(PublishFailed) as failure:
@@ -126,7 +117,6 @@ def test_unencodable_message_is_rejected(broker: Broker, queue: str) -> None:
     assert depth(broker, queue).ready == 0
 
 
-@pytest.mark.quick
 def test_full_queue_rejects_new_messages_and_keeps_existing_ones(
     broker: Broker, name: Name
 ) -> None:
@@ -146,7 +136,6 @@ def test_full_queue_rejects_new_messages_and_keeps_existing_ones(
     assert [one.body for one in broker.peek(spec.name)] == accepted
 
 
-@pytest.mark.quick
 def test_full_queue_accepts_again_when_there_is_room(broker: Broker, name: Name) -> None:
     spec = QueueSpec(name=name("small"), max_length=2)
     broker.declare([spec])
@@ -165,7 +154,6 @@ def accepts(broker: Broker, queue: str) -> bool:
     return False
 
 
-@pytest.mark.quick
 def test_publish_soon_reports_the_same_result_as_publish(
     broker: Broker, queue: str, name: Name
 ) -> None:
@@ -177,7 +165,6 @@ def test_publish_soon_reports_the_same_result_as_publish(
     assert failure.value.reasons == {lost.message.id: "unroutable"}
 
 
-@pytest.mark.quick
 def test_many_publishes_at_once_are_all_accepted(broker: Broker, queue: str) -> None:
     futures = [broker.publish_soon([outgoing(queue, str(number))]) for number in range(500)]
     assert len(wait(futures, TIMEOUT).done) == 500
@@ -187,14 +174,12 @@ def test_many_publishes_at_once_are_all_accepted(broker: Broker, queue: str) -> 
     assert inbox.bodies() == [str(number) for number in range(500)]
 
 
-@pytest.mark.quick
 def test_threads_may_publish_at_once(broker: Broker, queue: str) -> None:
     with ThreadPoolExecutor(8) as pool:
         list(pool.map(lambda n: publish(broker, queue, 20, start=n * 20), range(8)))
     until_ready(broker, queue, 160)
 
 
-@pytest.mark.quick
 def test_the_same_id_may_be_published_twice(broker: Broker, queue: str) -> None:
     one = Outgoing(queue=queue, message=message())
     broker.publish([one, one])
@@ -202,7 +187,6 @@ def test_the_same_id_may_be_published_twice(broker: Broker, queue: str) -> None:
     until_ready(broker, queue, 3)
 
 
-@pytest.mark.quick
 def test_published_messages_outlive_the_connection(
     connect: Callable[[], Broker], name: Name
 ) -> None:

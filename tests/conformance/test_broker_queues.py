@@ -28,7 +28,6 @@ def bodies(broker: Broker, queue: str) -> list[str]:
     return [one.body.decode() for one in broker.peek(queue, limit=1000)]
 
 
-@pytest.mark.quick
 def test_declaring_again_changes_nothing(connect: Callable[[], Broker], name: Name) -> None:
     spec = QueueSpec(name=name("q"), ttl=60, max_length=10, dead_letter=name("dead"))
     first, second = connect(), connect()
@@ -38,7 +37,6 @@ def test_declaring_again_changes_nothing(connect: Callable[[], Broker], name: Na
     assert bodies(second, spec.name) == ["0", "1", "2"]
 
 
-@pytest.mark.quick
 @pytest.mark.parametrize(
     "change", [{"ttl": 61.0}, {"max_length": 11}, {"dead_letter": "elsewhere"}], ids=str
 )
@@ -58,7 +56,6 @@ def test_mismatched_arguments_give_an_error_with_a_remedy(
     assert bodies(second, name("q")) == ["0"]
 
 
-@pytest.mark.quick
 def test_one_mismatched_queue_does_not_block_declaring_others(
     connect: Callable[[], Broker], name: Name
 ) -> None:
@@ -69,7 +66,6 @@ def test_one_mismatched_queue_does_not_block_declaring_others(
     assert set(second.depth([name("q"), name("next")])) == {name("q"), name("next")}
 
 
-@pytest.mark.quick
 def test_depth_omits_missing_queues(broker: Broker, queue: str, name: Name) -> None:
     publish(broker, queue, 2)
     until_ready(broker, queue, 2)
@@ -78,7 +74,6 @@ def test_depth_omits_missing_queues(broker: Broker, queue: str, name: Name) -> N
     assert broker.depth([]) == {}
 
 
-@pytest.mark.quick
 def test_queues_lists_declared_queues(broker: Broker, name: Name) -> None:
     names = [name("b"), name("a")]
     broker.declare([QueueSpec(name=one) for one in names])
@@ -87,7 +82,6 @@ def test_queues_lists_declared_queues(broker: Broker, name: Name) -> None:
     assert listed == sorted(listed)
 
 
-@pytest.mark.quick
 def test_peek_changes_nothing(broker: Broker, queue: str) -> None:
     sent = publish(broker, queue, 5)
     for _ in range(3):
@@ -98,14 +92,12 @@ def test_peek_changes_nothing(broker: Broker, queue: str) -> None:
     assert inbox.bodies() == sent
 
 
-@pytest.mark.quick
 def test_peek_keeps_the_order_of_many(broker: Broker, queue: str) -> None:
     publish(broker, queue, 1000)
     expected = [str(number) for number in range(1000)]
     assert [bodies(broker, queue) for _ in range(3)] == [expected] * 3
 
 
-@pytest.mark.quick
 def test_peek_returns_a_subset(broker: Broker, queue: str) -> None:
     publish(broker, queue, 10)
     assert [one.body for one in broker.peek(queue, limit=3, offset=4)] == [b"4", b"5", b"6"]
@@ -113,7 +105,6 @@ def test_peek_returns_a_subset(broker: Broker, queue: str) -> None:
     assert len(broker.peek(queue, limit=100)) == 10
 
 
-@pytest.mark.quick
 def test_peek_shows_only_ready_messages(broker: Broker, queue: str) -> None:
     publish(broker, queue, 3)
     with consume_into_inbox(broker, queue, prefetch=2) as inbox:
@@ -122,7 +113,6 @@ def test_peek_shows_only_ready_messages(broker: Broker, queue: str) -> None:
         assert bodies(broker, queue) == ["2"]
 
 
-@pytest.mark.quick
 def test_purge_removes_only_ready_messages(broker: Broker, queue: str) -> None:
     publish(broker, queue, 5)
     with consume_into_inbox(broker, queue, prefetch=2) as inbox:
@@ -133,7 +123,6 @@ def test_purge_removes_only_ready_messages(broker: Broker, queue: str) -> None:
     until_ready(broker, queue, 2)
 
 
-@pytest.mark.quick
 def test_remove_takes_one_and_keeps_the_order(broker: Broker, queue: str) -> None:
     sent = [outgoing(queue, str(number)) for number in range(5)]
     broker.publish(sent)
@@ -143,7 +132,6 @@ def test_remove_takes_one_and_keeps_the_order(broker: Broker, queue: str) -> Non
     assert bodies(broker, queue) == ["1", "3", "4"]
 
 
-@pytest.mark.quick
 def test_remove_takes_one_of_two_with_the_same_id(broker: Broker, queue: str) -> None:
     one = Outgoing(queue=queue, message=message())
     broker.publish([one, one])
@@ -163,7 +151,6 @@ def test_move_appends_all_messages_to_the_target_queue(broker: Broker, name: Nam
     assert broker.move(source, target) == 0
 
 
-@pytest.mark.quick
 def test_move_takes_the_first_or_those_named(broker: Broker, name: Name) -> None:
     source, target = name("source"), name("target")
     broker.declare([QueueSpec(name=source), QueueSpec(name=target)])
@@ -177,7 +164,6 @@ def test_move_takes_the_first_or_those_named(broker: Broker, name: Name) -> None
     assert broker.move(source, target, ids=[]) == 0
 
 
-@pytest.mark.quick
 def test_move_takes_all_named_messages_behind_one_that_is_there_twice(
     broker: Broker, name: Name
 ) -> None:

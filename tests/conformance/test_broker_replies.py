@@ -58,7 +58,6 @@ def answer_to(
     )
 
 
-@pytest.mark.quick
 @pytest.mark.parametrize("is_prepared", [False, True])
 def test_reply_reaches_the_requester(connect: Connect, queue: str, is_prepared: bool) -> None:
     client, worker, ear = connect(), connect(), Ear()
@@ -70,7 +69,6 @@ def test_reply_reaches_the_requester(connect: Connect, queue: str, is_prepared: 
     assert (ear.all[0].body, ear.all[0].run_id) == (b"42", request.run_id)
 
 
-@pytest.mark.quick
 def test_reply_to_a_message_from_another_sender_reaches_the_waiter(connect: Connect) -> None:
     client, worker, ear = connect(), connect(), Ear()
     client.listen(ear.receive)

@@ -5,8 +5,6 @@ from __future__ import annotations
 import time
 from collections.abc import Callable
 
-import pytest
-
 from flowctl.broker.base import Broker, QueueSpec
 from tests.earlier_delays import delay_in_broker
 from tests.inbox import consume_into_inbox, depth, outgoing, publish, until, until_ready
@@ -14,7 +12,6 @@ from tests.inbox import consume_into_inbox, depth, outgoing, publish, until, unt
 Name = Callable[[str], str]
 
 
-@pytest.mark.quick
 def test_messages_that_an_earlier_release_delayed_arrive_once(
     broker: Broker, broker_url: str, queue: str
 ) -> None:

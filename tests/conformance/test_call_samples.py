@@ -33,7 +33,6 @@ def calls(store: Store) -> Store:
     return store
 
 
-@pytest.mark.quick
 def test_a_sample_has_only_matching_calls_of_the_whole_period(calls: Store) -> None:
     sample = calls.call_samples.draw(FINISHED, 60)
     numbers = {int(call.id) for call in sample.calls}
@@ -47,7 +46,6 @@ def test_a_sample_has_only_matching_calls_of_the_whole_period(calls: Store) -> N
     assert calls.limit_to(["mail"]).call_samples.draw(FINISHED, 60).total == 0
 
 
-@pytest.mark.quick
 def test_too_many_calls_are_probed(calls: Store, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(call_samples, "MOST_READ", 400)
     monkeypatch.setattr(call_samples, "_PROBES", 100)
@@ -60,7 +58,6 @@ def test_too_many_calls_are_probed(calls: Store, monkeypatch: pytest.MonkeyPatch
     assert calls.call_samples.draw(FAILED, 100, "KeyError").total == 30  # by the index of failures
 
 
-@pytest.mark.quick
 def test_the_longest_call_is_a_successful_one_of_the_same_socket(calls: Store) -> None:
     calls.traffic.recorder.commit(
         [

@@ -7,7 +7,6 @@ from contextlib import closing, contextmanager
 from datetime import timedelta
 from pathlib import Path
 
-import pytest
 from msgspec import json
 
 from flowctl.model.calls.call_events import RECOVERY
@@ -27,7 +26,6 @@ from tests import stores
 from tests.stores import finished_commit, message, outgoing
 
 
-@pytest.mark.quick
 def test_an_attempt_starts_once_until_it_is_retried(store: Store) -> None:
     starts = store.traffic.starts
     first = message("a")
@@ -70,7 +68,6 @@ def recovered(store: Store, waiting: list[Outgoing], folder: Path) -> Iterator[S
         yield other
 
 
-@pytest.mark.quick("sqlite")
 def test_the_work_in_a_backup_counts_as_started(store: Store, tmp_path: Path) -> None:
     marked = stores.processor("store", sockets=(SocketSpec(name="save", at_most_once=True),))
     stores.apply(store, stores.shop(processors=(stores.processor("parse", "rows"), marked)))
@@ -103,7 +100,6 @@ def test_the_work_in_a_backup_counts_as_started(store: Store, tmp_path: Path) ->
         assert other.traffic.starts.earlier("store", missed) == {"missed": RECOVERY}
 
 
-@pytest.mark.quick("sqlite")
 def test_a_timeout_since_the_backup_may_have_started_a_call(store: Store, tmp_path: Path) -> None:
     joined = SocketSpec(name="save", at_most_once=True, join=Join(timeout=3600.0))
     processors = stores.processor("parse", "rows"), stores.processor("store", sockets=(joined,))
@@ -121,7 +117,6 @@ def test_a_timeout_since_the_backup_may_have_started_a_call(store: Store, tmp_pa
         assert other.traffic.starts.earlier("shop", handlers) == {"after-timed-out": RECOVERY}
 
 
-@pytest.mark.quick("sqlite")
 def test_a_deadline_since_the_backup_may_have_started_a_call(store: Store, tmp_path: Path) -> None:
     marked = stores.processor("store", sockets=(SocketSpec(name="save", at_most_once=True),))
     stores.apply(store, stores.shop(processors=(stores.processor("parse", "rows"), marked)))

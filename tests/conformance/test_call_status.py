@@ -86,7 +86,6 @@ def record(control: Control, call_id: CallId, status: CallStatus) -> None:
     )
 
 
-@pytest.mark.quick
 @pytest.mark.filterwarnings("ignore:the keys? of .* other arguments")
 def test_a_repeated_key_does_not_overtake_its_delayed_call(
     control: Control, socket: Socket
@@ -101,7 +100,6 @@ def test_a_repeated_key_does_not_overtake_its_delayed_call(
     ] == [(second, b"2", False), (first, b"1", True)]
 
 
-@pytest.mark.quick
 def test_the_key_of_a_finished_call_sets_no_timer(control: Control, socket: Socket) -> None:
     (call_id,) = calls.send(control, socket, ONE, SendOptions(key="k"))
     record(control, call_id, CallStatus.FINISHED)
@@ -148,7 +146,6 @@ def test_polling_over_http_ends_when_no_result_can_come(
             get_result(call_id)
 
 
-@pytest.mark.quick
 def test_a_call_between_attempts_is_not_described_as_being_on_a_worker(
     control: Control, socket: Socket
 ) -> None:

@@ -70,7 +70,6 @@ def saga() -> Any:
     return (work.s("car") | hotel).catch(undo, "car")
 
 
-@pytest.mark.quick("sqlite")
 def test_the_result_of_a_handler_replaces_a_failure(flow: LocalFlow, store: Store) -> None:
     PLANS["top"] = lambda: (work.s("a") | work.s("b")).catch(recover, "spare") | work
     BROKEN.add("a")
@@ -94,7 +93,6 @@ def test_handlers_run_around_an_empty_map(flow: LocalFlow) -> None:
     assert RAN == ["tidy files: none"]
 
 
-@pytest.mark.quick("sqlite")
 def test_steps_are_undone_in_reverse_order_and_the_run_fails_once(
     flow: LocalFlow, store: Store
 ) -> None:
@@ -187,7 +185,6 @@ def test_the_retry_of_a_failed_handler_continues_the_composition(flow: LocalFlow
     assert RAN == ["a", "tidy files: none", "tidy files: none", "a"]
 
 
-@pytest.mark.quick("sqlite")
 def test_an_outer_handler_gets_the_failure_of_an_inner_one_which_is_a_dead_letter(
     flow: LocalFlow, store: Store
 ) -> None:
@@ -401,7 +398,6 @@ def test_a_final_failure_reaches_the_error_plugs_once(flow: LocalFlow) -> None:
 
 
 @pytest.mark.parametrize("scope", ["call", "run"])
-@pytest.mark.quick("sqlite")
 def test_handlers_run_after_a_cancellation_and_resume_nothing(
     flow: LocalFlow, store: Store, scope: str
 ) -> None:
@@ -475,7 +471,6 @@ def test_a_handler_that_fails_after_a_cancellation_can_be_retried(
     assert (RAN[2:], status(store, handle)) == (["tidy inner: cancelled"], RunStatus.CANCELLED)
 
 
-@pytest.mark.quick("sqlite")
 @skips_time
 def test_a_deadline_ends_its_part_at_any_depth(flow: LocalFlow, store: Store) -> None:
     PLANS["below"] = lambda: (review.s("a") | work).always(tidy, "files")
@@ -534,7 +529,6 @@ def test_a_retry_beside_an_open_step_leaves_the_deadline(flow: LocalFlow) -> Non
     assert (waiting(flow), handle.call.failure.type) == ({}, "deadline")
 
 
-@pytest.mark.quick("sqlite")
 def test_an_approval_expires_with_the_deadline_around_it(flow: LocalFlow) -> None:
     PLANS["ask"] = lambda: review.s("nested")
     PLANS["timed"] = lambda: parallel(
@@ -547,7 +541,6 @@ def test_an_approval_expires_with_the_deadline_around_it(flow: LocalFlow) -> Non
     assert str(handle.trace()).count("must end by") == 1
 
 
-@pytest.mark.quick("sqlite")
 def test_the_request_of_an_approval_names_the_deadline_around_it(flow: LocalFlow) -> None:
     PLANS["ask"] = lambda: announced.s("nested")
     parallel(inner.s("ask").options(deadline="1h"), announced.s("untimed")).send()
@@ -606,7 +599,6 @@ def test_a_handler_that_has_missed_a_deadline_is_replayed_without_its_run(flow: 
     assert checks.failed_runs(flow._control) == []
 
 
-@pytest.mark.quick("sqlite")
 def test_the_patterns_of_a_cancelled_body_are_cancelled(flow: LocalFlow) -> None:
     PLANS["guarded"] = lambda: (work.s("a") | review).catch(undo, "a")
     handle = entry.send("guarded")

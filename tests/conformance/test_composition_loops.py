@@ -33,7 +33,6 @@ from tests.scoped_app import (
 __all__ = ["flow"]
 
 
-@pytest.mark.quick("sqlite")
 def test_all_rounds_are_children_of_the_first_call(flow: LocalFlow, store: Store) -> None:
     PLANS["loop"] = lambda: page.s(0, 5)
     handle = entry.send("loop")
@@ -47,7 +46,6 @@ def test_all_rounds_are_children_of_the_first_call(flow: LocalFlow, store: Store
     assert (state.has_ended, state.finished) == (True, len(handle.trace()))
 
 
-@pytest.mark.quick("sqlite")
 def test_a_replaced_round_has_the_outcome_of_its_loop(flow: LocalFlow) -> None:
     control = flow._control
     handle = page.send(0, 3)
@@ -110,7 +108,6 @@ def test_a_loop_is_cancelled_by_its_first_call_or_its_present_round(
     assert store.traffic.runs.state(handle.id).has_ended
 
 
-@pytest.mark.quick("sqlite")
 def test_the_totals_of_a_long_loop_are_those_of_all_its_calls(
     flow: LocalFlow, store: Store, monkeypatch: pytest.MonkeyPatch
 ) -> None:

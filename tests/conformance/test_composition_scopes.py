@@ -60,7 +60,6 @@ def three_levels() -> None:
     PLANS["bottom"] = lambda: review.s("bottom") | work
 
 
-@pytest.mark.quick("sqlite")
 def test_the_last_step_ends_all_levels_and_sends_over_the_plugs(
     flow: LocalFlow, store: Store
 ) -> None:
@@ -79,7 +78,6 @@ def test_the_last_step_ends_all_levels_and_sends_over_the_plugs(
     assert has_ended(store, handle)
 
 
-@pytest.mark.quick("sqlite")
 def test_a_result_does_not_take_a_plug_from_another_network_into_its_task(
     flow: LocalFlow, store: Store
 ) -> None:
@@ -126,7 +124,6 @@ def test_a_join_waits_for_the_retry_of_a_composition(flow: LocalFlow, store: Sto
     assert handle.run_result(joined) == ["a", "one"]
 
 
-@pytest.mark.quick("sqlite")
 def test_a_composition_fails_when_no_step_is_left_and_reports_that_once(
     flow: LocalFlow, store: Store
 ) -> None:
@@ -165,7 +162,6 @@ def test_a_step_that_is_retried_in_time_reaches_no_error_plug(flow: LocalFlow) -
     assert (handle.result(), flow.results(on_error), flow.failures()) == (["a", "b"], [], [])
 
 
-@pytest.mark.quick("sqlite")
 @pytest.mark.parametrize("level", ["top", "middle", "bottom"])
 def test_a_rejection_ends_the_other_branches_at_any_depth(
     flow: LocalFlow, store: Store, level: str
@@ -222,7 +218,6 @@ def test_a_rejection_ends_the_branches_of_an_omitted_item_of_one_composition(
     assert has_ended(store, handle)
 
 
-@pytest.mark.quick("sqlite")
 def test_a_cancellation_ends_the_steps_at_any_depth_but_no_send(
     flow: LocalFlow, store: Store
 ) -> None:

@@ -30,7 +30,6 @@ def names(control: Control) -> set[str]:
     return {item.name for item in recipes.present(control, "shop")[0].processors}
 
 
-@pytest.mark.quick
 def test_drafted_renames_are_atomic(control: Control, monkeypatch: pytest.MonkeyPatch) -> None:
     before = recipes.present(control, "shop")[0]
     draft = drafted.begin(*recipes.present(control, "shop"))

@@ -70,7 +70,6 @@ def rows(flow: LocalFlow, name: str, search: str = "", **sizes: int) -> list[str
     return [re.sub(r"(?<=\w)  +", ": ", row.line.text[:end].rstrip()) for row in drawn.rows[1:]]
 
 
-@pytest.mark.quick("sqlite")
 @both_ways
 def test_a_map_is_one_row_and_shows_the_parts_that_failed_or_wait(flow: LocalFlow) -> None:
     PLANS.update({name: lambda name=name: work.s(name) for name in NAMES})
@@ -160,7 +159,6 @@ def test_queued_steps_are_counted_named_and_found(flow: LocalFlow) -> None:
     assert rows(flow, handle.id) == ["▾ entry: cancelled", "└ ▸ map work: 0 of 20, 20 cancelled"]
 
 
-@pytest.mark.quick("sqlite")
 def test_a_task_that_follows_itself_is_no_map(flow: LocalFlow) -> None:
     PLANS["twice"] = lambda: work.s("one") | work.options(delay="1h")
     shown = rows(flow, entry.send("twice").id)
@@ -243,7 +241,6 @@ def test_the_failure_of_a_composition_is_marked_at_its_end(flow: LocalFlow) -> N
     assert drawn.rows[1].line.text.endswith(f"▄▄{FAILED}")
 
 
-@pytest.mark.quick("sqlite")
 def test_counts_outlast_the_records_of_finished_parts(flow: LocalFlow, store: Store) -> None:
     PLANS["batch"] = lambda: work.map(NAMES)
     BROKEN.add("doc3")
@@ -252,7 +249,6 @@ def test_counts_outlast_the_records_of_finished_parts(flow: LocalFlow, store: St
     assert "map work: 19 of 20, 1 failed" in rows(flow, handle.id)[1]
 
 
-@pytest.mark.quick("sqlite")
 def test_the_text_of_an_input_cannot_control_the_terminal(flow: LocalFlow) -> None:
     names = ["a\x1b]0;title\x07\x1b[2Jb\nc", "東京"]
     PLANS["odd"] = lambda: work.map(names)

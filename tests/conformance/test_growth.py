@@ -23,8 +23,6 @@ from schedulerd.policy import Policy
 from schedulerd.retention import retire
 from tests.stores import finished_commit
 
-pytestmark = pytest.mark.quick("sqlite")
-
 GIB = 1024**3
 GROWS = "the database has 2 GiB, and grows by 48 GiB a day; "
 
@@ -109,7 +107,6 @@ def test_the_scheduler_samples_the_size(control: Control) -> None:
     assert after.value - before.value > 10 * len(body)
 
 
-@pytest.mark.quick
 @pytest.mark.parametrize(
     ("gib_a_day", "ending"),
     [

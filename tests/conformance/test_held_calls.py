@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from datetime import UTC, datetime, timedelta
 
-import pytest
-
 from flowctl.model.calls.held_calls import HeldCall, HeldQuery, HoldReason
 from flowctl.model.calls.messages import Message, Outgoing, SendOptions
 from flowctl.model.calls.values import Value
@@ -25,7 +23,6 @@ def held(name: str, partition: str = "", *, run: str = "", hours: int = 0) -> He
     )  # fmt: skip
 
 
-@pytest.mark.quick
 def test_calls_are_held_once_and_found_by_each_condition(store: Store) -> None:
     calls = store.traffic.held
     one, two, three = held("one", "a"), held("two", "a", run="one", hours=1), held("three", "b")
@@ -50,7 +47,6 @@ def test_calls_are_held_once_and_found_by_each_condition(store: Store) -> None:
     assert [(c.partition, c.count) for c in by_partition] == [("a", 2), ("b", 1)]
 
 
-@pytest.mark.quick
 def test_a_call_is_removed_or_released_once(store: Store) -> None:
     calls, waits = store.traffic.held, store.traffic.waits
     stores.hold(store, [held("one"), held("two")])
@@ -63,7 +59,6 @@ def test_a_call_is_removed_or_released_once(store: Store) -> None:
     assert calls.calls(HeldQuery()) == []
 
 
-@pytest.mark.quick
 def test_a_released_call_is_not_deleted_by_the_sender_of_its_first_message(store: Store) -> None:
     outbox = store.traffic.outbox
     early, late = (Outgoing(queue=SOCKET, message=held(name).message) for name in ("early", "late"))
@@ -76,7 +71,6 @@ def test_a_released_call_is_not_deleted_by_the_sender_of_its_first_message(store
     assert [message.id for message in store.timers.messages(SOCKET, 10)] == ["late"]
 
 
-@pytest.mark.quick
 def test_many_calls_with_any_text_are_stored_and_found_unchanged(store: Store) -> None:
     for texts in (["NULL", "", '{"a", b}', "\\", "\\n", "ü %s"], ["\n", "\\\t", '"\x01']):
         names = [f"{text}{len(texts)}-{number}" for text in texts for number in range(30)]

@@ -63,7 +63,6 @@ def agent(connect: Callable[[], Broker]) -> Agent:
     return Agent(connect())
 
 
-@pytest.mark.quick
 def test_the_first_message_is_reported_once_and_all_stay_in_order(
     agent: Agent, broker: Broker, queue: str
 ) -> None:
@@ -80,7 +79,6 @@ def test_the_first_message_is_reported_once_and_all_stay_in_order(
         agent.reports.get_nowait()
 
 
-@pytest.mark.quick
 def test_messages_that_waited_before_are_reported(agent: Agent, broker: Broker, queue: str) -> None:
     publish(broker, queue, 3)
     agent.queues.watch(ONE, frozenset([queue]))
@@ -128,7 +126,6 @@ def test_unwatched_queue_is_left_to_other_consumers(
         agent.reports.get_nowait()
 
 
-@pytest.mark.quick
 def test_deployments_that_share_a_queue_start_together(
     agent: Agent, broker: Broker, queue: str
 ) -> None:

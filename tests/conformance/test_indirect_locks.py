@@ -73,7 +73,6 @@ def apply(control: Control, text: str) -> None:
     applying.carry_out(control, [planned])
 
 
-@pytest.mark.quick
 def test_comments_respect_locks_and_are_in_the_history(ana: Control, bo: Control) -> None:
     locks.lock(ana, "processor", "shop/parse")
     before = change_log.history(bo)

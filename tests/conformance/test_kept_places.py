@@ -96,7 +96,6 @@ def fail_first(shop: LocalFlow, plan: Callable[[], Any] = lambda: work.s("x")) -
     return handles
 
 
-@pytest.mark.quick
 def test_orders_of_a_customer_run_one_after_the_other(shop: LocalFlow) -> None:
     PLANS["a2"] = lambda: work.map([])  # it ends in the commit that starts it
     for customer, name in (("ann", "a1"), ("ann", "a2"), ("ann", "a3"), ("bob", "b1")):

@@ -39,8 +39,6 @@ from flowctl.state.store import open_store
 from tests import stores
 from tests.stores import apply, outgoing, processor
 
-pytestmark = pytest.mark.quick("embedded")
-
 
 @pytest.fixture
 def shop() -> str:

@@ -136,7 +136,6 @@ def test_only_the_lock_holder_may_change_the_processor(people: People, kind: str
     assert processors.find(people.daemon, "parse").spec.concurrency == 3
 
 
-@pytest.mark.quick
 def test_other_objects_messages_and_daemons_are_not_affected(people: People) -> None:
     locks.lock(people.ana, "processor", "parse")
     processors.scale(people.ben, "till", "2")
@@ -147,7 +146,6 @@ def test_other_objects_messages_and_daemons_are_not_affected(people: People) -> 
     assert processors.find(people.daemon, "parse").spec.concurrency == 4
 
 
-@pytest.mark.quick
 def test_a_recipe_with_a_locked_change_is_refused_as_a_whole(people: People) -> None:
     locks.lock(people.ana, "processor", "parse", "month end")
     locks.lock(people.ana, "processor", "store")
@@ -163,7 +161,6 @@ def test_a_recipe_with_a_locked_change_is_refused_as_a_whole(people: People) -> 
     apply(people.ana, desired)
 
 
-@pytest.mark.quick
 def test_a_network_that_cannot_be_deleted_keeps_its_messages(people: People) -> None:
     locks.lock(people.ana, "processor", "till")
     send(people.daemon, "parse.rows")

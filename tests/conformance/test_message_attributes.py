@@ -6,7 +6,6 @@ from contextlib import closing
 from dataclasses import replace
 from pathlib import Path
 
-import pytest
 from msgspec import structs
 
 from flowctl.broker.base import Broker
@@ -38,7 +37,6 @@ def test_a_broker_delivers_shows_and_exports_all_fields(broker: Broker, queue: s
         assert inbox.wait(1)[0].message == FULL_MESSAGE
 
 
-@pytest.mark.quick
 def test_outbox_timers_and_joins_store_all_fields(store: Store) -> None:
     store.traffic.recorder.commit(
         [stores.finished_commit("c1", SENT, structs.replace(SENT, delay=60))]
@@ -64,7 +62,6 @@ def test_a_backup_restores_all_fields_but_the_reply_address(store: Store, tmp_pa
     assert found.message == structs.replace(FULL_MESSAGE, reply_to="")
 
 
-@pytest.mark.quick
 def test_steps_and_result_of_a_canvas_inherit_its_attributes(store: Store) -> None:
     inherited = run_attributes(FULL_MESSAGE)
     assert inherited

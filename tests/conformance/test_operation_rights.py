@@ -310,7 +310,6 @@ def test_rights_locks_and_history(people: People, shop: Shop, name: str) -> None
         assert all(entry.result for entry in added)
 
 
-@pytest.mark.quick
 def test_administrators_ignore_locks(people: People, shop: Shop) -> None:
     locks.lock(shop.owner, "network", shop.name)
     for control in (people.accounts[Role.ADMIN], people.tokens[Role.ADMIN]):
@@ -318,7 +317,6 @@ def test_administrators_ignore_locks(people: People, shop: Shop) -> None:
     assert processors.find(shop.owner, f"{shop.name}/parse").spec.concurrency == 5
 
 
-@pytest.mark.quick
 def test_tokens_do_not_get_the_rights_of_an_administrator_who_serves_them(
     people: People, shop: Shop
 ) -> None:
@@ -329,7 +327,6 @@ def test_tokens_do_not_get_the_rights_of_an_administrator_who_serves_them(
         processors.scale(people.accounts[Role.ADMIN].limit_to(token).for_user("ui"), "parse", "4")
 
 
-@pytest.mark.quick
 def test_a_change_without_effect_needs_the_right(people: People, shop: Shop) -> None:
     for control in (people.accounts[Role.VIEWER], people.tokens[Role.VIEWER]):
         with pytest.raises(Denied, match="operate"):

@@ -70,7 +70,6 @@ def control(rabbit_url: str, tmp_path: Path) -> Iterator[Control]:
         yield control
 
 
-@pytest.mark.quick
 def test_readers_leave_the_messages_of_an_ordered_socket_to_its_consumer(control: Control) -> None:
     backlog = Backlog(control, "ordered")
     assert len(backlog.ids) == COUNT

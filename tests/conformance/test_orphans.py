@@ -82,7 +82,6 @@ def test_the_queue_of_a_removed_socket_is_listed_when_the_removal_is_forgotten(
         assert orphan_depths(control) == {}
 
 
-@pytest.mark.quick
 def test_the_queues_of_a_network_that_was_deleted_by_force_are_listed(
     connect: Open, shop: str, waiting: str
 ) -> None:

@@ -93,7 +93,6 @@ def many(key: str, numbers: Iterable[int]) -> str:
     return " ".join(f"{key}{number}" for number in numbers)
 
 
-@pytest.mark.quick
 def test_a_busy_partition_keeps_its_order_and_blocks_no_other(store: Store) -> None:
     line = Line(store, limit=ONE)
     line.send("a1 a2 a3 b1")
@@ -120,7 +119,6 @@ def test_the_end_of_a_copy_ends_no_held_or_taken_call(store: Store, reason: str)
     assert [call.id for call in store.traffic.calls.find(names)] == ["a3"]
 
 
-@pytest.mark.quick
 def test_running_calls_are_counted_whatever_comes_before_them(store: Store) -> None:
     line = Line(store, limit=PartitionLimit(by="key", concurrency=2))
     line.send("a1 a2 a3")
@@ -146,7 +144,6 @@ def test_a_new_partition_goes_next_and_then_takes_turns(
     assert line.run(5) == "b1 a4 b2 a5 a6"
 
 
-@pytest.mark.quick
 def test_a_stream_of_new_partitions_starves_no_other(store: Store) -> None:
     line = Line(store, fair=Fairness(by="key"))
     line.send(many("a", range(1, 30)))
@@ -190,7 +187,6 @@ def test_a_repeat_with_another_partition_blocks_no_call_behind_it(store: Store) 
     assert line.take() == "a1 b2"
 
 
-@pytest.mark.quick
 def test_a_retry_is_held_although_a_copy_of_its_failed_attempt_arrives_with_it(
     store: Store,
 ) -> None:
@@ -237,7 +233,6 @@ def test_a_rate_counts_starts_and_needs_no_living_worker(store: Store) -> None:
     assert (line.take(after=10), line.take()) == ("a4", "")
 
 
-@pytest.mark.quick
 @pytest.mark.parametrize("concurrency", [0, 1])
 def test_the_call_of_a_dead_worker_waits_for_the_rate(store: Store, concurrency: int) -> None:
     rate = Rate(calls=1, per=100)
@@ -252,7 +247,6 @@ def test_the_call_of_a_dead_worker_waits_for_the_rate(store: Store, concurrency:
     assert (line.take(), line.take(after=99), line.take(after=1)) == ("", "", "a2")
 
 
-@pytest.mark.quick
 def test_the_calls_of_a_dead_worker_start_again_one_by_one(store: Store) -> None:
     line = Line(store, limit=PartitionLimit(by="key", rate=Rate(calls=1)))
     line.send("a1 a2 a3")
@@ -263,7 +257,6 @@ def test_the_calls_of_a_dead_worker_start_again_one_by_one(store: Store) -> None
     assert [line.take(after=0.5) for _ in range(6)] == ["", "a2", "", "a3", "", "a4"]
 
 
-@pytest.mark.quick
 def test_a_call_that_is_given_back_counts_once_for_the_rate(store: Store) -> None:
     line = Line(store, limit=PartitionLimit(by="key", rate=Rate(calls=1, per=100)))
     line.send("a1 a2")
@@ -274,7 +267,6 @@ def test_a_call_that_is_given_back_counts_once_for_the_rate(store: Store) -> Non
     assert (line.take(), line.take(after=99), line.take(after=1)) == ("", "", "a2")
 
 
-@pytest.mark.quick
 def test_calls_taken_with_one_that_is_given_back_still_count_for_the_rate(store: Store) -> None:
     line = Line(store, limit=PartitionLimit(by="key", concurrency=3))
     line.send("a1 a2 a3")

@@ -31,8 +31,6 @@ from schedulerd.queues.previous_queues import DrainWatch
 from tests.previous_release import PREVIOUS
 from tests.stores import NOON, apply, finished_commit, outgoing, processor, shop
 
-pytestmark = pytest.mark.quick("sqlite")
-
 SAVE = "shop.parse.rows-store.save"
 LOG = "shop.parse.tick-log.line"
 SHOP = shop(

@@ -25,8 +25,6 @@ from flowctl.services.runs.traced_runs import RunReader
 from tests import stores
 from tests.cluster import until
 
-pytestmark = pytest.mark.quick("sqlite")
-
 
 class Stage:
     """A network without workers."""

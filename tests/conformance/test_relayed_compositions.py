@@ -67,7 +67,6 @@ def send_nested() -> Any:
     return entry.send("top")
 
 
-@pytest.mark.quick("sqlite")
 def test_readers_see_no_relays(flow: LocalFlow, store: Store) -> None:
     control = flow._control
     handle = send_nested()
@@ -89,7 +88,6 @@ def test_readers_see_no_relays(flow: LocalFlow, store: Store) -> None:
     assert replays.replay(control, relay).old.id == handle.id
 
 
-@pytest.mark.quick("sqlite")
 def test_steps_are_recognised_without_their_positions(flow: LocalFlow, store: Store) -> None:
     def positions(found: Any) -> dict[str, Any]:
         return {call.id: read_pointer(call.canvas).text().rstrip("!") for call in found}

@@ -85,7 +85,6 @@ def is_current(control: Control) -> bool:
     return control.store.revision() == revision
 
 
-@pytest.mark.quick
 def test_the_users_of_a_renamed_network_follow(control: Control) -> None:
     before = networks(control)
     ids = {item.name: item.id for item in control.store.flows.processors("kiosk")}

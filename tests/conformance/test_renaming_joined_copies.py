@@ -128,7 +128,6 @@ def test_another_copy_can_take_the_former_name(control: Control) -> None:
     assert control.store.revision() == revision
 
 
-@pytest.mark.quick
 def test_functions_of_a_later_copy_send_by_the_same_names(control: Control) -> None:
     renaming.rename_processor(control, "lists/do", "job")
     apply(control.store, NetworkSpec(name="late", processors=(user("stats", "lists"),)))

@@ -98,7 +98,6 @@ def delete_and_reuse(control: Control, way: str) -> None:
     record(control, LATE)
 
 
-@pytest.mark.quick("sqlite")
 @pytest.mark.parametrize("way", ["apply", "rename"])
 def test_a_limited_store_reads_nothing_of_a_deleted_network(control: Control, way: str) -> None:
     delete_and_reuse(control, way)

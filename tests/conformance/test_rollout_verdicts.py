@@ -84,7 +84,6 @@ def failing(kind: str = "ValueError") -> dict[str, Any]:
     return {"status": CallStatus.RETRYING, "failure": Failure(type=kind, message="no")}
 
 
-@pytest.mark.quick
 def test_each_call_counts_once_until_the_canary_is_withdrawn(
     release: Release, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -105,7 +104,6 @@ def test_each_call_counts_once_until_the_canary_is_withdrawn(
     assert (entry.who, entry.action, entry.command) == ("scheduler", "withdraw", "")
 
 
-@pytest.mark.quick
 def test_no_retry_is_suggested_if_no_call_of_the_canary_failed(release: Release) -> None:
     release.record(5)
     release.look(5)
@@ -137,7 +135,6 @@ def reviewed(control: Control, code: str, share: str | None = None, more: str = 
     return [warning for warning in planned.warnings if "withdrawn release" in warning]
 
 
-@pytest.mark.quick
 def test_withdrawn_code_gets_all_runs_only_on_request(release: Release) -> None:
     release.record(20, **failing())
     assert release.look(20).state == "withdrawn"

@@ -28,7 +28,6 @@ from tests import stores
 from tests.scoped_app import BROKEN, PLANS, after, entry, flow, inner, review, tidy, work
 
 __all__ = ["flow"]
-pytestmark = pytest.mark.quick("sqlite")
 ANY = CallFilter()
 trips = App("trips")
 

@@ -6,8 +6,6 @@ import asyncio
 from datetime import UTC, datetime, timedelta
 from typing import Any
 
-import pytest
-
 from flowctl import App, LocalFlow, Retry, parallel
 from flowctl.model.ids import new_id
 from flowctl.portable.tasks.run_summaries import Parts
@@ -17,7 +15,6 @@ from flowctl.state.store import Store
 from tests.scoped_app import BROKEN, PLANS, after, entry, flow, inner, retry, review, waiting, work
 
 __all__ = ["flow"]
-pytestmark = pytest.mark.quick("sqlite")
 trips = App("trips")
 
 

@@ -27,7 +27,6 @@ def secret(name: str, key: str = "old") -> Secret:
     )  # fmt: skip
 
 
-@pytest.mark.quick
 def test_only_older_keys_are_replaced(store: Store) -> None:
     stores.apply(store, stores.shop())
     store.secrets.save(secret("a"))

@@ -63,7 +63,6 @@ def control(store: Store, state_url: str, tmp_path: Path) -> Iterator[Control]:
         yield opened.for_user("cli")
 
 
-@pytest.mark.quick
 def test_a_pause_is_one_entry_that_makes_no_version_and_can_be_undone(control: Control) -> None:
     request(control, "pause")
     entry, applied = change_log.history(control)

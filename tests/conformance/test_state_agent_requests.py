@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import pytest
-
 from flowctl.model.networks.flow import AgentSpec
 from flowctl.model.states import AgentStatus, Desired
 from flowctl.planning.placement import plan
@@ -16,7 +14,6 @@ def statuses(store: Store) -> list[str]:
     return [event.note for event in events]
 
 
-@pytest.mark.quick
 def test_a_resumed_agent_keeps_its_deployments(store: Store) -> None:
     apply(store, shop())
     beat(store, "host", slots=4)
@@ -30,7 +27,6 @@ def test_a_resumed_agent_keeps_its_deployments(store: Store) -> None:
     assert statuses(store) == ["running -> draining", "draining -> running"]
 
 
-@pytest.mark.quick
 def test_exiting_agent_keeps_draining_when_resumed(store: Store) -> None:
     beat(store, "host")
     beat(store, "host", status=AgentStatus.DRAINING)
@@ -41,7 +37,6 @@ def test_exiting_agent_keeps_draining_when_resumed(store: Store) -> None:
     assert beat(store, "host", status=AgentStatus.DRAINING).status is AgentStatus.DRAINING
 
 
-@pytest.mark.quick
 def test_stopping_agent_is_not_shown_as_draining(store: Store) -> None:
     beat(store, "host")
     store.fleet.request_agent("host", Desired.PAUSED)

@@ -15,7 +15,6 @@ def alert(rule: str, network: str = "shop") -> Alert:
     )  # fmt: skip
 
 
-@pytest.mark.quick
 def test_an_alert_is_raised_once_and_cleared_once(store: Store) -> None:
     store.alerts.change([alert("deep"), alert("old")], [])
     store.alerts.change([alert("deep")], [])
@@ -31,7 +30,6 @@ def test_an_alert_is_raised_once_and_cleared_once(store: Store) -> None:
     ]
 
 
-@pytest.mark.quick
 def test_a_channel_gets_the_active_alerts_and_later_changes(store: Store) -> None:
     store.scheduling.acquire("me", 60)
     term = store.scheduling.lease().term
@@ -49,7 +47,6 @@ def test_a_channel_gets_the_active_alerts_and_later_changes(store: Store) -> Non
         store.alerts.advance("mail", ended.id, ended.id, term=term + 1)
 
 
-@pytest.mark.quick
 def test_last_written_rules_are_returned(store: Store) -> None:
     assert store.alerts.rulebook() == ""
     store.alerts.write("[a]\n")

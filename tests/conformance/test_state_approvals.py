@@ -28,7 +28,6 @@ def decision(call: str, verdict: Verdict = Verdict.APPROVED) -> Decision:
     return Decision(call_id=call, verdict=verdict, who="ana", comment="", at=datetime.now(UTC))
 
 
-@pytest.mark.quick
 def test_a_repeated_message_requests_nothing_and_a_released_one_gets_its_decision(
     store: Store,
 ) -> None:
@@ -47,7 +46,6 @@ def test_a_repeated_message_requests_nothing_and_a_released_one_gets_its_decisio
     assert approvals.arrive([first]).decided["c1"][0].verdict is Verdict.APPROVED
 
 
-@pytest.mark.quick("sqlite")
 @pytest.mark.parametrize("reason", [PURGED, REMOVED, "expired"])
 def test_a_decided_call_ends_with_its_message_and_asks_again_if_that_returns(
     store: Store, reason: str
@@ -72,7 +70,6 @@ def test_a_decided_call_ends_with_its_message_and_asks_again_if_that_returns(
     assert traffic.approvals.arrive([arrival]) == ([arrival], {})
 
 
-@pytest.mark.quick
 def test_a_decision_does_not_count_for_a_later_call_with_the_id(store: Store) -> None:
     stores.apply(store, stores.shop())
     approvals, later = store.traffic.approvals, request("c1", b"2")
@@ -84,7 +81,6 @@ def test_a_decision_does_not_count_for_a_later_call_with_the_id(store: Store) ->
     assert not approvals.decisions(["c1"])
 
 
-@pytest.mark.quick
 def test_a_decision_is_deleted_after_its_call_and_the_last_approval(
     store: Store, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -101,7 +97,6 @@ def test_a_decision_is_deleted_after_its_call_and_the_last_approval(
     assert not approvals.decisions(["c1"])
 
 
-@pytest.mark.quick
 def test_only_calls_past_their_timeout_are_late(store: Store) -> None:
     made = [request("late"), request("open"), request("endless")]
     store.traffic.approvals.arrive(
@@ -116,7 +111,6 @@ def test_only_calls_past_their_timeout_are_late(store: Store) -> None:
     assert store.traffic.approvals.late([SOCKET]) == ["late"]
 
 
-@pytest.mark.quick
 def test_a_limited_user_finds_a_call_that_arrived_before_a_renaming(store: Store) -> None:
     _, processor, socket = SOCKET.split(".")
     stores.apply(store, stores.shop(processors=(stores.processor(processor, socket),), plugs=()))

@@ -72,7 +72,6 @@ def test_messages_sent_meanwhile_are_in_the_backup(
     assert other.traffic.calls.result("done").body == b"1"
 
 
-@pytest.mark.quick
 def test_nothing_is_kept_after_a_backup(store: Store) -> None:
     store.sent_messages.keep_sent("ana")
     with pytest.raises(Refused, match="ana is making a backup"):
@@ -148,7 +147,6 @@ def test_a_replaced_database_continues_its_numbers(store: Store, spool: MessageS
     assert store.events.list(newest=True, limit=1)[0].id > event
 
 
-@pytest.mark.quick
 def test_daemons_that_use_the_database_are_found(store: Store) -> None:
     assert store.fleet.running_daemons() == []
     stores.beat(store, "h1")
@@ -156,7 +154,6 @@ def test_daemons_that_use_the_database_are_found(store: Store) -> None:
     assert store.fleet.running_daemons() == ["scheduler s1", "agent h1"]
 
 
-@pytest.mark.quick
 def test_running_calls_are_awaited_until_their_message_is_stored(store: Store) -> None:
     stores.apply(store, stores.shop())
     stores.beat(store, "host")

@@ -14,7 +14,6 @@ from tests.stores import finished_commit
 PLACE = ("shop", "parse")
 
 
-@pytest.mark.quick
 def test_totals_and_position_are_stored_by_the_leader_only(store: Store) -> None:
     lease = store.scheduling.acquire("first", 60)
     assert lease is not None
@@ -30,7 +29,6 @@ def test_totals_and_position_are_stored_by_the_leader_only(store: Store) -> None
     assert store.call_totals.read() == {PLACE: found[PLACE]}
 
 
-@pytest.mark.quick
 def test_events_of_one_kind_continue_after_a_mark(store: Store) -> None:
     mark = store.events.mark()
     for name in ("c1", "c2", "c3"):

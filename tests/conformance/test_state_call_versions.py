@@ -48,7 +48,6 @@ def numbers(store: Store, network: str = "shop") -> dict[str, int]:
     return {item.name: item.network_version for item in store.flows.processors(network)}
 
 
-@pytest.mark.quick
 def test_a_processor_has_the_version_that_last_changed_what_it_does(control: Control) -> None:
     parse, store = shop().processors
     apply(control, shop())

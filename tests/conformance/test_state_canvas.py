@@ -89,7 +89,6 @@ def test_canvas_result_equals_that_of_plain_functions(store: Store, name: str) -
     assert store.traffic.runs.state("run") == RunState(id="run", finished=len(calls))
 
 
-@pytest.mark.quick
 def test_the_tree_of_calls_is_the_tree_of_patterns(store: Store) -> None:
     play(
         store, launch_commit(pipeline(step("a.mark"), parallel(step("a.mark"), step("b.mark"))), 5)
@@ -102,7 +101,6 @@ def test_the_tree_of_calls_is_the_tree_of_patterns(store: Store) -> None:
     assert calls[CallId("root")].outputs == 2
 
 
-@pytest.mark.quick
 def test_duplicate_launch_starts_one_canvas(store: Store) -> None:
     first = starts(store, NESTED)
     again = starts(store, NESTED)
@@ -111,7 +109,6 @@ def test_duplicate_launch_starts_one_canvas(store: Store) -> None:
     assert starts(store, NESTED) == []
 
 
-@pytest.mark.quick
 def test_another_send_with_the_same_key_leaves_a_canvas_as_it_is(store: Store) -> None:
     """Its first messages are with the first sender, and their functions must run once."""
     starts(store, NESTED)
@@ -122,7 +119,6 @@ def test_another_send_with_the_same_key_leaves_a_canvas_as_it_is(store: Store) -
     assert store.traffic.calls.get("root") == before
 
 
-@pytest.mark.quick
 def test_a_canvas_that_ended_does_not_begin_again(store: Store) -> None:
     play(store, launch_commit(pipeline(step("a.mark")), 5))
     assert store.traffic.recorder.commit([launch_commit(pipeline(step("b.mark")), 5)]).won == set()

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from datetime import timedelta
 
-import pytest
 from msgspec import structs
 
 from flowctl.model.calls.call_queries import CallFilter
@@ -14,7 +13,6 @@ from flowctl.state.store import Store
 from tests.stores import finished_commit
 
 
-@pytest.mark.quick
 def test_only_the_marks_of_a_pointer_make_a_failure_caught(store: Store) -> None:
     pointers = {"caught": "c:0?!+", "handler": "c:1?!+^*", "kept": "c+:0?!", "plain": ""}
     for name, pointer in pointers.items():

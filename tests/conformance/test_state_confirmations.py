@@ -44,7 +44,6 @@ def cancelled(store: Store) -> int:
     return store.traffic.cancels.last_cancellation()
 
 
-@pytest.mark.quick
 def test_a_worker_is_awaited_from_its_first_confirmation_on(store: Store, cancelled: int) -> None:
     assert store.worker_reports.unconfirmed_workers(cancelled) == []
     confirm(store, 0)  # its agent has not reported it yet
@@ -57,7 +56,6 @@ def test_a_worker_is_awaited_from_its_first_confirmation_on(store: Store, cancel
     ]
 
 
-@pytest.mark.quick
 def test_a_worker_is_awaited_until_it_learns_that_its_network_was_renamed(
     store: Store, cancelled: int
 ) -> None:
@@ -66,7 +64,6 @@ def test_a_worker_is_awaited_until_it_learns_that_its_network_was_renamed(
     assert store.worker_reports.unconfirmed_workers(cancelled) == [WORKER]
 
 
-@pytest.mark.quick
 def test_a_worker_that_has_ended_is_not_awaited(store: Store, cancelled: int) -> None:
     report(store, pid=9)
     confirm(store, 0)
@@ -84,7 +81,6 @@ def test_a_worker_that_has_ended_is_not_awaited(store: Store, cancelled: int) ->
     assert store.worker_reports.unconfirmed_workers(cancelled) == []
 
 
-@pytest.mark.quick
 def test_a_worker_need_not_confirm_the_cancellations_of_other_networks(
     store: Store, cancelled: int
 ) -> None:
@@ -98,7 +94,6 @@ def test_a_worker_need_not_confirm_the_cancellations_of_other_networks(
     assert store.worker_reports.unconfirmed_workers(cancels.last_cancellation()) == [WORKER]
 
 
-@pytest.mark.quick
 @pytest.mark.usefixtures("cancelled")
 def test_a_purge_ends_a_leased_call_only_after_its_worker_has_ended(store: Store) -> None:
     report(store, pid=9)

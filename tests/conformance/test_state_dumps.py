@@ -110,7 +110,6 @@ def test_a_dump_of_an_older_schema_is_migrated(dump: list[str], store: Store, ot
     assert other.flows.processors() == unnumbered
 
 
-@pytest.mark.quick
 def test_a_database_with_content_is_refused(dump: list[str], store: Store) -> None:
     with pytest.raises(Refused, match="is not empty: its table network has rows"):
         store.dumps.load(iter(dump), "dump")
@@ -149,7 +148,6 @@ def test_a_damaged_dump_changes_nothing(
         assert other.schema()[0] == 0
 
 
-@pytest.mark.quick
 def test_a_dump_of_a_newer_flowctl_is_refused(dump: list[str], tmp_path: Path) -> None:
     newer = json.dumps(json.loads(dump[0]) | {"schema": 999})
     url = f"sqlite:///{tmp_path}/other.db"

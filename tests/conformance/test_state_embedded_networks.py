@@ -46,7 +46,6 @@ def queues(store: Store, network: str) -> dict[str, str]:
     return {f"{plug.spec.source} -> {plug.spec.target}": plug.queue for plug in plugs}
 
 
-@pytest.mark.quick
 def test_each_user_has_its_own_copy(used: Store) -> None:
     assert used.flows.spec("shop") == user()
     for name in ("shop", "bazaar"):
@@ -60,7 +59,6 @@ def test_each_user_has_its_own_copy(used: Store) -> None:
         }
 
 
-@pytest.mark.quick
 def test_copies_follow_their_network(used: Store) -> None:
     before = used.flows.network("shop").revision
     apply(used, billing("refund", timeout=5.0))
@@ -103,7 +101,6 @@ def test_changes_that_break_users_of_a_network_are_rejected(used: Store) -> None
     used.flows.delete_network("billing")
 
 
-@pytest.mark.quick
 def test_changes_around_a_copy_leave_it_alone(used: Store) -> None:
     generation = used.flows.processor("pay-till", "shop").generation
     ids = {item.name: item.id for item in used.flows.processors("shop")}

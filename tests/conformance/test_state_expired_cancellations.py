@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from datetime import UTC, datetime
 
-import pytest
-
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.ids import CallId, RunId, alone, in_network
 from flowctl.model.states import CallStatus
@@ -17,7 +15,6 @@ from tests.stores import finished_commit
 LATER = datetime.max.replace(tzinfo=UTC)
 
 
-@pytest.mark.quick
 def test_a_cancellation_expires_with_the_record_of_its_call(store: Store) -> None:
     limited = [in_network(network, alone("c2")) for network in ("shop", "other")]
     for name in ("c1", "queued"):
@@ -37,7 +34,6 @@ def test_a_cancellation_expires_with_the_record_of_its_call(store: Store) -> Non
     ]
 
 
-@pytest.mark.quick
 def test_a_call_that_failed_before_its_cancellation_stays_cancelled(store: Store) -> None:
     """Its dead letter may outlive its record."""
     for name, status in (("c1", CallStatus.FAILED), ("c2", CallStatus.FINISHED)):
@@ -47,7 +43,6 @@ def test_a_call_that_failed_before_its_cancellation_stays_cancelled(store: Store
     assert store.traffic.cancels.cancelled_after(0)[1] == [alone("c1")]
 
 
-@pytest.mark.quick
 def test_a_call_that_is_deleted_by_hand_stays_cancelled(store: Store) -> None:
     for name in ("c1", "c2"):
         store.traffic.cancels.cancel(CallId(name))

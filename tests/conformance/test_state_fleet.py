@@ -54,7 +54,6 @@ def worker(deployment: str = "d1", **fields: Any) -> WorkerBeat:
     return WorkerBeat(**values | fields)
 
 
-@pytest.mark.quick
 def test_heartbeat_creates_agent_and_node_once(store: Store) -> None:
     first = beat(store, "host")
     again = beat(store, "host", sentence="busy", slots=2)
@@ -67,7 +66,6 @@ def test_heartbeat_creates_agent_and_node_once(store: Store) -> None:
     assert [event.action for event in store.events.list(kind="agent")] == ["registered"]
 
 
-@pytest.mark.quick
 def test_agent_status_change_emits_an_event(store: Store) -> None:
     beat(store, "host")
     beat(store, "host", status=AgentStatus.DRAINING)
@@ -77,7 +75,6 @@ def test_agent_status_change_emits_an_event(store: Store) -> None:
     assert notes == ["running -> draining", "draining -> lost"]
 
 
-@pytest.mark.quick
 def test_a_recipe_bounds_what_an_agent_offers(store: Store) -> None:
     declared = AgentSpec(name="host", slots=3, labels={"disk": "fast"}, enabled=False)
     apply(store, shop(agents=(declared,)))
@@ -88,7 +85,6 @@ def test_a_recipe_bounds_what_an_agent_offers(store: Store) -> None:
     assert store.fleet.agent("host").requested_status is Desired.RUNNING
 
 
-@pytest.mark.quick
 def test_agents_accept_state_requests(store: Store) -> None:
     beat(store, "host")
     revision = store.revision()

@@ -2,15 +2,12 @@
 
 from __future__ import annotations
 
-import pytest
-
 from flowctl.model.states import DeploymentStatus
 from flowctl.planning.placement import plan
 from flowctl.state.store import Store
 from tests import stores
 
 
-@pytest.mark.quick
 def test_only_changed_rows_are_converted_again(store: Store) -> None:
     stores.apply(store, stores.shop())
     stores.beat(store, "h1")
@@ -24,7 +21,6 @@ def test_only_changed_rows_are_converted_again(store: Store) -> None:
     assert after.deployments[0].reason == "broken"
 
 
-@pytest.mark.quick
 def test_processors_follow_their_sockets(store: Store) -> None:
     for sockets in (("rows", "tick"), ("rows",), ("all", "rows")):
         processors = (stores.processor("parse", *sockets), stores.processor("store", "save"))

@@ -38,13 +38,11 @@ def full() -> NetworkSpec:
     )
 
 
-@pytest.mark.quick
 def test_applied_network_round_trips(store: Store) -> None:
     apply(store, full())
     assert store.flows.spec("shop") == full()
 
 
-@pytest.mark.quick
 def test_apply_emits_an_event_for_every_change(store: Store) -> None:
     apply(store, shop())
     reported = [(e.kind, e.object, e.action) for e in store.events.list()]
@@ -61,7 +59,6 @@ def test_apply_emits_an_event_for_every_change(store: Store) -> None:
     assert {e.network for e in store.events.list()} == {"shop"}
 
 
-@pytest.mark.quick
 def test_applying_nothing_changes_nothing(store: Store) -> None:
     first = apply(store, shop())
     revision, events = store.revision(), len(store.events.list())
@@ -69,7 +66,6 @@ def test_applying_nothing_changes_nothing(store: Store) -> None:
     assert (store.revision(), len(store.events.list())) == (revision, events)
 
 
-@pytest.mark.quick
 def test_a_stale_plan_is_refused_and_leaves_nothing(store: Store) -> None:
     network = apply(store, shop())
     changes = diff(shop(), shop(strategy="EFFICIENT"))
@@ -80,7 +76,6 @@ def test_a_stale_plan_is_refused_and_leaves_nothing(store: Store) -> None:
     assert store.dump() == before
 
 
-@pytest.mark.quick
 def test_network_can_be_created_only_once(store: Store) -> None:
     changes = diff(None, shop())
     store.flows.apply(changes, expect=None)
@@ -88,13 +83,11 @@ def test_network_can_be_created_only_once(store: Store) -> None:
         store.flows.apply(changes, expect=None)
 
 
-@pytest.mark.quick
 def test_plan_for_a_deleted_network_is_rejected(store: Store) -> None:
     with pytest.raises(Conflict, match="was deleted"):
         store.flows.apply(diff(shop(), shop(strategy="EFFICIENT")), expect=None)
 
 
-@pytest.mark.quick
 def test_partly_failed_change_is_rolled_back(store: Store) -> None:
     apply(store, shop())
     before = store.dump()
@@ -105,7 +98,6 @@ def test_partly_failed_change_is_rolled_back(store: Store) -> None:
     assert store.dump() == before
 
 
-@pytest.mark.quick
 def test_revision_increases_with_desired_state_not_observed_state(store: Store) -> None:
     numbers = [store.revision()]
     apply(store, shop())
@@ -122,7 +114,6 @@ def test_revision_increases_with_desired_state_not_observed_state(store: Store) 
     assert store.revision() == numbers[-1]
 
 
-@pytest.mark.quick
 def test_one_of_two_concurrent_applies_wins(store: Store) -> None:
     network = apply(store, shop())
     outcomes: list[str] = []
@@ -146,7 +137,6 @@ def test_one_of_two_concurrent_applies_wins(store: Store) -> None:
     assert len(store.flows.processors("shop")) == 3
 
 
-@pytest.mark.quick
 def test_processors_are_found_by_name(store: Store) -> None:
     apply(store, shop())
     assert store.flows.processor("parse").spec == shop().processors[0]
@@ -157,7 +147,6 @@ def test_processors_are_found_by_name(store: Store) -> None:
         store.flows.processor("parse", "other")
 
 
-@pytest.mark.quick
 def test_name_in_several_networks_must_be_qualified(store: Store) -> None:
     apply(store, shop())
     apply(store, shop(name="stock"))
@@ -173,7 +162,6 @@ def test_name_in_several_networks_must_be_qualified(store: Store) -> None:
     assert len(store.flows.plugs()) == 2
 
 
-@pytest.mark.quick
 def test_topology_is_complete(store: Store) -> None:
     apply(store, full())
     seen = store.flows.topology("shop")
@@ -183,7 +171,6 @@ def test_topology_is_complete(store: Store) -> None:
     assert [plug.spec.target for plug in seen.plugs] == ["store.save"]
 
 
-@pytest.mark.quick
 def test_generation_increases_only_when_executor_settings_change(store: Store) -> None:
     apply(store, shop())
 
@@ -204,7 +191,6 @@ def test_generation_increases_only_when_executor_settings_change(store: Store) -
         assert store.flows.rewrite("shop", "parse", spec, receipt=None).generation == number
 
 
-@pytest.mark.quick
 def test_rewrite_requires_the_receipt_it_read(store: Store) -> None:
     apply(store, shop())
     read = store.flows.processor("parse")
@@ -218,7 +204,6 @@ def test_rewrite_requires_the_receipt_it_read(store: Store) -> None:
     assert store.flows.processor("parse").spec.concurrency == 4
 
 
-@pytest.mark.quick
 def test_a_rewrite_may_change_sockets(store: Store) -> None:
     apply(store, shop())
     spec = store.flows.processor("parse").spec
@@ -235,7 +220,6 @@ def test_a_rewrite_may_change_sockets(store: Store) -> None:
         store.flows.rewrite("shop", "parse", structs.replace(spec, name="other"), receipt=None)
 
 
-@pytest.mark.quick
 def test_a_request_reaches_all_deployments_at_once(store: Store) -> None:
     apply(store, full())
     beat(store, "host")
@@ -247,7 +231,6 @@ def test_a_request_reaches_all_deployments_at_once(store: Store) -> None:
     assert store.revision() == revision
 
 
-@pytest.mark.quick
 def test_a_request_that_is_not_legal_is_refused(store: Store) -> None:
     apply(store, full())
     beat(store, "host")
@@ -261,7 +244,6 @@ def test_a_request_that_is_not_legal_is_refused(store: Store) -> None:
         store.flows.restart("shop", "parse")
 
 
-@pytest.mark.quick
 def test_removed_processor_is_deleted_with_its_last_deployment(store: Store) -> None:
     apply(store, full())
     beat(store, "host")
@@ -276,7 +258,6 @@ def test_removed_processor_is_deleted_with_its_last_deployment(store: Store) -> 
     assert store.flows.processors() == []
 
 
-@pytest.mark.quick
 def test_disabling_stops_a_processor_and_enabling_restores_it(store: Store) -> None:
     off = shop(processors=(processor("parse", "rows", "tick", enabled=False), shop().processors[1]))
     apply(store, off)
@@ -401,7 +382,6 @@ def test_removing_a_processor_removes_its_plugs(store: Store) -> None:
     assert store.flows.plugs() == []
 
 
-@pytest.mark.quick
 def test_a_plug_with_a_name_and_all_its_fields(store: Store) -> None:
     plug = PlugSpec(source="parse.rows", target="store.save", argument="row", name="fast")
     apply(store, shop(plugs=(plug,)))

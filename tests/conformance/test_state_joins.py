@@ -46,7 +46,6 @@ def status(store: Store, id_: str) -> CallStatus:
     return store.traffic.calls.get(id_).status
 
 
-@pytest.mark.quick
 def test_zip_uses_each_value_once_in_order(store: Store) -> None:
     needs = ("left", "right")
     assert arrive(store, "l1", "left", *needs) is None
@@ -61,14 +60,12 @@ def test_zip_uses_each_value_once_in_order(store: Store) -> None:
     assert store.traffic.recorder.known_calls(["r1", "r3"]) == {}
 
 
-@pytest.mark.quick
 def test_values_come_in_the_order_of_the_signature_then_the_others(store: Store) -> None:
     assert arrive(store, "x", "extra", "a", "b") is None
     assert arrive(store, "b1", "b", "a", "b") is None
     assert arrive(store, "a1", "a", "a", "b") == ["a1", "b1", "x"]
 
 
-@pytest.mark.quick
 def test_value_fires_immediately_without_required_arguments(store: Store) -> None:
     assert arrive(store, "x", "extra") == ["x"]
     assert status(store, "x") is CallStatus.RECEIVED
@@ -99,7 +96,6 @@ def test_repeated_value_gets_the_same_result(store: Store) -> None:
     assert store.dump()["slot"] == store.dump()["firing"] == []
 
 
-@pytest.mark.quick
 def test_an_unrecorded_firing_is_closed_too(store: Store) -> None:
     assert arrive(store, "x", "extra") == ["x"]
     item = finished_commit("x")
@@ -416,7 +412,6 @@ def test_waiting_values_are_counted_by_argument(store: Store) -> None:
     ] == ["l1"]
 
 
-@pytest.mark.quick("sqlite")
 def test_values_that_arrive_just_after_the_cancellation_of_their_run_end_too(store: Store) -> None:
     cancels = store.traffic.cancels
     cancels.cancel_run(RunId("run"))

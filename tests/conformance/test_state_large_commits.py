@@ -77,7 +77,6 @@ def test_large_commit_records_the_same_as_small_commits(
     assert len(together[0]) == len(batch)
 
 
-@pytest.mark.quick
 def test_sent_messages_leave_the_outbox(store: Store) -> None:
     sent, unsent = [outgoing("o1"), outgoing("o2")], outgoing("o3")
     store.traffic.recorder.commit([finished_commit("first", *sent, unsent)])
@@ -85,7 +84,6 @@ def test_sent_messages_leave_the_outbox(store: Store) -> None:
     assert store.traffic.recorder.known_calls(["first"])[CallId("first")].outgoing == (unsent,)
 
 
-@pytest.mark.quick
 @pytest.mark.parametrize("is_late", [False, True], ids=["before", "after the check"])
 def test_the_first_writer_of_a_call_wins(
     store: Store, monkeypatch: pytest.MonkeyPatch, *, is_late: bool
@@ -99,7 +97,6 @@ def test_the_first_writer_of_a_call_wins(
     assert store.traffic.calls.result("c007").body == b"7"
 
 
-@pytest.mark.quick
 def test_large_commit_closes_running_calls(store: Store) -> None:
     store.traffic.recorder.begin([call("c007", status=CallStatus.RUNNING, finished_at=None)])
     assert len(store.traffic.recorder.commit(alike()).won) == MANY_CALLS

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import threading
 
-import pytest
-
 from flowctl.model.ids import CallId
 from flowctl.state.store import Store, open_store
 from tests.inbox import TIMEOUT
@@ -15,7 +13,6 @@ A, B, C = CallId("a"), CallId("b"), CallId("c")
 LONG = 3600.0
 
 
-@pytest.mark.quick
 def test_a_call_is_leased_to_one_worker(store: Store) -> None:
     calls = store.traffic.owners
     assert calls.lease("w1", [A, B], LONG) == {A, B}
@@ -27,7 +24,6 @@ def test_a_call_is_leased_to_one_worker(store: Store) -> None:
     assert calls.lease("w2", [A, B], LONG) == {B}
 
 
-@pytest.mark.quick
 def test_a_lease_that_is_not_renewed_goes_to_another_worker(store: Store) -> None:
     calls = store.traffic.owners
     calls.lease("w1", [A, B], -1)
@@ -37,7 +33,6 @@ def test_a_lease_that_is_not_renewed_goes_to_another_worker(store: Store) -> Non
     assert calls.lease("w2", [A, B, C], LONG) == {A}
 
 
-@pytest.mark.quick
 def test_a_worker_that_ends_releases_all_its_leases_and_no_other(store: Store) -> None:
     calls = store.traffic.owners
     calls.lease("w1", [A, B], LONG)
@@ -50,7 +45,6 @@ def test_a_worker_that_ends_releases_all_its_leases_and_no_other(store: Store) -
     assert lease.holder == "s1"
 
 
-@pytest.mark.quick
 def test_outbox_entries_of_a_leased_call_are_left_to_its_worker(store: Store) -> None:
     calls = store.traffic.owners
     store.traffic.recorder.commit([finished_commit(id_, outgoing(f"{id_}1")) for id_ in (A, B)])

@@ -33,7 +33,6 @@ def listen_for_changes(store: Store) -> Iterator[SimpleQueue[int]]:
     assert not listener.is_alive()
 
 
-@pytest.mark.quick
 def test_change_by_another_process_is_notified_once_visible(store: Store, state_url: str) -> None:
     with closing(open_store(state_url)) as other, listen_for_changes(store) as notified:
         for _ in range(3):
@@ -43,7 +42,6 @@ def test_change_by_another_process_is_notified_once_visible(store: Store, state_
             assert store.revision() > before
 
 
-@pytest.mark.quick
 def test_rejected_and_unsubscribed_changes_are_not_notified(store: Store) -> None:
     apply(store, shop())
     with listen_for_changes(store) as notified:
@@ -58,7 +56,6 @@ def test_rejected_and_unsubscribed_changes_are_not_notified(store: Store) -> Non
         assert notified.empty()
 
 
-@pytest.mark.quick
 def test_one_change_notifies_all_listeners(store: Store, state_url: str) -> None:
     apply(store, shop())
     with (

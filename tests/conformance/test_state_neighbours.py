@@ -156,7 +156,6 @@ def test_an_installation_later_in_the_search_path_is_kept(shared_postgres: Postg
         assert objects(url) == before
 
 
-@pytest.mark.quick
 def test_a_schema_without_the_right_to_create_has_a_remedy(shared_postgres: PostgresServer) -> None:
     name = shared_postgres.database().rpartition("/")[2]
     shared_postgres.query(

@@ -30,14 +30,12 @@ def linked(store: Store) -> Store:
     return store
 
 
-@pytest.mark.quick
 def test_a_plug_sends_to_the_queue_of_its_target(linked: Store) -> None:
     (plug,) = linked.flows.plugs("shop")
     assert (plug.name, plug.queue) == ("parse.rows-billing.price.total", "billing.price.total")
     assert linked.flows.spec("shop").plugs == (LINK,)
 
 
-@pytest.mark.quick
 def test_link_target_must_exist(store: Store) -> None:
     with pytest.raises(NotFound) as caught:
         apply(store, shop(plugs=(LINK,)))
@@ -56,7 +54,6 @@ def with_closed_socket(kind: str) -> NetworkSpec:
 REASONS = {"data": "no input", "waiting": "waits for all plugs"}
 
 
-@pytest.mark.quick
 @pytest.mark.parametrize("kind", REASONS)
 def test_link_target_must_accept_messages(store: Store, kind: str) -> None:
     apply(store, with_closed_socket(kind))

@@ -25,7 +25,6 @@ def both(store: Store) -> Store:
     return store
 
 
-@pytest.mark.quick
 def test_reading_finds_only_these_networks(both: Store) -> None:
     limited = both.limit_to(["shop"])
     assert list(names(both.flows.networks())) == ["mail", "shop"]
@@ -42,7 +41,6 @@ def test_reading_finds_only_these_networks(both: Store) -> None:
         limited.flows.spec("mail")
 
 
-@pytest.mark.quick
 def test_calls_and_results_of_other_networks_are_not_found(both: Store) -> None:
     limited = both.limit_to(["shop"])
     found, total = limited.traffic.calls.page(CallFilter(since=NOON - timedelta(days=1)))
@@ -58,7 +56,6 @@ def test_calls_and_results_of_other_networks_are_not_found(both: Store) -> None:
             read("mail-call")
 
 
-@pytest.mark.quick
 def test_several_networks_are_found_together_and_can_be_changed(both: Store) -> None:
     apply(both, shop(name="secret"))
     limited = both.limit_to(["mail", "shop"])
@@ -70,13 +67,11 @@ def test_several_networks_are_found_together_and_can_be_changed(both: Store) -> 
         limited.flows.request("secret", "parse", Desired.STOPPED)
 
 
-@pytest.mark.quick
 def test_one_store_serves_all_readers_of_the_same_networks(both: Store) -> None:
     assert both.limit_to(["shop", "mail"]) is both.limit_to(["mail", "shop"])
     assert both.limit_to(["shop"]) is not both.limit_to(["mail"])
 
 
-@pytest.mark.quick
 def test_lookups_find_no_held_call_of_another_network(both: Store) -> None:
     both.traffic.approvals.arrive([request("held")])
     assert both.limit_to(["shop"]).traffic.waits.queue_of("held") == SOCKET

@@ -1,7 +1,5 @@
 """What many calls came to is read in one look, on both databases."""
 
-import pytest
-
 from flowctl.model.calls.inputs import keep
 from flowctl.model.calls.values import MAX_RECORDED_INPUT, Value
 from flowctl.model.states import CallStatus
@@ -9,7 +7,6 @@ from flowctl.state.store import Store
 from tests.stores import call, finished_commit, ids
 
 
-@pytest.mark.quick
 def test_finished_calls_are_returned_with_their_results(store: Store) -> None:
     store.traffic.recorder.commit(
         [
@@ -28,7 +25,6 @@ def test_finished_calls_are_returned_with_their_results(store: Store) -> None:
     assert store.traffic.calls.outcomes([]) == []
 
 
-@pytest.mark.quick
 def test_call_input_is_stored_with_the_call(store: Store) -> None:
     made = finished_commit("c1")
     made.given = keep(Value(b'{"a": "\\u0000 \xc3\xa9"}'))
@@ -49,7 +45,6 @@ def test_call_input_is_stored_with_the_call(store: Store) -> None:
     assert store.traffic.calls.get("c2").replays == "c1"
 
 
-@pytest.mark.quick
 def test_input_of_a_running_call_is_stored_with_its_outcome(store: Store) -> None:
     store.traffic.recorder.begin([call("c1", status=CallStatus.RUNNING, finished_at=None)])
     assert store.traffic.calls.input("c1") is None

@@ -47,7 +47,6 @@ def released(released_url: str) -> Iterator[Store]:
         yield store
 
 
-@pytest.mark.quick
 def test_database_of_the_released_version_opens_intact(released: Store) -> None:
     released.check_schema()
     (network,) = released.flows.networks()
@@ -69,7 +68,6 @@ def test_database_of_the_released_version_opens_intact(released: Store) -> None:
     assert {worker.call_report for worker in workers} == {None}
 
 
-@pytest.mark.quick
 def test_a_change_made_with_the_release_can_be_undone(
     released: Store, released_url: str, tmp_path: Path
 ) -> None:

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import pytest
-
 from flowctl.model.calls.joining import Arrival, Slot
 from flowctl.model.calls.messages import Failure
 from flowctl.model.ids import CallId
@@ -19,7 +17,6 @@ def fail(store: Store, id_: str, worker: str = "w") -> None:
     store.traffic.recorder.commit([item])
 
 
-@pytest.mark.quick
 def test_the_next_outcome_of_a_reopened_call_counts(store: Store) -> None:
     fail(store, "c1")
     assert store.traffic.recorder.commit([finished_commit("c1", worker="late")]).won == set()
@@ -33,7 +30,6 @@ def test_the_next_outcome_of_a_reopened_call_counts(store: Store) -> None:
     assert (event.action, event.note) == ("sent again", "after ValueError: bad row")
 
 
-@pytest.mark.quick
 def test_reopening_leaves_calls_that_did_not_fail_unchanged(store: Store) -> None:
     store.traffic.recorder.commit([finished_commit("c1", result=b"1")])
     assert store.traffic.retries.reopen(["c1"]) == 0
@@ -56,7 +52,6 @@ def arrival(id_: str, argument: str) -> Arrival:
     )
 
 
-@pytest.mark.quick
 def test_a_join_that_failed_gets_the_same_values_again(store: Store) -> None:
     store.traffic.joins.arrive([arrival("l1", "left")])
     fired = store.traffic.joins.arrive([arrival("r1", "right")])

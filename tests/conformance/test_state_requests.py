@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from datetime import timedelta
 
-import pytest
 from msgspec import structs
 
 from flowctl.model.cluster.requests import FOR_AGENTS, Request, RequestKind
@@ -17,7 +16,6 @@ LOGS = Request(
 )
 
 
-@pytest.mark.quick
 def test_a_request_is_open_while_it_is_renewed(store: Store) -> None:
     before = store.revision()
     store.requests.add(LOGS, NOON)
@@ -30,7 +28,6 @@ def test_a_request_is_open_while_it_is_renewed(store: Store) -> None:
     assert store.requests.open(FOR_AGENTS, longer) == [structs.replace(LOGS, expires_at=longer)]
 
 
-@pytest.mark.quick
 def test_responses_are_taken_in_order_and_once(store: Store) -> None:
     store.requests.add(LOGS, NOON)
     assert store.requests.respond("r1", ["a", "b"])
@@ -40,7 +37,6 @@ def test_responses_are_taken_in_order_and_once(store: Store) -> None:
     assert store.requests.take("r1") == []
 
 
-@pytest.mark.quick
 def test_an_expired_request_is_deleted_with_its_responses(store: Store) -> None:
     store.requests.add(LOGS, NOON)
     store.requests.respond("r1", ["a"])
@@ -52,7 +48,6 @@ def test_an_expired_request_is_deleted_with_its_responses(store: Store) -> None:
     assert not store.requests.renew("r1", LATER)
 
 
-@pytest.mark.quick
 def test_agents_are_notified_of_the_end_of_a_request(store: Store) -> None:
     store.requests.add(LOGS, NOON)
     store.requests.respond("r1", ["a"])

@@ -37,7 +37,6 @@ def offer(store: Store, memory: int, gpus: int) -> None:
     beat(store, "host", slots=8, resources=resources)
 
 
-@pytest.mark.quick
 def test_steps_that_would_overbook_an_agent_are_rejected(store: Store) -> None:
     assert store.flows.processor("parse", "shop").spec.resources == NEEDS
     offer(store, memory=3, gpus=2)
@@ -54,7 +53,6 @@ def test_steps_that_would_overbook_an_agent_are_rejected(store: Store) -> None:
     }
 
 
-@pytest.mark.quick
 def test_reservation_of_a_removed_processor_is_held_until_its_workers_exit(
     store: Store,
 ) -> None:
@@ -67,7 +65,6 @@ def test_reservation_of_a_removed_processor_is_held_until_its_workers_exit(
     assert store.fleet.place([step("d2", 1, "train")], term=None) == []
 
 
-@pytest.mark.quick
 def test_a_retired_deployment_on_a_lost_agent_reserves_nothing(store: Store) -> None:
     offer(store, memory=1, gpus=1)
     assert store.fleet.place([step("d1", 1)], term=None) == []

@@ -19,8 +19,6 @@ from tests import stores
 from tests.database_work import work_of
 from tests.stores import NOON, finished_commit
 
-pytestmark = pytest.mark.quick("sqlite")
-
 LATER = NOON + timedelta(days=1)
 FAILED = {"status": CallStatus.FAILED, "failure": Failure(type="ValueError", message="broken")}
 LETTERS = DeadLetterSockets(

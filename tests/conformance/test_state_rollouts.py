@@ -95,7 +95,6 @@ def report(control: Control, rollout: Rollout, error: str = "") -> None:
     control.store.fleet.beat_worker(beat)
 
 
-@pytest.mark.quick
 def test_a_promotion_makes_the_canary_the_next_generation(me: Control) -> None:
     rollout = apply(me, NEW, 10)
     assert (rollout.version, rollout.previous, rollout.share) == (2, {"p": 1}, 10)
@@ -108,7 +107,6 @@ def test_a_promotion_makes_the_canary_the_next_generation(me: Control) -> None:
     assert (ended.state, ended.reason, ended.is_active) == (RolloutState.PROMOTED, "as good", False)
 
 
-@pytest.mark.quick
 def test_a_withdrawal_restores_only_the_code_and_needs_no_new_executors(me: Control) -> None:
     rollout = apply(me, NEW, 10, env={"A": "1"}, timeout="5s")
     me.store.journal.lock(
@@ -129,7 +127,6 @@ def socket_names(control: Control) -> list[str]:
     return [socket.name for socket in control.store.flows.sockets("n")]
 
 
-@pytest.mark.quick
 def test_an_added_socket_belongs_to_the_canary_and_ends_with_it(me: Control) -> None:
     rollout = apply(me, WITH_G, 10, sockets=BOTH)
     assert [socket.name for socket in assignment(me).stable_sockets] == ["p.f"]
@@ -246,7 +243,6 @@ def test_the_scheduler_may_only_return_to_the_previous_code(
             assert ("p.g" in socket_names(owner)) == (code == WITH_G)
 
 
-@pytest.mark.quick
 def test_another_share_or_time_for_an_active_canary_is_warned_of(me: Control) -> None:
     def is_warned(share: str | None, within: float = 0.0, **keys: Any) -> bool:
         (planned,) = rollouts.with_canaries(me, [plan(me, NEW, **keys)], share, within)

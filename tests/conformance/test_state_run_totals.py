@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from datetime import timedelta
 
-import pytest
-
 from flowctl.model.calls.calls import Call
 from flowctl.model.ids import RunId
 from flowctl.model.states import CallStatus
@@ -14,7 +12,6 @@ from flowctl.state.store import Store
 from tests.stores import NOON, call, finished_commit
 
 
-@pytest.mark.quick
 def test_totals_equal_the_sum_of_the_calls(store: Store) -> None:
     later = NOON + timedelta(seconds=5)
     calls = [

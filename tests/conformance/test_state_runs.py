@@ -29,8 +29,6 @@ from tests.database_work import work_of
 from tests.stores import NOON, finished_commit
 from tests.transactions import recorded_transactions
 
-pytestmark = pytest.mark.quick("sqlite")
-
 SAVE = "shop.store.save"
 BROKEN = Failure(type="ValueError", message="broken")
 

@@ -32,7 +32,6 @@ def sample(second: int, value: float, metric: str = "cpu", name: str = "host") -
     return Sample(at=at, kind="agent", object=name, metric=metric, value=value)
 
 
-@pytest.mark.quick
 def test_leader_keeps_leadership_until_its_lease_expires(store: Store) -> None:
     assert store.scheduling.lease() is None
     first = store.scheduling.acquire("a", 60)
@@ -51,7 +50,6 @@ def test_leader_keeps_leadership_until_its_lease_expires(store: Store) -> None:
     assert store.scheduling.lease() == second
 
 
-@pytest.mark.quick
 def test_resigning_leader_is_replaced_immediately(store: Store) -> None:
     store.scheduling.acquire("a", 60)
     store.scheduling.yield_("b", 1)
@@ -88,7 +86,6 @@ def test_of_many_candidates_one_leads(store: Store, state_url: str, before: bool
     assert leaders == [lease.holder]
 
 
-@pytest.mark.quick
 def test_a_due_time_is_fired_once(store: Store) -> None:
     store.scheduling.acquire("a", 60)
     assert (
@@ -106,7 +103,6 @@ def test_a_due_time_is_fired_once(store: Store) -> None:
     ]
 
 
-@pytest.mark.quick
 def test_a_waiting_due_time_is_sent_once_and_does_not_expire(store: Store) -> None:
     apply(store, NetworkSpec(name="shop", processors=(processor("parse", "tick"),)))
     scheduling, first = store.scheduling, fire(1)

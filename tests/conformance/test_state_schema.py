@@ -21,7 +21,6 @@ from tests.inbox import TIMEOUT
 from tests.stores import apply, beat, finished_commit, shop
 
 
-@pytest.mark.quick
 def test_empty_database_reports_the_missing_schema(fresh_url: str) -> None:
     store = open_store(fresh_url)
     assert store.schema()[0] == 0
@@ -152,7 +151,6 @@ def test_a_newer_schema_is_refused(fresh_url: str) -> None:
     store.close()
 
 
-@pytest.mark.quick
 def test_tables_match_the_models(store: Store) -> None:
     from flowctl.state.db.all_tables import ALL
     from flowctl.state.db.tables import table_name
@@ -181,7 +179,6 @@ def test_drop_removes_everything_and_migrate_recreates_it(fresh_url: str) -> Non
     store.close()
 
 
-@pytest.mark.quick
 def test_a_dump_is_plain_json_of_everything(store: Store) -> None:
     apply(store, shop())
     beat(store, "host")
@@ -190,7 +187,6 @@ def test_a_dump_is_plain_json_of_everything(store: Store) -> None:
     assert dumped["agent"][0]["name"] == "host"
 
 
-@pytest.mark.quick
 def test_check_names_the_database(store: Store, state_url: str) -> None:
     line = store.check()
     assert line.endswith(": ok")

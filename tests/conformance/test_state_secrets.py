@@ -34,7 +34,6 @@ def generations(store: Store) -> dict[str, int]:
     return {item.name: item.generation for item in store.flows.processors("shop")}
 
 
-@pytest.mark.quick
 def test_a_new_value_replaces_the_executors_that_use_it(shop: Store) -> None:
     revision = shop.revision()
     assert shop.secrets.save(secret()) == ["parse"]
@@ -50,7 +49,6 @@ def test_a_new_value_replaces_the_executors_that_use_it(shop: Store) -> None:
     assert found == {"key": ("y", 2), "other": ("x", 1)}
 
 
-@pytest.mark.quick
 def test_an_agent_reads_the_secrets_of_its_processors(shop: Store) -> None:
     stores.beat(shop, "h1")
     steps = [
@@ -68,7 +66,6 @@ def test_an_agent_reads_the_secrets_of_its_processors(shop: Store) -> None:
     assert found == {"parse": (secret(),), "store": ()}
 
 
-@pytest.mark.quick
 def test_a_deleted_secret_is_gone(shop: Store) -> None:
     shop.secrets.save(secret())
     assert shop.secrets.delete("shop", "key") == ["parse"]

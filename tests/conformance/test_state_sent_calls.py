@@ -5,7 +5,6 @@ from __future__ import annotations
 from contextlib import closing
 from datetime import timedelta
 
-import pytest
 from msgspec.structs import replace
 
 from agentd.worker.call.sent_calls import Send, sent_calls
@@ -40,7 +39,6 @@ def outcome(call_id: str, *keys: str, delay: float = 0.0, record: bool = True) -
     return Finished(call=call, sent=sent, outgoing=outgoing, record=record)
 
 
-@pytest.mark.quick
 def test_a_key_is_sent_and_counted_once(store: Store) -> None:
     store.timers.add(outcome("client", "delayed", delay=60).outgoing)
     batch = [outcome("a", "", "k", "k"), outcome("b", "k", "", "delayed")]
@@ -64,7 +62,6 @@ def test_sends_before_the_outcome_count_as_outputs(store: Store) -> None:
     assert notes == {"attempt 1: 1 send dropped, because a call with the same key exists"}
 
 
-@pytest.mark.quick
 def test_a_call_that_runs_again_does_not_send_again(store: Store) -> None:
     store.traffic.recorder.commit([outcome("a", ""), outcome("untracked", "", record=False)])
     again = [outcome("a", "", "other"), outcome("untracked", "", record=False)]
@@ -72,7 +69,6 @@ def test_a_call_that_runs_again_does_not_send_again(store: Store) -> None:
     assert (len(store.traffic.calls.run("a")), again[1].outgoing) == (2, ())
 
 
-@pytest.mark.quick
 def test_a_delayed_call_is_listed_at_the_time_of_its_start(store: Store) -> None:
     store.traffic.recorder.commit([sender := outcome("a", "", delay=86400)])
     later = SystemClock().now() + timedelta(days=1)
@@ -93,7 +89,6 @@ def relay(call_id: str, *keys: str) -> Finished:
     return done
 
 
-@pytest.mark.quick
 def test_a_separate_call_starts_one_run(store: Store) -> None:
     batch = [relay("a", "", "k"), relay("b", "k")]
     run_ids = [call.id for call in batch[0].separate_calls]

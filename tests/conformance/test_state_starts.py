@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import pytest
-
 from flowctl.model.calls.call_events import ORPHANED, STARTED
 from flowctl.model.calls.calls import Event
 from flowctl.state.store import Store
@@ -14,7 +12,6 @@ def note(store: Store, action: str, call: str = "c1", kind: str = "call") -> Non
     store.events.add([Event(id=0, at=NOON, kind=kind, object=call, action=action, note="")])
 
 
-@pytest.mark.quick
 def test_starts_are_counted_from_the_last_outcome_on(store: Store) -> None:
     assert store.events.lost_starts(["c1"])["c1"] == 0
     for action in (STARTED, "retried", STARTED, ORPHANED, "log", STARTED):

@@ -27,7 +27,6 @@ def steps(store: Store, after: Mark) -> list[tuple[str, int, str]]:
     ]
 
 
-@pytest.mark.quick
 def test_commit_emits_three_events_per_call_that_listings_omit(store: Store) -> None:
     before = store.events.mark()
     store.traffic.recorder.commit(
@@ -61,7 +60,6 @@ def test_only_transactions_that_can_write_events_delay_the_stream(
             assert len(store.events.stream(before)) == 1
 
 
-@pytest.mark.quick
 def test_earlier_start_is_not_emitted_again(store: Store) -> None:
     before = store.events.mark()
     running = call("c1", status=CallStatus.RUNNING, finished_at=None)
@@ -74,7 +72,6 @@ def test_earlier_start_is_not_emitted_again(store: Store) -> None:
     assert steps(store, before)[2:] == [("c1", 1, "postrun")]
 
 
-@pytest.mark.quick
 def test_started_canvas_is_not_emitted_as_ended(store: Store) -> None:
     before = store.events.mark()
     store.traffic.recorder.commit(
@@ -83,7 +80,6 @@ def test_started_canvas_is_not_emitted_as_ended(store: Store) -> None:
     assert steps(store, before) == [("c1", 1, "received"), ("c1", 1, "prerun")]
 
 
-@pytest.mark.quick
 def test_unrun_and_unrecorded_calls_emit_no_events(store: Store) -> None:
     before = store.events.mark()
     loose = finished_commit("c1")

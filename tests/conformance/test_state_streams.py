@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import pytest
-
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.commits import Passed, Yielded
 from flowctl.model.calls.values import BYTES, Value
@@ -31,7 +29,6 @@ def test_values_are_read_in_limited_pages_and_deleted_with_their_call(store: Sto
     assert streams.passed([ID]) == {"a": Passed()}
 
 
-@pytest.mark.quick
 def test_unrecorded_stream_keeps_only_its_position_and_checksum(store: Store) -> None:
     streams = store.traffic.streams
     for start in (0, 2):

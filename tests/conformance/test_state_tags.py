@@ -64,7 +64,6 @@ def test_a_selector_finds_the_runs_that_match_all_its_parts(
     assert {call.id for call in store.traffic.calls.page(which)[0]} == {"a2", "c2", "d2"}
 
 
-@pytest.mark.quick
 def test_runs_with_a_value_in_several_tags_are_all_found(store: Store) -> None:
     runs = [f"r{number:03}" for number in range(400)]
     rows = [given(run, name, "ann") for run in runs for name in ("buyer", "payer", "receiver")]
@@ -93,7 +92,6 @@ def test_sqlite_finds_the_calls_of_a_tag_without_reading_their_network(tmp_path:
     assert not [plan for plan in plans if re.search("SCAN (t1|.*call)|call_(network|status)", plan)]
 
 
-@pytest.mark.quick
 def test_a_tag_that_is_given_and_in_the_input_counts_as_given(store: Store) -> None:
     rows = [
         from_input("a", "order", "1"),
@@ -106,7 +104,6 @@ def test_a_tag_that_is_given_and_in_the_input_counts_as_given(store: Store) -> N
     assert store.tags.of_run("a", 10) == store.tags.of_run("b", 10) == expected
 
 
-@pytest.mark.quick
 def test_a_key_finds_its_run_also_after_a_renaming(store: Store) -> None:
     stores.apply(store, stores.shop())
     record(store, keyed_call_id(f"shop.{SAVE}", "k-1"), "a")

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from datetime import timedelta
 
-import pytest
-
 from flowctl.clock import SystemClock
 from flowctl.model.calls.commits import Finished
 from flowctl.model.calls.values import Value
@@ -30,7 +28,6 @@ def states(store: Store, network: str, *ids: str) -> dict[str, str]:
     return {record.id: record.state or record.result for record in records}
 
 
-@pytest.mark.quick
 def test_only_the_commit_of_the_last_part_completes_a_chord(store: Store) -> None:
     entries, commit = store.traffic.entries, store.traffic.recorder.commit
     entries.write("shop", [Entry(f"{CHORD}/added/1", number=1)])
@@ -47,7 +44,6 @@ def test_only_the_commit_of_the_last_part_completes_a_chord(store: Store) -> Non
     assert not store.dump()["task_entry"]
 
 
-@pytest.mark.quick
 def test_entries_belong_to_their_network(store: Store) -> None:
     apply(store, shop())
     finished = finished_commit("a")
@@ -60,7 +56,6 @@ def test_entries_belong_to_their_network(store: Store) -> None:
     assert states(store, "store", "b") == {"b": "PROGRESS"}
 
 
-@pytest.mark.quick
 def test_only_the_first_send_of_a_task_gets_its_own_call_id(store: Store) -> None:
     apply(store, shop())
     store.traffic.recorder.commit([finished_commit("ended")])

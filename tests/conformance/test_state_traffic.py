@@ -34,7 +34,6 @@ def list_unsent(store: Store) -> list[tuple[str, int]]:
     )
 
 
-@pytest.mark.quick
 def test_a_commit_keeps_everything_of_a_call(store: Store) -> None:
     failure = Failure(type="ValueError", message="bad row", traceback="...", input={"a": [1]})
     kept = call(
@@ -56,7 +55,6 @@ def test_a_commit_keeps_everything_of_a_call(store: Store) -> None:
     assert store.traffic.calls.get("c1").received_at == NOON
 
 
-@pytest.mark.quick
 def test_a_count_may_be_bounded(store: Store) -> None:
     store.traffic.recorder.commit([finished_commit(f"c{number}") for number in range(7)])
     for most, count in ((None, 7), (3, 4), (6, 7), (7, 7), (9, 7), (0, 1)):
@@ -64,7 +62,6 @@ def test_a_count_may_be_bounded(store: Store) -> None:
         assert (len(page), seen) == (2, count)
 
 
-@pytest.mark.quick
 def test_first_outcome_wins(store: Store) -> None:
     assert store.traffic.recorder.commit(
         [finished_commit("c1", outgoing("d1"), result=b"1")]
@@ -80,7 +77,6 @@ def test_first_outcome_wins(store: Store) -> None:
     assert store.events.list(object="c1") == []
 
 
-@pytest.mark.quick
 def test_committing_the_same_batch_twice_is_idempotent(store: Store) -> None:
     item = finished_commit("c1", outgoing("d1"))
     item.events = (event("c1", "postrun"),)
@@ -93,7 +89,6 @@ def test_committing_the_same_batch_twice_is_idempotent(store: Store) -> None:
     assert len(store.events.list(object="c1")) == 1
 
 
-@pytest.mark.quick
 def test_one_batch_may_hold_a_call_twice(store: Store) -> None:
     won = store.traffic.recorder.commit(
         [finished_commit("c1", result=b"1"), finished_commit("c1", result=b"2")]
@@ -102,7 +97,6 @@ def test_one_batch_may_hold_a_call_twice(store: Store) -> None:
     assert store.traffic.calls.result("c1").body == b"1"
 
 
-@pytest.mark.quick
 def test_empty_commit_only_clears_sent_outbox_entries(store: Store) -> None:
     store.traffic.recorder.commit(
         [finished_commit("c1", outgoing("d1"), outgoing("d2"), outgoing("d3"))]
@@ -114,7 +108,6 @@ def test_empty_commit_only_clears_sent_outbox_entries(store: Store) -> None:
     assert list_unsent(store) == []
 
 
-@pytest.mark.quick
 @pytest.mark.parametrize(
     "status",
     [CallStatus.RECEIVED, CallStatus.RUNNING, CallStatus.RETRYING, CallStatus.WAITING],
@@ -126,7 +119,6 @@ def test_an_open_call_is_overwritten(store: Store, status: CallStatus) -> None:
     assert store.traffic.calls.get("c1").worker != "before"
 
 
-@pytest.mark.quick
 def test_a_call_that_waits_for_its_canvas_is_not_overwritten(store: Store) -> None:
     recorder = store.traffic.recorder
     recorder.begin([call("c1", status=CallStatus.WAITING)])
@@ -135,7 +127,6 @@ def test_a_call_that_waits_for_its_canvas_is_not_overwritten(store: Store) -> No
     assert recorder.known_calls(["c1"])["c1"].covers(1)
 
 
-@pytest.mark.quick
 @pytest.mark.parametrize(
     "status",
     [CallStatus.FINISHED, CallStatus.FAILED, CallStatus.CANCELLED, CallStatus.JOINED],
@@ -147,7 +138,6 @@ def test_terminal_call_is_not_overwritten(store: Store, status: CallStatus) -> N
     assert store.traffic.calls.get("c1").status is status
 
 
-@pytest.mark.quick
 def test_retry_reuses_the_message(store: Store) -> None:
     again = outgoing("c1", "shop.parse.rows", attempt=2)
     retry = finished_commit("c1", again, result=None, status=CallStatus.RETRYING)
@@ -161,7 +151,6 @@ def test_retry_reuses_the_message(store: Store) -> None:
         store.traffic.calls.result("c2")
 
 
-@pytest.mark.quick
 def test_a_late_retry_does_not_undo_a_later_attempt(store: Store) -> None:
     store.traffic.recorder.begin([call("c1", status=CallStatus.RUNNING, attempt=3)])
     late = finished_commit("c1", outgoing("c1", attempt=2), status=CallStatus.RETRYING, attempt=1)
@@ -170,7 +159,6 @@ def test_a_late_retry_does_not_undo_a_later_attempt(store: Store) -> None:
     assert list_unsent(store) == []
 
 
-@pytest.mark.quick
 def test_the_outbox_of_one_attempt_does_not_hide_another(store: Store) -> None:
     store.traffic.recorder.commit([finished_commit("p", outgoing("c1"))])
     retry = finished_commit("c1", outgoing("c1", attempt=2), status=CallStatus.RETRYING)
@@ -179,7 +167,6 @@ def test_the_outbox_of_one_attempt_does_not_hide_another(store: Store) -> None:
     assert list_unsent(store) == [("c1", 2)]
 
 
-@pytest.mark.quick
 def test_unrecorded_calls_only_leave_their_messages(store: Store) -> None:
     item = finished_commit("c1", outgoing("d1"))
     item.record = False
@@ -190,7 +177,6 @@ def test_unrecorded_calls_only_leave_their_messages(store: Store) -> None:
     assert store.events.list() == []
 
 
-@pytest.mark.quick
 def test_an_unrecorded_call_that_has_a_row_gets_its_outcome(store: Store) -> None:
     store.traffic.recorder.begin([call("c1", status=CallStatus.RUNNING)])
     item = finished_commit("c1")
@@ -199,7 +185,6 @@ def test_an_unrecorded_call_that_has_a_row_gets_its_outcome(store: Store) -> Non
     assert store.traffic.calls.get("c1").status is CallStatus.FINISHED
 
 
-@pytest.mark.quick
 def test_unstorable_text_is_sanitised(store: Store) -> None:
     failure = Failure(type="E", message="half \ud800 pair", input={"k\ud800": ["\ud800"]})
     item = finished_commit(
@@ -214,7 +199,6 @@ def test_unstorable_text_is_sanitised(store: Store) -> None:
     assert found.failure.input == {"k?": ["?"]}
 
 
-@pytest.mark.quick
 def test_finished_returns_outcomes_and_unsent_messages(store: Store) -> None:
     store.traffic.recorder.commit(
         [finished_commit("c1", outgoing("d1"), outgoing("d2")), finished_commit("c2")]
@@ -233,7 +217,6 @@ def test_finished_returns_outcomes_and_unsent_messages(store: Store) -> None:
     assert store.traffic.recorder.known_calls([]) == {}
 
 
-@pytest.mark.quick
 def test_two_workers_race_and_one_wins(store: Store, state_url: str) -> None:
     names = [f"c{number}" for number in range(30)]
     start = threading.Barrier(3)
@@ -258,7 +241,6 @@ def test_two_workers_race_and_one_wins(store: Store, state_url: str) -> None:
     assert len(list_unsent(store)) == 30
 
 
-@pytest.mark.quick
 def test_call_is_found_by_id_prefix(store: Store) -> None:
     store.traffic.recorder.commit(
         [finished_commit("abc1"), finished_commit("abd2"), finished_commit("ab")]
@@ -322,14 +304,12 @@ def test_listings(store: Store, call_filter: CallFilter, found: list[str]) -> No
     assert {item.output for item in calls} <= {""}
 
 
-@pytest.mark.quick
 def test_a_listing_counts_all_of_its_pages(store: Store) -> None:
     many(store)
     assert store.traffic.calls.page(CallFilter(limit=2))[1] == 7
     assert store.traffic.calls.page(CallFilter(processor="store", limit=1, offset=1))[1] == 3
 
 
-@pytest.mark.quick
 def test_a_run_is_counted(store: Store) -> None:
     store.traffic.recorder.commit(
         [
@@ -348,7 +328,6 @@ def test_a_run_is_counted(store: Store) -> None:
     assert ids(store.traffic.calls.run("run")) == ["a", "b", "c", "d"]
 
 
-@pytest.mark.quick
 def test_network_throughput_is_summed_by_entry(store: Store) -> None:
     over = {"socket": "parse.rows", "plug": "a-b", "duration": 0.5}
     failed = {"status": CallStatus.FAILED, "duration": None}
@@ -364,7 +343,6 @@ def test_network_throughput_is_summed_by_entry(store: Store) -> None:
     assert store.traffic.calls.pace("shop", LATER) == []
 
 
-@pytest.mark.quick
 def test_results_of_sockets_in_a_run(store: Store) -> None:
     store.traffic.recorder.commit(
         [
@@ -378,7 +356,6 @@ def test_results_of_sockets_in_a_run(store: Store) -> None:
     assert store.traffic.calls.results_of("run", []) == []
 
 
-@pytest.mark.quick
 def test_deleting_calls_deletes_dependent_rows(store: Store) -> None:
     many(store)
     store.events.add([event("c3", "failed"), event("c4", "postrun")])
@@ -389,7 +366,6 @@ def test_deleting_calls_deletes_dependent_rows(store: Store) -> None:
     assert store.dump()["result"] == []
 
 
-@pytest.mark.quick
 def test_old_calls_expire_and_open_ones_do_not(store: Store) -> None:
     many(store)
     assert store.traffic.calls.expire(NOON + timedelta(seconds=4), 3) == 3
@@ -407,7 +383,6 @@ def claim(id_: str, seconds: int, worker: str = "w1") -> Claim:
     )
 
 
-@pytest.mark.quick
 def test_claims_are_held_and_renewed(store: Store) -> None:
     store.traffic.owners.claim([claim("a", 1), claim("b", 2, "w2")])
     store.traffic.owners.claim([claim("a", 3)])
@@ -546,7 +521,6 @@ def test_the_lease_of_a_claimed_call_outlasts_its_outcome(store: Store) -> None:
     assert store.dump()["call_owner"] == []
 
 
-@pytest.mark.quick
 def test_pace_counts_a_composing_call_when_its_function_has_ended(store: Store) -> None:
     before = NOON - timedelta(seconds=30)
 

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from datetime import timedelta
 
-import pytest
-
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.runs import RunStatus
 from flowctl.model.cluster.placement import Create
@@ -29,7 +27,6 @@ def still_running(store: Store, *names: str) -> list[str]:
     ]
 
 
-@pytest.mark.quick
 def test_the_end_of_a_worker_resets_its_calls_so_that_they_run_again(store: Store) -> None:
     begin(store, "ended", "other")
     store.traffic.owners.lease("ended", [CallId("ended")], 60.0)
@@ -40,7 +37,6 @@ def test_the_end_of_a_worker_resets_its_calls_so_that_they_run_again(store: Stor
     assert known is None or not known.covers(1)
 
 
-@pytest.mark.quick("sqlite")
 def test_the_run_of_a_call_that_lost_its_worker_is_queued(store: Store) -> None:
     begin(store, "ended")
     run_id = store.traffic.calls.get(CallId("ended")).run_id
@@ -52,7 +48,6 @@ def test_the_run_of_a_call_that_lost_its_worker_is_queued(store: Store) -> None:
     assert search.candidates({RunStatus.RUNNING}, CallFilter(), 10) == []
 
 
-@pytest.mark.quick
 def test_calls_without_a_worker_heartbeat_are_reset(store: Store) -> None:
     apply(store, shop())
     beat(store, "host")
@@ -74,7 +69,6 @@ def test_calls_without_a_worker_heartbeat_are_reset(store: Store) -> None:
     assert store.events.interrupted(["dead", "leased", "busy", "new"]) == {"dead"}
 
 
-@pytest.mark.quick("sqlite")
 def test_a_lost_start_stays_on_record_after_the_next_one(store: Store) -> None:
     names = ["ended", "silent", "same"]
     begin(store, *names)

@@ -63,7 +63,6 @@ def apply(control: Control, comment: str = "", **fields: object) -> None:
     recipes.apply(control.with_comment(comment), planned)
 
 
-@pytest.mark.quick
 def test_each_change_of_a_recipe_makes_one_version(control: Control) -> None:
     apply(control, "first")
     processors.scale(control, "parse", "3")

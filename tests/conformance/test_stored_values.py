@@ -172,7 +172,6 @@ def test_a_sender_without_the_directory_uses_the_database(control: Control, tmp_
     assert [path.name for path in shared.iterdir()] == [value_stores.SIGN]
 
 
-@pytest.mark.quick("sqlite")
 def test_a_worker_deletes_expired_values_that_the_scheduler_cannot_reach(
     control: Control, tmp_path: Path
 ) -> None:
@@ -192,7 +191,6 @@ def test_a_worker_deletes_expired_values_that_the_scheduler_cannot_reach(
     assert read(control, call.input) == CONTENT
 
 
-@pytest.mark.quick
 @pytest.mark.parametrize("url", ["bucket", "ftp://host/a", "s3://a?user=b", "s3://a:b@c", "s3://"])
 def test_an_invalid_store_changes_nothing(control: Control, url: str) -> None:
     with pytest.raises(InvalidInput):
@@ -200,7 +198,6 @@ def test_an_invalid_store_changes_nothing(control: Control, url: str) -> None:
     assert control.store.values.settings() == []
 
 
-@pytest.mark.quick
 def test_the_error_of_a_full_disk_names_store_and_remedy(control: Control) -> None:
     with pytest.raises(Unavailable) as raised, value_stores.store_errors(control, "/mnt/values"):
         raise OSError(errno.ENOSPC, "No space left on device")
@@ -331,7 +328,6 @@ def test_accounts_read_only_the_values_of_their_networks(
         team.close()
 
 
-@pytest.mark.quick("sqlite")
 def test_a_large_list_of_results_is_stored_and_kept_while_it_is_needed(
     control: Control, tmp_path: Path
 ) -> None:

@@ -51,8 +51,6 @@ from flowctl.state.requests.message_spool import MessageSpool
 from flowctl.state.store import Store, open_store
 from tests import stores
 
-pytestmark = pytest.mark.quick("sqlite")
-
 Row = dict[str, Any]
 Content = dict[str, list[Row]]
 

@@ -75,7 +75,6 @@ def until_due(store: Store) -> None:
     until(lambda: store.timers.seconds_left() <= 0)
 
 
-@pytest.mark.quick
 def test_due_messages_are_published_in_order_and_others_wait(
     control: Control, broker: Broker, queue: str
 ) -> None:
@@ -91,7 +90,6 @@ def test_due_messages_are_published_in_order_and_others_wait(
     assert control.store.traffic.outbox.list_unsent(FAR, 9) == []
 
 
-@pytest.mark.quick("sqlite")
 def test_a_timer_waits_until_the_first_sender_of_its_message_has_confirmed(store: Store) -> None:
     returned = outgoing(SAVE, delay=0.001)
     store.timers.add([returned])
@@ -368,7 +366,6 @@ def test_a_delay_that_an_earlier_release_left_in_the_outbox_becomes_a_timer(
     assert 540 < control.store.timers.seconds_left() <= 600
 
 
-@pytest.mark.quick("sqlite")
 def test_a_processor_named_trash_gets_its_delayed_messages(control: Control) -> None:
     spec = NetworkSpec(name="shop", processors=(stores.processor("trash", "incoming"),))
     stores.apply(control.store, spec)

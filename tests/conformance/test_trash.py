@@ -123,7 +123,6 @@ def test_moved_messages_can_be_moved_back_while_still_queued(
         undo.undo(me(control))
 
 
-@pytest.mark.quick
 def test_interrupted_move_can_be_undone(control: Control, home: dict[str, str]) -> None:
     queue, other = queue_of(home), f"{queue_of(home)}.dead"
     before = fill(control, queue, 4)

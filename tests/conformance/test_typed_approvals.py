@@ -16,7 +16,6 @@ from flowctl.state.store import Store
 from tests.scoped_app import PLANS, entry, flow, review
 
 __all__ = ["flow"]
-pytestmark = pytest.mark.quick("sqlite")
 
 app = App("refunds")
 refund = app.approval("refund", Decimal, timeout="2d", with_approver=True)

@@ -29,7 +29,6 @@ def control(store: Store, state_url: str, tmp_path: Path) -> Iterator[Control]:
         yield person
 
 
-@pytest.mark.quick
 def test_another_object_is_not_reverted(control: Control, monkeypatch: pytest.MonkeyPatch) -> None:
     # `check_links` runs after the plan, and before the transaction.
     monkeypatch.setattr(
@@ -40,7 +39,6 @@ def test_another_object_is_not_reverted(control: Control, monkeypatch: pytest.Mo
     assert processors.find(control, "store").requested_status is Desired.PAUSED
 
 
-@pytest.mark.quick
 def test_the_same_object_is_a_conflict(control: Control, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(recipes, "check_links", lambda *_: processors.scale(control, "parse", "5"))
     with pytest.raises(Conflict, match="processor parse changed since then"):

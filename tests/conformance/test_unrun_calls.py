@@ -121,7 +121,6 @@ def arrive(control: Control, message: Message) -> list[Slot] | None:
     return control.store.traffic.joins.arrive([collected(gather, ticket, slot, call)])[message.id]
 
 
-@pytest.mark.quick
 def test_an_expired_message_fails_once_and_again_after_a_retry(control: Control) -> None:
     socket = set_up(control, network(ERRORS, ttl=0.01))
     pending, leader = Requester(control).send(socket, ONE), scheduler(control)
@@ -560,7 +559,6 @@ def test_a_queue_is_read_again_if_another_reader_had_its_messages(
     assert end_of(control, call_id) == ("cancelled", "removed")
 
 
-@pytest.mark.quick
 def test_a_lost_call_is_noticed_while_a_message_waits_for_a_stopped_processor(
     shared_rabbit: RabbitServer, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

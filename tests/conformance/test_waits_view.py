@@ -47,7 +47,6 @@ def counts(store: Store) -> dict[str, int]:
     return {total.reason: total.calls for total in store.traffic.waits.totals([SOCKET], [SOCKET])}
 
 
-@pytest.mark.quick
 def test_all_kinds_are_counted_with_their_times(store: Store) -> None:
     fill(store)
     view = store.traffic.waits
@@ -63,7 +62,6 @@ def test_all_kinds_are_counted_with_their_times(store: Store) -> None:
     assert view.held_ids(SOCKET, 2, 1) == ["h0", "h1"]
 
 
-@pytest.mark.quick
 def test_partitions_of_very_many_calls_are_estimated(
     store: Store, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -73,7 +71,6 @@ def test_partitions_of_very_many_calls_are_estimated(
     assert ([(g.name, g.count) for g in groups], is_estimate) == ([("a", 330), ("b", 110)], True)
 
 
-@pytest.mark.quick
 def test_a_cancelled_approval_returns_to_its_queue(store: Store) -> None:
     fill(store)
     view = store.traffic.waits

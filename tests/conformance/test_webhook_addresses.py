@@ -54,7 +54,6 @@ def replaced(control: Control, socket: str = "shop/tasks.take") -> str:
     return webhook_addresses.replace_address(control, sockets.find(control, socket))
 
 
-@pytest.mark.quick
 def test_only_the_newest_address_is_served(control: Control) -> None:
     first = webhook_addresses.paths(control, "shop")["tasks.take"]
     assert served(control, first) == "tasks.take"

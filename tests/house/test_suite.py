@@ -1,56 +1,73 @@
 """The plugins in tests/suite, tried on a small suite with the settings of this one."""
 
 import os
+import re
 import shutil
 import subprocess
 import sys
+import time
 from pathlib import Path
 
 import pytest
 from hypothesis import settings
 
 from tests.projects import write
+from tests.suite.parts import main_uses
 
 ROOT = Path(__file__).parents[2]
 SUITE = {
+    "tests/suite/main_uses.txt": """
+# A comment
+tests/acceptance/test_b.py::test_feature
+tests/acceptance/test_b.py::test_pair[embedded]
+""",
     "tests/unit/test_a.py": """
 import pytest
+
+def test_plain(): ...
+
+@pytest.mark.parametrize("database", ["sqlite", "postgres"])
+def test_store(database): ...
+
+@pytest.mark.slow
+def test_long(): ...
+""",
+    "tests/unit/test_ssh.py": """
+import pytest
 from tests.needs import need
+
+@pytest.mark.slow("ssh")
+def test_host(): need(False, "sshd", "make programs")
+""",
+    "tests/unit/test_podman.py": """
+import pytest
 
 @pytest.fixture
 def engine(): ...
 
-def test_plain(): ...
-
 def test_container(engine): ...
-
-@pytest.mark.slow
-def test_long(): ...
-
-@pytest.mark.slow("ssh")
-def test_host(): need(False, "sshd", "make programs")
 """,
     "tests/acceptance/test_b.py": """
 import pytest
 
 def test_cluster(): ...
 
-@pytest.mark.quick
 def test_feature(): ...
 
-@pytest.mark.quick("embedded")
 @pytest.mark.parametrize("pair", ["embedded", "servers"])
 def test_pair(pair): ...
 """,
 }
+QUICK = ["test_feature", "test_pair[embedded]", "test_plain", "test_store[sqlite]"]
+SLOW = ["test_container", "test_cluster", "test_pair[servers]", "test_store[postgres]", "test_long"]
 
 
 @pytest.fixture
 def suite(tmp_path: Path) -> Path:
-    write(tmp_path, SUITE)
+    shutil.copytree(ROOT / "tests/suite", tmp_path / "tests/suite")
     shutil.copy(ROOT / "pyproject.toml", tmp_path)
     shutil.copy(ROOT / "tests/needs.py", tmp_path / "tests")
-    shutil.copytree(ROOT / "tests/suite", tmp_path / "tests/suite")
+    write(tmp_path, SUITE)
     return tmp_path
 
 
@@ -71,26 +88,65 @@ def passed(output: str) -> list[str]:
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    ("part", "expected"),
-    [
-        ("quick", ["test_feature", "test_pair[embedded]", "test_plain"]),
-        ("slow", ["test_container", "test_long", "test_cluster", "test_pair[servers]"]),
-        ("containers", ["test_container"]),
-    ],
+    ("part", "expected"), [("quick", QUICK), ("slow", SLOW), ("containers", ["test_container"])]
 )
 def test_a_part_runs_only_its_tests(suite: Path, part: str, expected: list[str]) -> None:
     assert passed(run(suite, "--part", part).stdout) == expected
 
 
 @pytest.mark.slow
-def test_a_quick_mark_for_an_unknown_value_is_an_error(suite: Path) -> None:
-    misspelt = SUITE["tests/acceptance/test_b.py"].replace('quick("embedded")', 'quick("embeded")')
-    write(suite, {"tests/acceptance/test_b.py": misspelt})
+def test_each_main_use_is_a_test() -> None:
+    done = run(ROOT, "--collect-only", *main_uses())
+    assert done.returncode == 0, done.stdout + done.stderr
+
+
+@pytest.mark.slow
+def test_a_test_that_ci_would_omit_after_its_own_change_is_refused(suite: Path) -> None:
+    write(suite, {"tests/unit/test_far.py": SUITE["tests/unit/test_ssh.py"]})
     done = run(suite)
     assert done.returncode != 0
-    assert 'no case has the value "embeded"' in done.stdout + done.stderr
+    assert 'add tests/unit/test_far.py to CODE_OF_PARTS["ssh"]' in done.stderr
 
 
+@pytest.mark.slow
+def test_a_quick_test_that_is_not_fast_is_named(suite: Path) -> None:
+    waiting = """
+import pytest, threading
+
+def test_unmarked(): threading.Event().wait(1.2)
+
+@pytest.mark.slow
+def test_marked(): threading.Event().wait(1.2)
+"""
+    write(suite, {"tests/unit/test_waits.py": waiting})
+    done = run(suite, "-n", "1")
+    named = re.findall(r"^ +[.\d]+ s  (\S+)$", done.stdout, re.MULTILINE)
+    assert named == ["tests/unit/test_waits.py::test_unmarked"]
+
+
+@pytest.mark.slow
+def test_after_the_deadline_no_test_starts_and_the_rest_is_named(suite: Path) -> None:
+    passing_time = "def test_takes_hours(request): request.config.option.deadline -= 7200\n"
+    write(suite, {"tests/acceptance/test_a.py": passing_time})
+    options = ["--part=daemons", "--part=long", f"--deadline={time.time() + 3600}"]
+    done = run(suite, *options, ci="true")
+    assert done.returncode == 0
+    assert passed(done.stdout) == ["test_takes_hours"]
+    assert done.stdout.splitlines()[-3:] == [
+        "Left out:",
+        "      2 tests: no time was left for tests/acceptance/test_b.py",
+        "      1 test: no time was left for tests/unit/test_a.py",
+    ]
+
+
+@pytest.mark.slow
+def test_the_seed_selects_the_first_file_after_the_longest_parts(suite: Path) -> None:
+    orders = [passed(run(suite, "--part=slow", f"--order-seed={seed}").stdout) for seed in "aab"]
+    assert orders[0] == orders[1]
+    assert sorted(orders[1:]) == [SLOW, [SLOW[0], *SLOW[3:], *SLOW[1:3]]]
+
+
+@pytest.mark.slow
 def test_a_run_ends_with_what_it_left_out(suite: Path) -> None:
     done = run(suite)
     assert done.returncode == 0
@@ -105,7 +161,7 @@ def test_a_run_ends_with_what_it_left_out(suite: Path) -> None:
 def test_in_ci_a_skipped_test_fails(suite: Path) -> None:
     done = run(suite, ci="true")
     assert done.returncode == 1
-    assert "FAILED tests/unit/test_a.py::test_host" in done.stdout
+    assert "FAILED tests/unit/test_ssh.py::test_host" in done.stdout
     assert "this one was skipped: missing sshd" in done.stdout
 
 

@@ -178,7 +178,6 @@ def test_sigterm_stops_workers_when_configured(host: Host) -> None:
     assert list((run / "agentd-h1").iterdir()) == []
 
 
-@pytest.mark.quick
 def test_only_a_shutdown_of_the_host_ends_the_workers(host: Host, tmp_path: Path) -> None:
     marker = tmp_path / "shutdown"
     agent = host.start(FLOWCTL_SHUTDOWN_FILE=str(marker))

@@ -18,8 +18,6 @@ from tests.freezing import freeze
 from tests.inbox import TIMEOUT, consume_into_inbox, depth, message, publish, until, until_ready
 from tests.programs import Program
 
-pytestmark = pytest.mark.quick
-
 
 @pytest.fixture(autouse=True)
 def long_timeout(monkeypatch):

@@ -83,7 +83,6 @@ def host(
             assert accounts.list_accounts(control) == []
 
 
-@pytest.mark.quick
 def test_a_host_keeps_its_accounts_until_their_passwords_are_refused(host: Host) -> None:
     first = host.install()
     agent = host.accounts()["agentd"]

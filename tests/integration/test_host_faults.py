@@ -134,7 +134,6 @@ def test_workers_see_their_agent_on_a_full_disk(
     assert heartbeat.stat().st_mtime > 0
 
 
-@pytest.mark.quick
 def test_a_database_without_space_is_reported_and_loses_no_agent(
     control: Control, shared_postgres: PostgresServer, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -14,8 +14,6 @@ from flowctl.features.hosts.services.ssh import Shell
 from flowctl.state import schema
 from tests.previous_release import ROOT
 
-pytestmark = pytest.mark.quick
-
 PACKAGES = "lib/python3.11/site-packages"
 MIGRATIONS = "flowctl/state/migrations"
 NOW = schema.required_version()

@@ -12,8 +12,6 @@ import pytest
 from tests.library_entries import load, new_context
 from tests.web_server import run_server
 
-pytestmark = pytest.mark.quick
-
 
 class MailServer(TCPServer):
     def __init__(self) -> None:

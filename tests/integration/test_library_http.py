@@ -18,8 +18,6 @@ from flowctl.portable.http_requests import http_client, http_exchange
 from tests.library_entries import load, new_context
 from tests.web_server import Reply, reply, web_server
 
-pytestmark = pytest.mark.quick
-
 JSON, CSV = "Content-Type: application/json", "Content-Type: text/csv"
 HEAD = b"HTTP/1.1 200 OK\r\n"
 

@@ -6,7 +6,6 @@ from contextlib import closing
 from pathlib import Path
 
 import psycopg2
-import pytest
 from psycopg2.extras import PhysicalReplicationConnection
 
 from flowctl.config.settings import load
@@ -22,7 +21,6 @@ def losses(home: Path, url: str) -> list[str]:
         return [item.text for item in doctor.examine(control) if item.check == "durability"]
 
 
-@pytest.mark.quick
 def test_an_asynchronous_standby_is_named(tmp_path: Path, postgres_empty_url: str) -> None:
     assert losses(tmp_path, postgres_empty_url) == []
     with closing(

@@ -13,8 +13,6 @@ from flowctl.state.backends.postgres import PostgresDriver
 from flowctl.state.store import Store, open_store
 from tests.stores import finished_commit
 
-pytestmark = pytest.mark.quick
-
 
 @pytest.fixture(scope="module")
 def store(postgres_url: str) -> Iterator[Store]:

@@ -52,7 +52,6 @@ def moved(postgres_empty_url: str) -> Iterator[Store]:
         yield store
 
 
-@pytest.mark.quick
 def test_readers_continue_where_they_were(moved: Store, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(transaction_ids, "BATCH", 2)
     assert read_after(moved, moved.events.cursor("reader")) == []

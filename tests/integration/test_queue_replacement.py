@@ -19,8 +19,6 @@ from schedulerd.queues.queues import (
 )
 from tests.cluster import until
 
-pytestmark = pytest.mark.quick
-
 
 @pytest.fixture
 def broker(rabbit_url: str) -> Iterator[Broker]:

@@ -12,8 +12,6 @@ from flowctl.broker.rabbit.broker import RabbitBroker
 from flowctl.model.ids import new_id
 from tests.inbox import consume_into_inbox, publish, until
 
-pytestmark = pytest.mark.quick
-
 
 def test_only_an_unused_connection_is_closed(
     rabbit_url: str, monkeypatch: pytest.MonkeyPatch

@@ -103,7 +103,6 @@ def test_absent_broker_is_unavailable_within_the_timeout() -> None:
         broker.close()
 
 
-@pytest.mark.quick
 def test_reading_from_an_absent_broker_waits_only_for_the_connect_timeout() -> None:
     broker = RabbitBroker(f"amqp://me:x@127.0.0.1:{free_port()}/", connect_timeout=0.01)
     began = time.monotonic()
@@ -115,7 +114,6 @@ def test_reading_from_an_absent_broker_waits_only_for_the_connect_timeout() -> N
         broker.close()
 
 
-@pytest.mark.quick
 def test_declaring_waits_until_a_new_queue_is_saved(
     broker: RabbitBroker, queue: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -75,7 +75,6 @@ def unacked(broker: RabbitBroker, queues: list[str]) -> int:
     return sum(found.unacked for found in broker.depth(queues).values())
 
 
-@pytest.mark.quick
 def test_long_calls_cancel_no_consumer_but_a_pause_cancels_all(
     broker: RabbitBroker, queues: list[str], requests: Counter[str]
 ) -> None:
@@ -145,7 +144,6 @@ def test_queues_with_a_backlog_take_turns_between_long_calls(
         assert {delivery.queue for delivery in inbox.wait(6)} == set(filled)
 
 
-@pytest.mark.quick
 def test_adopted_queues_are_not_bound_again_but_return_after_a_deletion(
     broker: RabbitBroker, scheduler: RabbitBroker, queues: list[str], requests: Counter[str]
 ) -> None:
@@ -156,7 +154,6 @@ def test_adopted_queues_are_not_bound_again_but_return_after_a_deletion(
         until(lambda: consumers(broker, queues[:1]) == 1)
 
 
-@pytest.mark.quick
 def test_lengths_that_are_requested_together_belong_to_their_queues(
     broker: RabbitBroker, queues: list[str]
 ) -> None:

@@ -77,7 +77,6 @@ def test_publishing_continues_through_repeated_disconnects(
     assert len(bodies) == 1000
 
 
-@pytest.mark.quick
 def test_publishing_continues_after_a_disconnect_during_the_probe(
     broker: RabbitBroker, proxy: Proxy, queue: str, monkeypatch: pytest.MonkeyPatch, caplog
 ) -> None:
@@ -93,7 +92,6 @@ def test_publishing_continues_after_a_disconnect_during_the_probe(
     assert "unexpected error" not in caplog.text
 
 
-@pytest.mark.quick
 def test_publishing_continues_after_an_error_while_a_connection_ends(
     broker: RabbitBroker, proxy: Proxy, queue: str, caplog
 ) -> None:

@@ -15,8 +15,6 @@ from flowctl.model.ids import new_id
 from tests.inbox import consume_into_inbox, publish, until
 from tests.servers.proxy import Proxy
 
-pytestmark = pytest.mark.quick
-
 HELD = 1234.5
 
 

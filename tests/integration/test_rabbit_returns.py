@@ -14,8 +14,6 @@ from flowctl.broker.rabbit.broker import RabbitBroker
 from flowctl.model.ids import new_id
 from tests.inbox import Inbox, outgoing, until_ready
 
-pytestmark = pytest.mark.quick
-
 
 @pytest.fixture
 def broker(rabbit_url: str) -> Iterator[RabbitBroker]:

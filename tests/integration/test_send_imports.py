@@ -85,10 +85,7 @@ Database._transact = lambda *given: print("transaction") or transact(*given)
 Run = Callable[[str], str]
 
 
-@pytest.fixture(
-    scope="module",
-    params=[pytest.param("embedded", marks=pytest.mark.quick), pytest.param("servers", marks=pytest.mark.slow("servers"))],
-)  # fmt: skip
+@pytest.fixture(scope="module", params=["embedded", "servers"])
 def run(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Run:
     """Return a function that runs a program in a project whose applications are applied."""
     folder = tmp_path_factory.mktemp("project")

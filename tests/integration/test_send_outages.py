@@ -144,7 +144,6 @@ def shop(
         broker.delete_all(queues)
 
 
-@pytest.mark.quick("refuses")
 @pytest.mark.parametrize("fault", ["refuses", "hangs"])
 def test_plain_sends_need_no_database(
     shop: Shop, fault: str, monkeypatch: pytest.MonkeyPatch
@@ -245,7 +244,6 @@ def test_a_forked_sender_needs_no_database(shop: Shop) -> None:
     assert len(shop.queued("other")) == 1
 
 
-@pytest.mark.quick("refuses")
 @pytest.mark.parametrize("fault", ["refuses", "hangs"])
 def test_only_the_first_send_waits_for_the_broker(
     shop: Shop, fault: str, monkeypatch: pytest.MonkeyPatch

@@ -162,7 +162,6 @@ def test_behind_poolers_the_primary_reports_its_standbys(tmp_path: Path, pair: P
         assert missing == "Postgres on slot db3 is not connected to the primary"
 
 
-@pytest.mark.quick
 def test_a_single_server_has_no_findings_and_a_silent_member_is_named(
     tmp_path: Path, postgres_empty_url: str
 ) -> None:

@@ -92,7 +92,6 @@ def test_lock_of_another_writer_is_awaited_and_then_reported(
     apply(store, shop())
 
 
-@pytest.mark.quick
 def test_a_writer_does_not_overtake_the_one_whose_turn_it_is(
     store: Store, path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

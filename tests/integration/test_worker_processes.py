@@ -34,8 +34,6 @@ from flowctl.process import wakeup
 from tests.agent_transcript import make_assignment
 from tests.inbox import TIMEOUT, until
 
-pytestmark = pytest.mark.quick
-
 STAND_IN = str(Path(__file__).parents[1] / "fake_worker.py")
 KEY = Key("shop", "parse.deploy1")
 NAME = "h1.shop.parse.worker.1"

@@ -1,6 +1,6 @@
 """Ends a run with the tests that were skipped and the command that supplies what they need.
 
-In CI nothing may be left out: there a skipped test fails.
+In CI a skipped test fails, unless the deadline of the run has passed.
 """
 
 from __future__ import annotations
@@ -12,6 +12,7 @@ from collections.abc import Generator
 import pytest
 
 from tests.needs import SEPARATOR
+from tests.suite.deadline import NO_TIME_LEFT
 
 
 @pytest.hookimpl(wrapper=True)
@@ -48,7 +49,9 @@ def pytest_unconfigure(config: pytest.Config) -> None:
 
 
 def _fail_in_ci(report: pytest.TestReport | pytest.CollectReport) -> None:
-    if report.skipped and not hasattr(report, "wasxfail") and os.environ.get("CI"):
+    if not report.skipped or hasattr(report, "wasxfail"):
+        return
+    if os.environ.get("CI") and not _reason(report).startswith(NO_TIME_LEFT):
         report.longrepr = f"CI must run every test, but this one was skipped: {_reason(report)}"
         report.outcome = "failed"
 

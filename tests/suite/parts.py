@@ -2,28 +2,28 @@
 
 Each test is in exactly one part. The first rule that applies decides:
 
-1. its closest mark `quick` or `slow("PART")`;
-2. a fixture in `_BY_FIXTURE`;
-3. its folder, in `_BY_FOLDER`;
-4. `servers`, if it uses RabbitMQ or Postgres;
-5. otherwise it is quick.
-
-The mark `quick("VALUE")` applies only to the cases that have this value as a parameter, such as
-"embedded". A plain mark `slow` takes the part from rules 2 to 4, or else is in `long`.
+1. `quick`, if `main_uses.txt` names the test;
+2. the closest mark `slow("PART")`;
+3. a fixture in `_BY_FIXTURE`;
+4. the folder, in `_BY_FOLDER`;
+5. `servers`, if the test uses RabbitMQ or Postgres;
+6. `long`, if the test has the mark `slow`: it takes more than half a second;
+7. otherwise `quick`.
 """
 
 from __future__ import annotations
 
-from collections.abc import Generator
+from fnmatch import fnmatchcase
+from functools import cache
 from pathlib import Path
 
 import pytest
 
 QUICK = "quick"
 SLOW_PARTS = {
-    "kills": "processes that are killed under load",
-    "containers": "podman and compose",
     "ssh": "hosts that are installed and upgraded over SSH",
+    "containers": "podman and compose",
+    "kills": "processes that are killed under load",
     "outages": "servers that stop, crash or hang",
     "releases": "daemons of earlier releases",
     "browser": "pages in Chromium",
@@ -33,8 +33,22 @@ SLOW_PARTS = {
     "long": "the other tests that take long or need a further program",
 }
 """In the order in which they run: short tests come last, so that parallel processes end together."""
+LONGEST_PARTS = ("ssh", "containers", "kills")
+"""Their files take minutes each."""
 ON_REQUEST = "hosts"
 """Clusters on bare hosts and in `make faults`. They take too long for `slow`, and need an idle machine."""
+CODE_OF_PARTS = {
+    "ssh": (
+        "flowctl/features/hosts/*", "flowctl/state/migrations/*", "systemd/*",
+        "tests/*ssh*", "tests/acceptance/test_host*", "tests/remote_hosts.py", "tests/previous_release.py",
+    ),
+    "containers": (
+        "*contain*", "*image*", "*podman*", "*docker*", "*compose.*", "Containerfile",
+        "tests/servers/standins.py", "tests/servers/debian_packages.py",
+    ),
+    "oldest": ("flowctl/*", "agentd/*", "schedulerd/*", "tests/unit/*", "tests/tui/*"),
+}  # fmt: skip
+"""CI runs these parts only if such a file has changed since the last release. `*` matches `/` too."""
 QUICK_LIMIT = 120
 """Seconds after which a quick test fails; `timeout` in pyproject.toml applies to the others."""
 
@@ -46,11 +60,27 @@ _BY_FOLDER = {
     "acceptance": "daemons",
     "integration": "daemons",
 }
+_WITHOUT_DAEMONS = {
+    "tests/acceptance/test_cli_graph.py",
+    "tests/acceptance/test_cli_mistakes.py",
+    "tests/acceptance/test_cli_names.py",
+    "tests/acceptance/test_cli_without_daemons.py",
+    "tests/acceptance/test_client_local.py",
+    "tests/acceptance/test_local_due_time.py",
+    "tests/acceptance/test_local_flow.py",
+    "tests/integration/test_embedded_offers.py",
+    "tests/integration/test_installed_schema.py",
+    "tests/integration/test_library_email.py",
+    "tests/integration/test_library_http.py",
+    "tests/integration/test_send_imports.py",
+    "tests/integration/test_worker_processes.py",
+}
+"""The files to which `_BY_FOLDER` does not apply."""
 _SERVER_FIXTURES = {"shared_rabbit", "shared_postgres"}
 _SERVER_PARAMETERS = ("rabbit", "postgres", "servers")
 """Values for which a fixture requests a server while it runs."""
 _ORDER = (ON_REQUEST, *SLOW_PARTS, QUICK)
-_TESTS = Path(__file__).parents[1]
+_ROOT = Path(__file__).parents[2]
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -62,15 +92,13 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     )
 
 
-@pytest.hookimpl(wrapper=True)
-def pytest_pycollect_makeitem() -> Generator[None, object, object]:
-    """Refuse a mark `quick("VALUE")` that applies to no case of its function."""
-    made = yield
-    cases = made if isinstance(made, list) else []
-    for mark in cases[0].own_markers if cases else ():
-        if mark.name == QUICK and not any(_applies(mark, case) for case in cases):
-            raise pytest.UsageError(f'{cases[0].nodeid}: no case has the value "{mark.args[0]}"')
-    return made
+def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
+    """Spare a quick run the import of files that have no quick test."""
+    if _requested_parts(config) != {QUICK} or not collection_path.name.startswith("test_"):
+        return None
+    file = collection_path.relative_to(_ROOT).as_posix()
+    has_main_use = any(name.startswith(f"{file}::") for name in main_uses())
+    return True if _part_of_folder(file) and not has_main_use else None
 
 
 @pytest.hookimpl(trylast=True)
@@ -78,14 +106,15 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     """Keep the requested parts, and give each test its time limit and its process."""
     requested = _requested_parts(config)
     parts = {item: part_of(item) for item in items}
+    for item, part in parts.items():
+        _check_code_of_part(item, part)
     config.hook.pytest_deselected(items=[item for item in items if parts[item] not in requested])
     items[:] = [item for item in items if parts[item] in requested]
 
     # Each process starts servers when it first needs them, so the quick tests need them in only one.
     with_servers = {item for item in items if requested == {QUICK} and _uses_servers(item)}
     for item in items:
-        group = "servers" if item in with_servers else item.path.relative_to(_TESTS).as_posix()
-        item.add_marker(pytest.mark.xdist_group(group))
+        item.add_marker(pytest.mark.xdist_group("servers" if item in with_servers else _file(item)))
         if parts[item] == QUICK:
             item.add_marker(pytest.mark.timeout(QUICK_LIMIT))
 
@@ -98,28 +127,49 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
 
 def part_of(item: pytest.Item) -> str:
     """Return the name of the part that a test is in."""
-    mark = next((mark for mark in item.iter_markers() if _applies(mark, item)), None)
-    if mark is not None and mark.name == QUICK:
+    if is_main_use(item):
         return QUICK
-    if mark is not None and mark.args:
-        if mark.args[0] not in SLOW_PARTS:
-            raise pytest.UsageError(f'{item.nodeid}: unknown part "{mark.args[0]}"')
-        return mark.args[0]
+    marks = list(item.iter_markers("slow"))
+    if part := next((mark.args[0] for mark in marks if mark.args), None):
+        if part not in SLOW_PARTS:
+            raise pytest.UsageError(f'{item.nodeid}: unknown part "{part}"')
+        return part
     for fixture, part in _BY_FIXTURE.items():
         if fixture in item.fixturenames:
             return part
-    folder = item.path.relative_to(_TESTS).parts[0]
-    if folder in _BY_FOLDER:
-        return _BY_FOLDER[folder]
+    if part := _part_of_folder(_file(item)):
+        return part
     if _uses_servers(item):
         return "servers"
-    return QUICK if mark is None else "long"
+    return "long" if marks else QUICK
 
 
-def _applies(mark: pytest.Mark, item: pytest.Item) -> bool:
-    if mark.name == QUICK:
-        return not mark.args or mark.args[0] in _text_parameters(item)
-    return mark.name == "slow"
+def is_main_use(item: pytest.Item) -> bool:
+    """Return whether `main_uses.txt` names a test."""
+    function = item.nodeid.partition("[")[0]
+    return item.nodeid in main_uses() or function in main_uses()
+
+
+@cache
+def main_uses() -> frozenset[str]:
+    """Return the names in `main_uses.txt`."""
+    lines = Path(__file__).with_name("main_uses.txt").read_text().splitlines()
+    return frozenset(line for line in lines if line and not line.startswith("#"))
+
+
+def _check_code_of_part(item: pytest.Item, part: str) -> None:
+    """Refuse a test whose own change would not make CI run it."""
+    patterns = CODE_OF_PARTS.get(part)
+    if patterns and not any(fnmatchcase(_file(item), pattern) for pattern in patterns):
+        raise pytest.UsageError(f'add {_file(item)} to CODE_OF_PARTS["{part}"] in {__file__}')
+
+
+def _file(item: pytest.Item) -> str:
+    return item.nodeid.partition("::")[0]
+
+
+def _part_of_folder(file: str) -> str | None:
+    return None if file in _WITHOUT_DAEMONS else _BY_FOLDER.get(file.split("/")[1])
 
 
 def _requested_parts(config: pytest.Config) -> set[str]:
@@ -132,10 +182,6 @@ def _requested_parts(config: pytest.Config) -> set[str]:
 def _uses_servers(item: pytest.Item) -> bool:
     if _SERVER_FIXTURES.intersection(item.fixturenames):
         return True
-    return not _text_parameters(item).isdisjoint(_SERVER_PARAMETERS)
-
-
-def _text_parameters(item: pytest.Item) -> set[str]:
     callspec = getattr(item, "callspec", None)
     values = callspec.params.values() if callspec else ()
-    return {value for value in values if isinstance(value, str)}
+    return any(isinstance(value, str) and value in _SERVER_PARAMETERS for value in values)

@@ -249,7 +249,6 @@ def test_each_reason_reaches_each_reader(
     check(Case(control, term, healthy, obstacle))
 
 
-@pytest.mark.quick
 def test_a_stopped_processor_with_autoscaling_does_not_count_as_served(control: Control) -> None:
     declare(control, concurrency=0, scale=Scale(min=0, max=2))
     assert health.unserved_queue(control, QUEUE) == ""

@@ -31,7 +31,6 @@ def test_the_files_that_libraries_load_are_found(tmp_path, file):
     assert set(secrets_in_files(str(tmp_path / "app"), source)) == {"t0 ken", "pa55"}
 
 
-@pytest.mark.quick
 def test_defaults_and_names_of_accounts_stay_readable(tmp_path):
     lines = [
         "POSTGRES_PASSWORD=postgres",

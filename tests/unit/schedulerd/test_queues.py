@@ -111,7 +111,6 @@ def busy_queue(control, declare, sync):
     subscription.close()
 
 
-@pytest.mark.quick
 def test_the_embedded_broker_changes_max_length_in_use(control, declare, sync, busy_queue):
     declare(parse=rows(max_length=5))
     sync.run()
@@ -119,7 +118,6 @@ def test_the_embedded_broker_changes_max_length_in_use(control, declare, sync, b
     assert not outdated_queues.names(control)
 
 
-@pytest.mark.quick
 def test_an_outdated_queue_is_on_record_while_it_differs(control, clock, declare, sync, busy_queue):
     declare(parse=rows(max_length=1, ttl=5))
     for _ in range(2):

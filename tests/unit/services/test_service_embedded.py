@@ -174,7 +174,6 @@ def test_a_call_returns_the_first_result_that_leaves(control: Control) -> None:
     assert (answer.id, answer.status, answer.result.body) == ("two", CallStatus.FINISHED, b"2")
 
 
-@pytest.mark.quick
 @pytest.mark.parametrize("has_failed", [False, True])
 def test_a_superseded_call_gets_the_outcome_that_follows_from_its_successor(
     control: Control, has_failed: bool

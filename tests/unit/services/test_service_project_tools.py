@@ -100,7 +100,6 @@ def assert_no_leak(control: Control) -> None:
     assert [file for file in plain if PASSWORD.encode() in file.read_bytes()] == []
 
 
-@pytest.mark.quick
 def test_uv_takes_a_locked_wheel_from_the_folder_of_the_project(
     control: Control, project: Path, indexes: Indexes
 ) -> None:
@@ -449,7 +448,6 @@ def test_a_requirements_file_uses_the_indexes_in_the_settings_of_uv(
     assert origins(control) == {"own": "1.0 private"}
 
 
-@pytest.mark.quick
 def test_further_requirements_use_the_index_of_the_project(
     control: Control, project: Path, indexes: Indexes
 ) -> None:
@@ -498,7 +496,6 @@ def test_further_requirements_keep_the_constraints_of_the_project(
     assert origins(control) == {"top": "1.0 public", "base": "1.0 public"}
 
 
-@pytest.mark.quick
 def test_the_scripts_of_the_project_are_programs(control: Control, project: Path) -> None:
     files = {
         "pyproject.toml": pyproject(more='[project.scripts]\nshop-count = "shop:Cli.main"'),

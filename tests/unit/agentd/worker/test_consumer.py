@@ -138,7 +138,6 @@ def test_delayed_acknowledgements_are_sent_before_closing() -> None:
     assert subscription.acked_before_close == [(1, 1)]
 
 
-@pytest.mark.quick
 def test_deliveries_do_not_count_for_a_lane_that_their_queue_has_left() -> None:
     broker: Any = Broker()
     consumer = Consumer(broker, "w1", StillClock(), lambda _: None, lambda *_: None)

@@ -30,7 +30,6 @@ from tests import executor_harness
 from tests.agent_transcript import make_assignment
 from tests.flows import item, route
 
-pytestmark = pytest.mark.quick
 MIB = 1 << 20
 SUBREAPER = 36
 CODE = """

@@ -235,7 +235,6 @@ def test_only_the_outputs_of_a_cyclic_wait_are_diverted(done: SimpleQueue[Output
     assert done.get(timeout=TIMEOUT) is sound
 
 
-@pytest.mark.quick
 def test_a_call_waits_only_for_its_own_outputs(done: SimpleQueue[OutputBatch]) -> None:
     broker = Broker(q=0, other=9)
     sender = outputs(broker, done)
@@ -250,7 +249,6 @@ def test_a_call_waits_only_for_its_own_outputs(done: SimpleQueue[OutputBatch]) -
     assert sender.waits() == []
 
 
-@pytest.mark.quick
 def test_a_waiting_send_that_no_call_holds_becomes_a_repeat(done: SimpleQueue[OutputBatch]) -> None:
     """After a minute the scheduler publishes it, too, and the call must not run twice."""
     broker = Broker(q=0)

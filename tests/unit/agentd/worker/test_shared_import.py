@@ -8,7 +8,6 @@ import subprocess
 import sys
 from typing import Any
 
-import pytest
 from msgspec.structs import replace
 
 from agentd.execution.identity import Identity
@@ -50,7 +49,6 @@ def test_only_processors_with_the_same_code_variables_and_queues_share_an_import
     assert path_of(options={"memory": 1 << 30}) == path_of(options={"user": "another"}) == ""
 
 
-@pytest.mark.quick
 def test_the_fork_is_killed_when_its_relay_ends() -> None:
     relay, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
     command = [sys.executable, "-c", FORK, str(theirs.fileno())]

@@ -35,7 +35,6 @@ def step(files: HostFiles, name: str, url: str, password: str = "") -> bool:
     return host_logins.run(request, files).is_used
 
 
-@pytest.mark.quick
 def test_a_credential_file_is_replaced_once_the_server_accepts_the_password(
     files: HostFiles, rabbit_url: str
 ) -> None:

@@ -339,7 +339,6 @@ def let_wait(site: Site, senders: dict[str, str], *calls: LongCall) -> Callable[
     return lambda seconds: site.report(replace(report, ended=seconds), busy=len(calls))
 
 
-@pytest.mark.quick
 def test_a_wait_for_the_queue_of_a_paused_task_is_a_problem(open_site: Open) -> None:
     site = open_site(sockets=TWO_TASKS)
     report = let_wait(site, {"parse.rows": PRICE})
@@ -397,7 +396,6 @@ def test_a_wait_for_a_queue_does_not_excuse_a_hung_call(open_site: Open) -> None
     assert f"call {CALL[:12]}" in site.stalls()[0]
 
 
-@pytest.mark.quick
 @pytest.mark.parametrize(("size", "expected"), [(5, 240), (20, 240), (40, 480)])
 def test_a_batch_is_judged_by_whole_batches(open_site: Open, size: int, expected: int) -> None:
     site = open_site(sockets=(SocketSpec(name="rows", task="rows", batch=Batch(size=40)),))
