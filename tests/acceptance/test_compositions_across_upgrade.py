@@ -33,9 +33,6 @@ def after(n: int) -> int: return n
 def rescue(failure: dict) -> str: return failure["type"]
 
 @task
-def caught(failure) -> str: return failure.type
-
-@task
 def first(n: int) -> int: return n
 
 @task
@@ -71,7 +68,7 @@ def loop(n: int) -> Composition[int] | int:
         return later.s(n) | loop
     return loop.s(n + 1) if n < 4 else n
 """
-TASKS = "after rescue caught first later positive fragile total relayed inner nested loop"
+TASKS = "after rescue first later positive fragile total relayed inner nested loop"
 PLUGS = [
     "tasks.first -> tasks.later",
     "tasks.relayed -> tasks.after",
@@ -81,7 +78,7 @@ PLUGS = [
 ]
 SENDER = """
 from flowctl.errors import FlowError
-from steps import after, caught, first, fragile, later, loop, positive, relayed
+from steps import after, first, fragile, later, loop, positive, relayed, rescue
 
 print(first.send(1).run_result(later, 60))
 print(relayed.send(2).run_result(after, 60))
@@ -97,7 +94,7 @@ try:
     waiting.result(60)
 except FlowError:
     print(waiting.call.status)
-print((positive.s(-1) | later).options(deadline=60).catch(caught).call())
+print((positive.s(-1) | later).options(deadline=60).catch(rescue).call())
 """
 
 

@@ -113,3 +113,6 @@ def test_the_release_before_the_previous_one_never_runs_beside_this_one(cluster:
     with cluster.control() as control:
         assert [agent.name for agent in control.store.fleet.agents()] == ["a1"]
         assert [scheduler.name for scheduler in control.store.schedulers.schedulers()] == ["s1"]
+    for name in ("s2", "a2"):  # they have nothing to finish
+        cluster.daemons[name].abandon()
+        cluster.daemons.pop(name).kill()

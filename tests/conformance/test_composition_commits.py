@@ -15,6 +15,7 @@ from typing import Any
 import pytest
 from msgspec import structs
 
+from flowctl.config.settings import load
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.cancellation_keys import keys_of
 from flowctl.model.calls.canvas import FAILURE, Deadline, Guard, Parallel
@@ -23,10 +24,13 @@ from flowctl.model.calls.messages import RESULT_PLUG, Outgoing
 from flowctl.model.calls.pointers import read_pointer
 from flowctl.model.ids import CallId, steps_of
 from flowctl.model.states import CallStatus
+from flowctl.services.control import open_control
+from flowctl.services.leader.flow_cache import FlowCache
 from flowctl.state.calls.canvas import Canvases
 from flowctl.state.db.drivers import Mode
 from flowctl.state.schema import Schema
 from flowctl.state.store import Store, open_store
+from schedulerd.queues.unrun_calls import UnrunCalls
 from tests import stores
 from tests.canvases import (
     cancel_commit,
@@ -217,6 +221,20 @@ def test_the_scheduler_ends_a_part_whose_last_step_0_6_0_has_recorded(
     commit_as_0_6_0(store, monkeypatch, success_commit(last))
     assert end_stalled(store) == ["shop.b.mark" if keep else "shop.flow.complete"]
     assert end_stalled(store) == []
+
+
+def test_a_leader_ends_stalled_canvases_when_its_term_begins(
+    store: Store, state_url: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    bad, last = commit(store, launch_commit(parallel(step(), step()), 5, "stalled", run_id="run"))
+    commit(store, failure_commit(bad))
+    commit_as_0_6_0(store, monkeypatch, success_commit(last))
+    assert store.traffic.calls.get("stalled").status is CallStatus.WAITING
+    settings = load({"FLOWCTL_HOME": str(tmp_path), "FLOWCTL_STATE": state_url})
+    settings.paths.make()
+    with open_control(settings, name="test") as control:
+        UnrunCalls(control, FlowCache(control)).run()
+    assert store.traffic.calls.get("stalled").status is CallStatus.FAILED
 
 
 def test_the_scheduler_ends_a_closed_composition_whose_steps_0_6_0_has_dropped(
