@@ -84,6 +84,8 @@ class Destination(Struct, frozen=True, kw_only=True):
     """Whether the queue is that of a plug with `gather`."""
     waits: Sequence[str] = ()
     """With `wait: all`, the plugs into the socket, in the order of its input."""
+    priority: str = ""
+    """That of the messages in the queue that have none."""
 
 
 class UnrunCall(Struct, frozen=True, kw_only=True):
@@ -141,8 +143,12 @@ def outcome(
 
     `joined` are its values if it has completed a join or gather.
     """
-    message = unrun.message
     destination = unrun.destination
+    # Later calls inherit the priority that a worker would have given to this one.
+    message = structs.replace(
+        unrun.message, priority=unrun.message.priority or destination.priority
+    )
+    unrun = structs.replace(unrun, message=message)
     tickets = _tickets(unrun, joined)
     is_absence = message.content_type == ABSENT and not joined
     whole = _joined_input(destination, joined) if joined else message

@@ -338,6 +338,7 @@ class _Destinations:
             collectors=self._collectors,
             is_gather=bool(inbound and inbound.spec.gather),
             waits=required_inputs(socket, self.plugs) if socket and socket.spec.wait_all else (),
+            priority=socket.default_priority(inbound) if socket else "",
         )
 
     def _hides_input(self, name: SocketName) -> bool:

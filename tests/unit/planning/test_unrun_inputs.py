@@ -53,3 +53,16 @@ def test_a_value_that_no_report_can_hold_becomes_a_dead_letter() -> None:
     report, letter = timed_out(value, destination(), Join(timeout=1), "ab", NOW).outgoing
     assert json.loads(report.message.body)["input"] is None
     assert letter.queue == f"{NET}.parse.rows.dead"
+
+
+@pytest.mark.parametrize(("sent_with", "expected"), [("", "high"), ("low", "low")])
+def test_the_report_of_an_expired_call_inherits_the_priority_of_its_task(
+    sent_with: str, expected: str
+) -> None:
+    unrun = UnrunCall(
+        message=message("a", priority=sent_with),
+        destination=destination(priority="high"),
+        failure=Failure(type="expired", message="too late"),
+    )
+    (report,) = outcome(unrun, NOW)[0].outgoing
+    assert report.message.priority == expected
