@@ -13,9 +13,10 @@ from flowctl.model.calls.messages import Message
 from flowctl.model.calls.plug_messages import with_task_input
 from flowctl.planning import composition_ends
 from flowctl.portable.tasks import step_options
+from flowctl.services.calls import calls
 from flowctl.services.records import retention
 from flowctl.services.runs import found_runs
-from flowctl.state.calls import cancels, debouncing, reused_keys, run_rows
+from flowctl.state.calls import cancels, debouncing, kept_places, reused_keys, run_rows
 from flowctl.state.calls.canvas_rows import CanvasRows
 from flowctl.state.calls.part_counts import PartCounter
 from flowctl.state.calls.timers import Timers
@@ -67,6 +68,32 @@ def test_a_handler_that_does_not_wait_for_other_branches_is_noticed(monkeypatch)
     monkeypatch.setattr(CanvasRows, "strands", lambda _self, _canvas, _part: 1)
     monkeypatch.setattr(CanvasRows, "has_open_steps", lambda _self, _canvas, _part: False)
     assert is_noticed("step after its clean-up", "guards", (210, 605))
+
+
+def test_a_cancelled_composition_that_frees_its_place_too_early_is_noticed(monkeypatch):
+    needs_place = kept_places._needs_place
+
+    def without_open_steps(rows, canvas):
+        with monkeypatch.context() as patch:
+            patch.setattr(CanvasRows, "has_open_steps", lambda *_: False)
+            return needs_place(rows, canvas)
+
+    monkeypatch.setattr(kept_places, "_needs_place", without_open_steps)
+    assert is_noticed("wrong limit: compositions overlap", "combined-disturbances", (12, 20))
+
+
+def test_a_key_that_is_forgotten_while_its_composition_runs_is_noticed(monkeypatch):
+    send = calls.send
+
+    def with_other_key(control, socket, bodies, options):
+        if options.key and control.store.traffic.calls.find(sent[:1]):
+            options = structs.replace(options, key=f"other-{options.key}")
+        sent.extend(ids := send(control, socket, bodies, options))
+        return ids
+
+    sent = []
+    monkeypatch.setattr(calls, "send", with_other_key)
+    assert is_noticed("a used key makes another call", "combined", range(8))
 
 
 def test_a_debounce_that_supersedes_nothing_is_noticed(monkeypatch):
