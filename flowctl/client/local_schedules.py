@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Collection, Mapping
+from collections.abc import Collection
+from itertools import chain
 from typing import Any
 
 from msgspec.structs import replace
@@ -27,7 +28,7 @@ def with_schedules(spec: NetworkSpec, chosen: Collection[Task[..., Any] | str]) 
     """
     if isinstance(chosen, str) or not isinstance(chosen, Collection):
         raise InvalidInput(f"`schedules` must be a list of tasks or names, got {chosen!r}")
-    active = {_scheduled_socket(spec, task) for task in chosen}
+    active = {name for task in chosen for name in _scheduled_sockets(spec, task)}
     processors = tuple(_with_active(processor, active) for processor in spec.processors)
     return replace(spec, processors=processors)
 
@@ -42,26 +43,30 @@ def _with_active(processor: ProcessorSpec, active: Collection[str]) -> Processor
     return replace(processor, sockets=tuple(map(switch, processor.sockets)))
 
 
-def _scheduled_socket(spec: NetworkSpec, task: Task[..., Any] | str) -> str:
-    """Return the full name of the socket whose schedule a task or a name means."""
+def _scheduled_sockets(spec: NetworkSpec, task: Task[..., Any] | str) -> list[str]:
+    """Return the full names of the sockets whose schedules a task or a name means."""
     sockets: dict[str, SocketSpec] = {
         socket_name(processor.name, socket.name): socket
         for processor in spec.processors
         for socket in processor.sockets
     }
-    scheduled = [name for name, socket in sockets.items() if socket.schedule]
-    entries = _beat_entries(sockets)
+    scheduled = {name: _short_names(socket) for name, socket in sockets.items() if socket.schedule}
     text = _name_of(spec, task)
-    network, name = split_name(task_lookup.in_recipes([spec], text))
+    network, full_name = split_name(task_lookup.in_recipes([spec], text))
     is_own = network in ("", spec.name)
-    if is_own and name in scheduled:
-        return name
-    if text in entries:
-        return entries[text]
-    remedy = f"choose among {first_of(scheduled, 10)}" if scheduled else f"{spec.name} has none"
-    if is_own and name in sockets:
-        raise InvalidInput(f"{name} has no schedule", remedy=remedy)
-    near = nearest(text, [*scheduled, *(sockets[name].name for name in scheduled), *entries])
+    short_name = text.removeprefix(f"{spec.name}/")
+    meant = [
+        name
+        for name, short_names in scheduled.items()
+        if short_name in short_names or (is_own and name == full_name)
+    ]
+    if meant:
+        return meant
+    choices = list(scheduled)
+    remedy = f"choose among {first_of(choices, 10)}" if choices else f"{spec.name} has none"
+    if is_own and full_name in sockets:
+        raise InvalidInput(f"{full_name} has no schedule", remedy=remedy)
+    near = nearest(text, list(dict.fromkeys(chain(choices, *scheduled.values()))))
     raise NotFound("schedule", text, near=near, remedy=remedy)
 
 
@@ -78,12 +83,11 @@ def _name_of(spec: NetworkSpec, task: object) -> str:
     return task.socket
 
 
-def _beat_entries(sockets: Mapping[str, SocketSpec]) -> dict[str, str]:
-    """Return the socket of each entry of Celery's `beat_schedule`, by the name of the entry."""
-    entries = {}
-    for name, socket in sockets.items():
-        payload = json.loads(socket.schedule.payload) if socket.schedule else None
-        details = payload.get(CELERY) if isinstance(payload, dict) else None
-        if isinstance(details, dict) and BEAT_ENTRY in details:
-            entries[details[BEAT_ENTRY]] = name
-    return entries
+def _short_names(socket: SocketSpec) -> list[str]:
+    """Return the names of a socket and of its task; with Celery, also that of the beat entry."""
+    names = [socket.name, socket.task]
+    payload = json.loads(socket.schedule.payload) if socket.schedule else None
+    details = payload.get(CELERY) if isinstance(payload, dict) else None
+    if isinstance(details, dict):
+        names += [details[key] for key in ("task", BEAT_ENTRY) if key in details]
+    return names

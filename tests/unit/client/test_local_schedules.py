@@ -149,11 +149,26 @@ def test_the_sockets_of_a_recipe_are_chosen_by_name(local_flow, tmp_path):
     assert calls_in_an_hour(local_flow, "a.tick", "a.slow", "b.tick") == [0, 2, 3]
 
 
+@pytest.mark.parametrize(
+    ("own_socket", "name", "expected"),
+    [("{every: 10m}", "tick", [6, 2]), ("{every: 10m}", "a.tick", [6, 0]), ("{}", "tick", [0, 2])],
+)
+def test_the_name_of_a_task_chooses_all_its_schedules(
+    local_flow, tmp_path, own_socket, name, expected
+):
+    text = RECIPE.partition("  b:")[0].replace("{every: 10m}", own_socket)
+    local_flow.load(write(tmp_path, {"clock.yaml": text}) / "clock.yaml", schedules=[name])
+    assert calls_in_an_hour(local_flow, "a.tick", "a.slow") == expected
+
+
 @pytest.mark.slow
-@pytest.mark.parametrize(("entry", "expected"), [("often", 6), ("rarely", 2)])
-def test_an_entry_of_celery_beat_is_chosen_by_its_name(local_flow, tmp_path, entry, expected):
+@pytest.mark.parametrize(
+    ("name", "often", "rarely"), [("Clean often", 6, 0), ("Clean rarely", 0, 2), ("clean", 6, 2)]
+)
+def test_celery_beat_is_chosen_by_entry_or_task(local_flow, tmp_path, name, often, rarely):
     recipe = "network: beats\nsource: {path: ., celery: beats}\n"
     write(tmp_path, {"beats.py": CELERY, "beats.yaml": recipe})
-    local_flow.load(tmp_path / "beats.yaml", schedules=[f"Clean {entry}"])
+    local_flow.load(tmp_path / "beats.yaml", schedules=[name])
     local_flow.advance("61m")
-    assert (tmp_path / "beats.py.log").read_text().split() == [entry] * expected
+    calls = (tmp_path / "beats.py.log").read_text().split()
+    assert sorted(calls) == ["often"] * often + ["rarely"] * rarely
