@@ -234,11 +234,14 @@ def test_a_sender_is_refused_on_an_old_schema(old: OldDatabase) -> None:
     assert "flowctl db migrate" in caught.value.remedy
 
 
-def test_a_worker_that_outlived_the_upgrade_of_its_agent_is_named(old: OldDatabase) -> None:
+@pytest.mark.parametrize("expires", [-5, 50, 2 * HOUR])
+def test_a_worker_that_outlived_the_upgrade_of_its_agent_is_named(
+    old: OldDatabase, expires: int
+) -> None:
     old.create(51)
     old.agent("0.7.0")
     old.worker()
-    old.confirmation(50)
+    old.confirmation(expires)
     assert old.listed() == [LISTED_WORKER]
     old.sql("UPDATE worker SET pid = 10")
     old.sql("DELETE FROM worker_report")
