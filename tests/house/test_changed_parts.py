@@ -16,6 +16,8 @@ from tests.suite.changed_parts import changed_files, unchanged_parts
         (["docs/guides/containers.md", "flowctl/README.md"], ["ssh", "containers", "oldest"]),
         (["flowctl/tui/app.py"], ["ssh", "containers"]),
         (["agentd/containers/engine.py"], ["ssh"]),
+        (["agentd/environments.py"], ["ssh"]),
+        (["flowctl/state/fleet/upgrades.py"], ["containers"]),
         (["compose.yaml"], ["ssh", "oldest"]),
         (["flowctl/features/hosts/services/ssh.py"], ["containers"]),
         (["systemd/flowctl-agentd.service", "Containerfile"], ["oldest"]),

@@ -39,11 +39,13 @@ ON_REQUEST = "hosts"
 """Clusters on bare hosts and in `make faults`. They take too long for `slow`, and need an idle machine."""
 CODE_OF_PARTS = {
     "ssh": (
-        "flowctl/features/hosts/*", "flowctl/state/migrations/*", "systemd/*",
+        "flowctl/*host*", "flowctl/*upgrade*", "systemd/*",
+        "flowctl/state/migrations/*", "flowctl/state/schema.py", "flowctl/state/db/old_processes.py",
         "tests/*ssh*", "tests/acceptance/test_host*", "tests/remote_hosts.py", "tests/previous_release.py",
     ),
     "containers": (
         "*contain*", "*image*", "*podman*", "*docker*", "*compose.*", "Containerfile",
+        "agentd/environments.py", "agentd/execution/*", "agentd/supervisor/*", "agentd/worker/executors/*",
         "tests/servers/standins.py", "tests/servers/debian_packages.py",
     ),
     "oldest": ("flowctl/*", "agentd/*", "schedulerd/*", "tests/unit/*", "tests/tui/*"),
@@ -77,7 +79,7 @@ _WITHOUT_DAEMONS = {
 }
 """The files to which `_BY_FOLDER` does not apply."""
 _SERVER_FIXTURES = {"shared_rabbit", "shared_postgres"}
-_SERVER_PARAMETERS = ("rabbit", "postgres", "servers")
+_SERVER_PARAMETERS = ("rabbit", "postgres", "postgres-rabbit", "servers")
 """Values for which a fixture requests a server while it runs."""
 _ORDER = (ON_REQUEST, *SLOW_PARTS, QUICK)
 _ROOT = Path(__file__).parents[2]
