@@ -113,6 +113,7 @@ def test_listing_does_not_import_graph_modules(shop: Command) -> None:
     assert done.stderr.strip() == "[]"
 
 
+@pytest.mark.slow
 def test_live_graph_restores_the_terminal(shop: Command) -> None:
     leader, follower = pty.openpty()
     process = subprocess.Popen(

@@ -214,6 +214,7 @@ def test_outcome_of_pytest_in_a_call_ends_the_test(tasks: Any) -> None:
         assert len(flow.failures()) == 1
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "order",
     [
@@ -263,6 +264,7 @@ def test_run_local_uses_mocks_but_not_another_module_of_that_name(project: Path)
             assert list(found.check().results.values()) == [[expected]]
 
 
+@pytest.mark.slow
 def test_plugin_keeps_a_flow_of_a_local_test_from_the_cluster(project: Path) -> None:
     (project / "test_it.py").write_text(
         "import pytest\nfrom flowctl import Flow\nearly = Flow('till').open()\n"
@@ -284,6 +286,7 @@ def test_plugin_keeps_a_flow_of_a_local_test_from_the_cluster(project: Path) -> 
     assert "a Flow used a real cluster in test_it.py::test_without_fixture; add" in shown
 
 
+@pytest.mark.slow
 def test_plugin_guards_and_reports(project: Path) -> None:
     (project / "test_it.py").write_text(
         "import sys, pytest\nfrom till_tasks import *\nfrom flowctl.portable import sending\n"

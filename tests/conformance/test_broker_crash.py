@@ -125,6 +125,7 @@ def test_nothing_is_lost_while_workers_are_killed_all_the_time(
     assert len(drain(broker, queue)) <= 3 * prefetch
 
 
+@pytest.mark.slow
 def test_a_publisher_and_a_consumer_are_killed_together(
     broker: Broker, queue: str, start: Start
 ) -> None:

@@ -29,6 +29,7 @@ def queue_of(sizes: list[int], plug_size: int) -> str:
     return plug_queue(network, plug)
 
 
+@pytest.mark.slow
 @seed(11)
 @settings(
     max_examples=12, database=None, phases=[Phase.generate], report_multiple_bugs=False,

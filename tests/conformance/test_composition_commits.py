@@ -114,6 +114,7 @@ def test_a_step_that_returns_a_composition_after_the_cancellation_starts_nothing
     assert store.dump()["canvas"] == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("cause", ["cancellation", "rejection"])
 def test_no_composition_escapes_an_end_that_races_with_its_start(store: Store, cause: str) -> None:
     for _ in range(8):

@@ -131,6 +131,7 @@ def test_a_failure_that_is_passed_on_ends_the_other_branches(flow: LocalFlow) ->
     assert (failure_of(handle), waiting(flow)) == ("ValueError", {})
 
 
+@pytest.mark.slow
 def test_a_task_that_raises_a_type_of_flowctl_fails_as_any_other(
     flow: LocalFlow, store: Store
 ) -> None:

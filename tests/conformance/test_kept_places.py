@@ -253,6 +253,7 @@ def test_a_removed_socket_keeps_the_place_and_a_purge_frees_it(shop: LocalFlow) 
     assert len(store.traffic.partitions.take(sockets, "worker", [([SOCKET], 1)]).calls) == 1
 
 
+@pytest.mark.slow
 def test_a_restored_backup_has_the_kept_and_the_inner_places(shop: LocalFlow) -> None:
     PLANS["outer"] = lambda: parallel(order.s("bob", "b1"), order.s("bob", "b2"))
     fail_first(shop)

@@ -68,6 +68,7 @@ def url(request: pytest.FixtureRequest, tmp_path: Path) -> str:
     return str(request.getfixturevalue("postgres_server").database())
 
 
+@pytest.mark.slow
 def test_a_field_and_a_migration_make_a_column(next_release: Path, url: str) -> None:
     printed = subprocess.check_output(
         [sys.executable, "-c", NEXT_RELEASE, url],

@@ -43,6 +43,7 @@ def remaining(store: Store) -> set[str]:
     return set(stores.ids(store.traffic.calls.page(CallFilter(limit=10_000))[0]))
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("small_chunks")
 def test_the_work_for_a_call_does_not_grow_with_the_calls_that_are_kept(store: Store) -> None:
     work = []

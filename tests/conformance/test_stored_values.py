@@ -328,6 +328,7 @@ def test_accounts_read_only_the_values_of_their_networks(
         team.close()
 
 
+@pytest.mark.slow
 def test_a_large_list_of_results_is_stored_and_kept_while_it_is_needed(
     control: Control, tmp_path: Path
 ) -> None:

@@ -10,6 +10,7 @@ import grimp
 import pytest
 
 
+@pytest.mark.slow
 def test_there_is_no_import_cycle() -> None:
     graph = grimp.build_graph("flowctl", "agentd", "schedulerd", cache_dir=None)
     imports = {module: graph.find_modules_directly_imported_by(module) for module in graph.modules}

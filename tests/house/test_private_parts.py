@@ -11,6 +11,8 @@ from collections.abc import Iterator
 from functools import cache
 from pathlib import Path
 
+import pytest
+
 from tests.needs import WITH_DJANGO_TASKS
 
 ROOT = Path(__file__).parents[2]
@@ -73,6 +75,7 @@ def inherited_private_members(module: str, tree: ast.Module) -> Iterator[tuple[s
                     yield library, f"{base.__name__}.{name}"
 
 
+@pytest.mark.slow
 def test_each_library_has_one_module_with_private_uses() -> None:
     uses: dict[tuple[str, str], list[str]] = {}
     for module, source in SOURCES.items():

@@ -64,6 +64,7 @@ def test_listing_imports_nothing_heavy(tmp_path: Path) -> None:
     assert "peewee" in found
 
 
+@pytest.mark.slow
 def test_listing_with_rows_imports_only_what_it_shows(tmp_path: Path) -> None:
     recipe = tmp_path / "recipe.yaml"
     recipe.write_text(RECIPE)

@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 import msgspec
+import pytest
 from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, rule
@@ -315,5 +316,5 @@ def _number(key: Key) -> int:
     return int(key.deployment.removeprefix("parse.deploy"))
 
 
-TestAgent = Agent.TestCase
+TestAgent = pytest.mark.slow(Agent.TestCase)
 TestAgent.settings = settings(max_examples=120, stateful_step_count=50, deadline=None)

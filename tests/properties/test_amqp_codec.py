@@ -65,6 +65,7 @@ def of_pika(
     return b"".join(item.marshal() for item in [*frames, *(frame.Body(channel, p) for p in parts)])
 
 
+@pytest.mark.slow
 @given(ours, st.binary(max_size=50), channels, st.integers(1, 20), short, short, st.booleans())
 def test_publish_frames_match_pika(
     table: dict[str, Any],

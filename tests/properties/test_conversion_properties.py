@@ -15,6 +15,7 @@ from uuid import UUID
 
 import msgspec
 import pydantic
+import pytest
 from hypothesis import given, reject, settings
 from hypothesis import strategies as st
 
@@ -175,6 +176,7 @@ def test_a_value_of_a_plain_type_arrives_and_matches_its_schema(kind: Kind, data
     assert contract.violations(written) == []
 
 
+@pytest.mark.slow
 @settings(max_examples=150)
 @given(st.recursive(SCALARS | UNUSUAL, _ambiguous, max_leaves=5), st.data())
 def test_no_value_changes_silently(kind: Kind, data: Any) -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pytest
 from hypothesis import HealthCheck, given, settings
 
 from flowctl.features.editor.rules.form import fields, set_text, with_settings
@@ -10,6 +11,7 @@ from flowctl.model.networks.flow import NetworkSpec
 from tests.properties.test_recipe_roundtrip import networks
 
 
+@pytest.mark.slow
 @settings(deadline=None, max_examples=20, suppress_health_check=[HealthCheck.too_slow])
 @given(networks())
 def test_accepting_the_text_of_each_field_changes_nothing(spec: NetworkSpec) -> None:

@@ -165,6 +165,7 @@ def test_a_frame_arrives_as_it_was(frame: pd.DataFrame) -> None:
     assert described(trip(frame)) == described(frame)
 
 
+@pytest.mark.slow
 @settings(max_examples=150)
 @given(object_columns(2, KINDS))
 def test_cells_arrive_as_they_were(column: pd.Series) -> None:

@@ -113,6 +113,7 @@ def active(snapshot, owner):
     ]
 
 
+@pytest.mark.slow
 @given(fleets())
 def test_no_agent_is_ever_overcommitted(snapshot):
     before = held_slots(snapshot)
@@ -126,6 +127,7 @@ def test_no_agent_is_ever_overcommitted(snapshot):
             assert grown < 0 or now[step.agent] <= offered[step.agent]
 
 
+@pytest.mark.slow
 @given(fleets())
 def test_no_memory_and_no_gpu_is_reserved_twice(snapshot):
     needs = {(owner.network, owner.name): owner.spec.resources for owner in snapshot.processors}

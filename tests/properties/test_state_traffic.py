@@ -8,6 +8,7 @@ import tempfile
 from datetime import timedelta
 from pathlib import Path
 
+import pytest
 from hypothesis import HealthCheck, settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, rule
@@ -140,7 +141,7 @@ class Traffic(RuleBasedStateMachine):
         assert {id_ for id_, known in known.items() if known.status in TERMINAL} == ended
 
 
-TestTraffic = Traffic.TestCase
+TestTraffic = pytest.mark.slow(Traffic.TestCase)
 TestTraffic.settings = settings(
     max_examples=15,
     stateful_step_count=20,

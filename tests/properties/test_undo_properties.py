@@ -144,6 +144,7 @@ def test_every_change_can_be_undone_and_redone(base: Control, acts: Sequence[Act
         assert observe(base) == after
 
 
+@pytest.mark.slow
 @settings(max_examples=15, deadline=None)
 @given(acts=ACTS, chosen=st.integers(0, 20))
 def test_out_of_order_undo_is_rejected_or_reverts_only_its_own_change(

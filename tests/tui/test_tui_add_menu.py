@@ -55,6 +55,7 @@ def test_an_entry_of_the_library_goes_into_the_draft(home: Home) -> None:
     assert "parse-2.do" in {plug.source for plug in spec(home).plugs}
 
 
+@pytest.mark.slow
 def test_the_first_network_can_begin_with_the_library(empty: Home) -> None:
     async def play(shown: Screen) -> None:
         await open_graph(shown)

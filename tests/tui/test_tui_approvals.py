@@ -1,5 +1,7 @@
 """The inbox: keys decide about the selected call, with or without a comment."""
 
+import pytest
+
 from flowctl.model.calls.messages import Failure
 from flowctl.model.networks.nodes import ProcessorType
 from flowctl.model.states import CallStatus
@@ -9,6 +11,7 @@ from tests.approvals import request
 from tests.screen import Home, Screen
 
 
+@pytest.mark.slow
 def test_calls_are_approved_and_rejected(home: Home) -> None:
     stores.apply(
         home.control.store, stores.shop(processors=(stores.processor("review", "order"),), plugs=())
@@ -39,6 +42,7 @@ def test_calls_are_approved_and_rejected(home: Home) -> None:
     ]
 
 
+@pytest.mark.slow
 def test_the_overview_of_an_app_leads_to_its_runs_and_approvals(home: Home) -> None:
     store = home.control.store
     review = stores.processor("review", "order", type=ProcessorType.APPROVAL)

@@ -41,6 +41,7 @@ def test_every_symbol_has_an_ascii_fallback(room: str) -> None:
             assert not {s for s in signs if not s.isascii() and to_ascii(s) == "?"}, path
 
 
+@pytest.mark.slow
 def test_gauges_are_ascii_and_read_only_users_are_offered_no_changes(home: Home) -> None:
     async def play(screen: Screen) -> None:
         await screen.press("6")

@@ -25,6 +25,7 @@ def test_cockpit_opens_at_the_overview_and_confirms_quitting(home: Home) -> None
     home.play(play)
 
 
+@pytest.mark.slow
 def test_escape_goes_back_and_never_offers_to_quit(home: Home) -> None:
     async def play(screen: Screen) -> None:
         await screen.press("2")

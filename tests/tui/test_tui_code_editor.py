@@ -28,6 +28,7 @@ def terminal(monkeypatch: pytest.MonkeyPatch) -> pytest.MonkeyPatch:
     return monkeypatch
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("terminal")
 def test_new_code_starts_from_a_template(home: Home) -> None:
     async def play(shown: Screen) -> None:

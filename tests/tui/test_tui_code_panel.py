@@ -9,6 +9,7 @@ from flowctl.tui.widgets.code_panel import CodePanel, Page
 from tests.screen import Home, Screen
 
 
+@pytest.mark.slow
 def test_typed_lines_are_indented_and_joined(home: Home) -> None:
     texts: list[str] = []
 

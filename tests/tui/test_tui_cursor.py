@@ -30,6 +30,7 @@ def here(screen: Screen) -> str:
     return target.address if target else ""
 
 
+@pytest.mark.slow
 def test_each_overview_line_keeps_the_cursor_on_refresh(busy: Home) -> None:
     async def play(screen: Screen) -> None:
         await outline(screen)

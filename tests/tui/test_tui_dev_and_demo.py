@@ -5,6 +5,8 @@ from __future__ import annotations
 from pathlib import Path
 from queue import SimpleQueue
 
+import pytest
+
 from flowctl.model.calls.messages import Failure
 from flowctl.model.networks.flow import NetworkSpec, Source, SourceKind
 from flowctl.model.states import CallStatus
@@ -35,6 +37,7 @@ async def edit(shown: Screen) -> CodePanel:
     return panel
 
 
+@pytest.mark.slow
 def test_e_opens_the_failing_line_of_the_project_or_the_task(home: Home, tmp_path: Path) -> None:
     (tmp_path / "tasks.py").write_text(TASKS)
     (tmp_path / "rates.py").write_text(RATES)

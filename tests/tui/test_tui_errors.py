@@ -42,6 +42,7 @@ async def open_errors(screen: Screen) -> None:
     await screen.until_shows("3 failures")
 
 
+@pytest.mark.slow
 def test_failures_are_grouped_and_opened(failed: Home) -> None:
     async def play(screen: Screen) -> None:
         await open_errors(screen)

@@ -14,6 +14,7 @@ async def at_menu(screen: Screen, *words: str) -> None:
         await screen.type(word)
 
 
+@pytest.mark.slow
 def test_menu_leads_to_every_view_and_to_dead_letters(home: Home) -> None:
     async def play(screen: Screen) -> None:
         await at_menu(screen)
@@ -82,6 +83,7 @@ def test_commands_begin_in_the_menu(home: Home) -> None:
     home.play(play, size=(120, 50), wishes=CockpitOptions(readonly=True))
 
 
+@pytest.mark.slow
 def test_tabs_fit_the_smallest_screen_and_former_tabs_keep_their_keys(home: Home) -> None:
     keys = {"2": "networks", "5": "processors", "8": "events", "9": "calls", "%": "monitor",
             "$": "runs", "!": "errors", "#": "tasks"}  # fmt: skip

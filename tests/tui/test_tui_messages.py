@@ -37,6 +37,7 @@ def waiting_ids(home: Home, queue: str = QUEUE) -> list[str]:
     return [message.id[-1] for message in queues.peek(home.control, queue)]
 
 
+@pytest.mark.slow
 def test_messages_are_read_without_being_consumed(waits: Home) -> None:
     async def play(screen: Screen) -> None:
         await screen.press("4")

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from tests.screen import Home, Screen
 from tests.tui.test_tui_network_editor import open_graph
 
@@ -12,6 +14,7 @@ async def click(shown: Screen, text: str, button: int = 1) -> None:
     await shown.pilot.pause()
 
 
+@pytest.mark.slow
 def test_all_actions_of_an_object_have_a_place_to_click(home: Home) -> None:
     async def play(shown: Screen) -> None:
         await open_graph(shown)

@@ -20,6 +20,7 @@ def deleted_an_hour_ago(home: Home) -> None:
     home.clock.pass_by(3600)
 
 
+@pytest.mark.slow
 def test_the_network_is_shown_as_it_was_and_esc_returns(home: Home) -> None:
     deleted_an_hour_ago(home)
 

@@ -45,6 +45,7 @@ def ran(home: Home) -> Home:
     return home
 
 
+@pytest.mark.slow
 def test_runs_are_approved_and_retried_from_their_lists(ran: Home) -> None:
     async def play(screen: Screen) -> None:
         await screen.type("$")
@@ -238,6 +239,7 @@ def test_a_change_leaves_only_its_failures_marked(ran: Home) -> None:
     ran.play(play, size=(80, 24))
 
 
+@pytest.mark.slow
 def test_a_term_is_applied_or_keeps_all_rows_from_being_marked(ran: Home) -> None:
     async def play(screen: Screen) -> None:
         for command, shown in (
@@ -262,6 +264,7 @@ def test_a_term_is_applied_or_keeps_all_rows_from_being_marked(ran: Home) -> Non
     ran.play(play, size=(120, 30))
 
 
+@pytest.mark.slow
 def test_a_replayed_run_says_so_and_its_details_have_its_keys(ran: Home) -> None:
     replayed = f"replayed as {replays.replay(ran.control, FAILED).id[:12]}"
 

@@ -38,6 +38,7 @@ async def until_hinted(screen: Screen, hint: str) -> None:
     await screen.until(lambda: hint in screen.lines()[-1], f"the hint {hint}")
 
 
+@pytest.mark.slow
 def test_a_run_opens_at_its_failure_and_is_searched_by_input(home: Home, run_id: str) -> None:
     async def play(screen: Screen) -> None:
         screen.main_screen.command_line.run(f"trace run/{run_id}")

@@ -66,6 +66,7 @@ def read(code: Code, path: str) -> str:
     return Path(code.paths[0], path).read_text()
 
 
+@pytest.mark.slow
 def test_nested_and_relative_submodules_are_checked_out(made: Repositories) -> None:
     made.make("app", "three", itself=f"file://{made.folder}/app")
     code = fetch(made)

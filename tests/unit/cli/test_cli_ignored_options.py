@@ -78,6 +78,7 @@ def test_an_option_is_named_only_without_what_it_needs(
     assert "has no effect" not in flowctl.ok(*command.split(), needed).err
 
 
+@pytest.mark.slow
 def test_a_cockpit_for_this_machine_warns_that_it_has_no_tls(flowctl: Command) -> None:
     process = flowctl.begin("ui", "--serve", "--certificate", "c", "--key", "k", "--behind-proxy")
     assert process.stdout is not None

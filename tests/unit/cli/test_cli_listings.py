@@ -49,6 +49,7 @@ def record(control: Control, letter: str, count: int, **fields: object) -> None:
     control.store.traffic.recorder.commit(batch)
 
 
+@pytest.mark.slow
 def test_calls_that_arrive_meanwhile_change_nothing(home: tuple[Command, Control]) -> None:
     command, control = home
     process = command.begin("ls", "calls", "-o", "jsonl", "--status", "finished")

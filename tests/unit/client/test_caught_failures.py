@@ -301,6 +301,7 @@ def test_a_cancellation_without_handlers_reports_no_clean_up(flow: LocalFlow) ->
     assert not run_cancellations.cancel_run(flow._control, late.send().id).cleans_up
 
 
+@pytest.mark.slow
 def test_polls_use_up_no_retry_and_lengthen_no_backoff(flow: LocalFlow) -> None:
     handle = poll.s().options(deadline="90s").send()
     assert handle.result() == 40
@@ -309,6 +310,7 @@ def test_polls_use_up_no_retry_and_lengthen_no_backoff(flow: LocalFlow) -> None:
     assert list(flow._control.store._database.execute(query)) == [(7,)]
 
 
+@pytest.mark.slow
 def test_a_task_without_retries_polls_until_its_deadline(flow: LocalFlow) -> None:
     handle = wait.s().options(deadline="1790s").catch(rescue).send()
     assert handle.result() == "deadline"

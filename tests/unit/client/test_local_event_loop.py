@@ -98,6 +98,7 @@ def shop(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[ModuleType
             task.cancel()
 
 
+@pytest.mark.slow
 def test_client_with_a_background_task_serves_all_flows_and_processors(shop: ModuleType) -> None:
     for _ in range(2):
         with LocalFlow():

@@ -86,6 +86,7 @@ def test_a_key_with_other_arguments_causes_a_warning(caplog: pytest.LogCaptureFi
         ]
 
 
+@pytest.mark.slow
 def test_sends_of_on_commit_leave_although_the_attempt_fails(tmp_path: Path) -> None:
     (tmp_path / "blog.py").write_text(DJANGO)
     command = [sys.executable, "-c", "import blog; blog.main()"]

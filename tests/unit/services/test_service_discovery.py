@@ -99,6 +99,7 @@ def read_application(target: str, control: Control) -> ProcessorSpec:
     return processor
 
 
+@pytest.mark.slow
 def test_queues_tasks_and_variables_are_found(
     project: Path, control: Control, several_hosts: Control, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -159,6 +160,7 @@ import overrides
 """
 
 
+@pytest.mark.slow
 def test_settings_that_uploaded_tasks_would_miss_are_named(project: Path) -> None:
     recipe = "network: n\nsource: {project: ., celery: tasks}"
     write(project, {".gitignore": ".env\nlocal_*", "tasks.py": SMALL + LOADING, "r.yaml": recipe})
@@ -181,6 +183,7 @@ def test_settings_that_uploaded_tasks_would_miss_are_named(project: Path) -> Non
     )
 
 
+@pytest.mark.slow
 def test_ignored_code_is_named_only_if_uploaded_code_imports_it(project: Path) -> None:
     lazy = """
 def later():

@@ -100,6 +100,7 @@ def assert_no_leak(control: Control) -> None:
     assert [file for file in plain if PASSWORD.encode() in file.read_bytes()] == []
 
 
+@pytest.mark.slow
 def test_uv_takes_a_locked_wheel_from_the_folder_of_the_project(
     control: Control, project: Path, indexes: Indexes
 ) -> None:
@@ -448,6 +449,7 @@ def test_a_requirements_file_uses_the_indexes_in_the_settings_of_uv(
     assert origins(control) == {"own": "1.0 private"}
 
 
+@pytest.mark.slow
 def test_further_requirements_use_the_index_of_the_project(
     control: Control, project: Path, indexes: Indexes
 ) -> None:

@@ -42,6 +42,7 @@ def names_after(words, warnings):
     return text.partition(words)[2].partition(";")[0].split(", ")
 
 
+@pytest.mark.slow
 def test_a_path_beside_the_project_moves_unless_it_is_written_out(project, monkeypatch):
     above = project.parent
     monkeypatch.setenv("HOME", str(above))
@@ -114,6 +115,7 @@ def test_the_application_may_read_the_file_of_a_recipe_by_other_rules(project):
     assert names_after("has other values of ", warnings) == ["$SITE"]
 
 
+@pytest.mark.slow
 def test_a_file_of_variables_that_only_this_machine_has_is_named(project):
     write(project.parent, {"shop.env": "SHOP_DB=real"})
     files = {".env": "A=1", "r.yaml": f"{RECIPE}env_file: [.env]"}
@@ -128,6 +130,7 @@ def test_a_setting_from_a_variable_of_the_session_is_named(project, monkeypatch)
     assert names_after("has other values of ", warnings) == ["TIME_ZONE"]
 
 
+@pytest.mark.slow
 def test_a_failure_in_the_copy_shows_its_place_but_no_values(project):
     code = "if not os.path.exists('local.ini'): raise ValueError('password is hunter2')"
     (warning,) = warnings_of(project, code, {"local.ini": ""})

@@ -34,6 +34,7 @@ def test_opening_loads_no_library() -> None:
     assert loaded_modules(code) & {"peewee", "msgspec", "sqlite3", "psycopg2", "psycopg"} == set()
 
 
+@pytest.mark.slow
 def test_sqlite_loads_no_driver_of_another_database(tmp_path: Path) -> None:
     url = f"sqlite:///{tmp_path / 'state.db'}"
     code = f"""

@@ -83,6 +83,7 @@ def test_a_join_is_by_run_and_names_what_it_still_needs(home: Home) -> None:
     assert joins["take"] == Join()
 
 
+@pytest.mark.slow
 def test_undo_after_a_discarded_draft_restores_it(home: Home) -> None:
     async def play(shown: Screen) -> None:
         await open_graph(shown)

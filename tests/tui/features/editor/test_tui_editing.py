@@ -21,6 +21,7 @@ def replace_text(screen: Screen, before: str, after: str) -> None:
     panel.save(panel.text.replace(before, after))
 
 
+@pytest.mark.slow
 def test_an_edit_shows_its_plan_and_is_applied_by_y(home: Home) -> None:
     async def play(screen: Screen) -> None:
         await screen.press("5")

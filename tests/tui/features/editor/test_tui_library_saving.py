@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import pytest
+
 from flowctl.features.graph.drawing.cursor import Item
 from flowctl.services.editing import library
 from tests.screen import Home, Screen
 from tests.tui.test_tui_network_editor import open_graph, view
 
 
+@pytest.mark.slow
 def test_marked_processors_are_saved_to_the_library_as_drafted(home: Home) -> None:
     async def play(shown: Screen) -> None:
         await open_graph(shown)

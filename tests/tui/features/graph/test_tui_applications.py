@@ -33,6 +33,7 @@ async def open_graph(shown: Screen, network: str) -> Graph:
     return view
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("size", [(80, 24), (120, 40)])
 def test_order_flow_fits_with_rates_and_triggers(home: Home, size: tuple[int, int]) -> None:
     sample_applications.orders(home.control)
@@ -103,6 +104,7 @@ def test_keys_on_a_task_show_its_failure_and_scale_its_processor(home: Home) -> 
     home.play(play, size=(120, 40))
 
 
+@pytest.mark.slow
 def test_table_of_tasks_shows_all_figures_and_leads_to_the_failure(home: Home) -> None:
     sample_applications.saas(home.control)
 

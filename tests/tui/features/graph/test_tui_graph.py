@@ -69,6 +69,7 @@ def play(
     home.play(act, size=size, wishes=wishes)
 
 
+@pytest.mark.slow
 def test_key_3_opens_the_graph_and_arrows_follow_the_plugs(home: Home) -> None:
     async def act(screen: Screen) -> None:
         await screen.press("2")

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import pytest
+
 from flowctl.features.graph.drawing.cursor import Item
 from flowctl.features.graph.views.graph import Graph
 from tests.screen import PLAIN, Home, Screen, shop
 
 
+@pytest.mark.slow
 def test_a_network_is_one_card_that_opens_it(home: Home) -> None:
     billing = shop(["price", "book"])
     home.apply({**billing, "network": "billing", "plugs": ["price.do -> book.do"]})

@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import pytest
+
 from flowctl.features.graph.drawing.cursor import Item
 from flowctl.features.graph.views.graph import Graph
 from flowctl.tui.core.targets import Target
 from tests.screen import PLAIN, Home, Screen, shop
 
 
+@pytest.mark.slow
 def test_groups_are_framed_and_another_network_opens(home: Home) -> None:
     home.apply({**shop(["price"]), "network": "billing", "plugs": []})
     recipe = shop(["parse", "store"])

@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+import pytest
+
 from tests.screen import shop
 
 
+@pytest.mark.slow
 def test_send_is_drawn_and_its_line_names_the_sockets(home) -> None:
     home.apply(shop() | {"plugs": []})
     ids = {socket.name: socket.id for socket in home.control.store.flows.sockets()}

@@ -109,6 +109,7 @@ def test_a_network_is_tried_before_it_is_applied(home: Home) -> None:
     home.play(play, size=(120, 30))
 
 
+@pytest.mark.slow
 def test_a_message_is_sent_to_an_entry_of_a_network(home: Home) -> None:
     apply_tax(home)
     apply_shop(home)

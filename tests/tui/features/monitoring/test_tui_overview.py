@@ -38,6 +38,7 @@ async def down_to(screen: Screen, key: str) -> None:
     raise AssertionError(f"{key} is not in the overview\n{screen.text}")
 
 
+@pytest.mark.slow
 def test_problems_come_first_with_their_reason(busy: Home) -> None:
     async def play(screen: Screen) -> None:
         await at_overview(screen)

@@ -11,6 +11,7 @@ from tests.screen import Home, Screen
 QUEUE = "orders.parse.rows-enrich.one"
 
 
+@pytest.mark.slow
 def test_a_tree_folds_and_unfolds(home: Home) -> None:
     sample_cluster.fill(home.control)
 

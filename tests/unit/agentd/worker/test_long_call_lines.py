@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from pathlib import Path
 
+import pytest
+
 from agentd.worker.call.routing import CallOutput
 from agentd.worker.call.streams import CREDITS, Stream
 from agentd.worker.status_report import snapshot
@@ -24,6 +26,7 @@ def long_calls(stand: Stand, now: float) -> tuple[LongCall, ...]:
     return snapshot(stand.crew.pool, None, now, is_draining=False).long_calls
 
 
+@pytest.mark.slow
 def test_each_kind_of_call_reports_its_line_and_continues(tmp_path: Path) -> None:
     kinds = [(code, calls) for code in (PLAIN, AWAITING, BLOCKING) for calls in (1, 3)]
     stands = [start(tmp_path, code, calls) for code, calls in kinds]  # so that they wait together

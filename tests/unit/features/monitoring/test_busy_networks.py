@@ -71,6 +71,7 @@ def measure(control):
     return flow_graphs.measure(control, control.store.flows.topology("shop")).overlay
 
 
+@pytest.mark.slow
 def test_screens_read_no_more_at_a_higher_rate(control):
     def work():
         return {
