@@ -7,10 +7,12 @@ from contextlib import closing, contextmanager
 from datetime import timedelta
 from pathlib import Path
 
+import pytest
 from msgspec import json
 
 from flowctl.model.calls.call_events import RECOVERY
 from flowctl.model.calls.canvas import Canvas, Step
+from flowctl.model.calls.held_calls import HeldCall, HoldReason
 from flowctl.model.calls.joining import Arrival, Slot
 from flowctl.model.calls.messages import Outgoing
 from flowctl.model.ids import CallId
@@ -131,3 +133,21 @@ def test_a_deadline_since_the_backup_may_have_started_a_call(store: Store, tmp_p
     with recovered(store, [], tmp_path) as other:
         handlers = [message(f"after-{run}", run_id=run) for run in ("late", "in-time")]
         assert other.traffic.starts.earlier("shop", handlers) == {"after-late": RECOVERY}
+
+
+@pytest.mark.parametrize("reason", [HoldReason.LIMIT, HoldReason.APPROVAL])
+def test_a_call_that_was_held_in_the_backup_may_have_started(
+    store: Store, tmp_path: Path, reason: HoldReason
+) -> None:
+    marked = stores.processor("store", sockets=(SocketSpec(name="save", at_most_once=True),))
+    stores.apply(store, stores.shop(processors=(stores.processor("parse", "rows"), marked)))
+    held = message("held", run_id="order")
+    socket = "shop.store.save"
+    since = store._clock.now()
+    stores.hold(
+        store, [HeldCall(message=held, socket=socket, queue=socket, reason=reason, since=since)]
+    )
+    with recovered(store, [], tmp_path) as other:
+        messages = [held, message("next-step", run_id="order"), message("new", run_id="new")]
+        refused = dict.fromkeys(("held", "next-step"), RECOVERY)
+        assert other.traffic.starts.earlier("shop", messages) == refused

@@ -114,6 +114,17 @@ def test_a_step_that_returns_a_composition_after_the_cancellation_starts_nothing
     assert store.dump()["canvas"] == []
 
 
+def test_a_step_that_returns_a_composition_in_a_closed_part_starts_nothing(store: Store) -> None:
+    guard = Guard(body=parallel(step(), step()), handler=step("b.mark"))
+    failing, closed, outside = commit(store, returned_commit(parallel(guard, step())))
+    assert commit(store, rejection_commit(failing)) == []
+    (handler,) = commit(store, returned_commit(ONE, closed))
+    assert handler.queue == "shop.b.mark"
+    assert store.traffic.calls.get(closed.message.id).status is CallStatus.CANCELLED
+    (inner,) = commit(store, returned_commit(ONE, outside))
+    assert inner.queue == "shop.a.mark"
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize("cause", ["cancellation", "rejection"])
 def test_no_composition_escapes_an_end_that_races_with_its_start(store: Store, cause: str) -> None:

@@ -64,6 +64,17 @@ def test_a_dead_letter_keeps_the_first_call_of_its_run_in_an_earlier_period(stor
     assert remaining(store) == {"c0", "c200"}
 
 
+def test_the_age_of_a_call_counts_from_its_end(store: Store) -> None:
+    end = NOON + timedelta(days=8)
+    store.traffic.recorder.commit([single(0, finished_at=end), single(1)])
+    calls = store.traffic.calls
+    assert store.retention.older("calls", end) == 1
+    assert calls.expire(end) == 1
+    assert remaining(store) == {"c0"}
+    assert calls.result("c0").body == b"1"
+    assert calls.expire(end + timedelta(seconds=1)) == 1
+
+
 @pytest.mark.usefixtures("small_chunks")
 def test_more_calls_of_one_moment_than_a_transaction_deletes(store: Store) -> None:
     store.traffic.recorder.commit(
