@@ -6,6 +6,7 @@ from collections.abc import Generator
 from functools import partial
 from itertools import zip_longest
 from pathlib import Path
+from tempfile import TemporaryDirectory
 
 import pytest
 
@@ -20,8 +21,10 @@ def run(runner: Runner) -> None:
     options = [argument for argument in runner.arguments if argument.startswith("-")]
     paths = [argument for argument in runner.arguments if argument not in options]
     files = dict.fromkeys(name.partition("::")[0] for name in runner.names)
-    arguments = [*options, "-p", "no:cacheprovider", "--tb=no", *(files or paths)]
-    pytest.main(arguments, plugins=[_Plugin(runner)])
+    # In the usual folder, pytest would end by deleting the files of other runs, which can take minutes.
+    with TemporaryDirectory(prefix="mutants-") as folder:
+        options += ["-p", "no:cacheprovider", "--tb=no", f"--basetemp={folder}/tests"]
+        pytest.main([*options, *(files or paths)], plugins=[_Plugin(runner)])
 
 
 class _Plugin:
