@@ -17,6 +17,7 @@ from flowctl.features.monitoring.services import why
 from flowctl.model.calls.messages import Payload
 from flowctl.model.cluster.access import Role
 from flowctl.model.cluster.journal import Author
+from flowctl.model.cluster.retention import Age
 from flowctl.model.networks.flow import NetworkSpec, PlugSpec
 from flowctl.model.networks.locks import Lock
 from flowctl.model.networks.secret import SecretReference
@@ -28,6 +29,7 @@ from flowctl.services.cluster import locks, processors
 from flowctl.services.control import Control, open_control
 from flowctl.services.networks import networks, recipes, sockets, undo
 from flowctl.services.queues import queues
+from flowctl.services.records import retention
 from flowctl.state.store import Store
 from tests import stores
 from tests.accounts import Team
@@ -134,6 +136,16 @@ def test_only_the_lock_holder_may_change_the_processor(people: People, kind: str
     assert len(people.daemon.store.journal.entries()) == entries
     processors.scale(people.ana, "parse", "3")
     assert processors.find(people.daemon, "parse").spec.concurrency == 3
+
+
+def test_a_lock_protects_purged_messages_from_gc_but_no_events(people: People) -> None:
+    send(people.ana, "parse.rows")
+    queues.purge(people.ana, "shop.parse.rows")
+    locks.lock(people.ana, "processor", "parse")
+    with pytest.raises(Refused, match="is locked by ana@host"):
+        retention.collect_now(people.ben, [Age(kind="trash", seconds=0)])
+    (events,) = retention.collect_now(people.ben, [Age(kind="events", seconds=0)])
+    assert events.count > 0
 
 
 def test_other_objects_messages_and_daemons_are_not_affected(people: People) -> None:

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from datetime import UTC, datetime, timedelta
+from pathlib import Path
 
 import pytest
 from msgspec import structs
@@ -10,13 +12,17 @@ from msgspec import structs
 from flowctl.config.settings import load
 from flowctl.errors import Conflict, NotFound
 from flowctl.model.calls.approvals import Decision, Verdict
-from flowctl.model.calls.held_calls import HeldQuery
+from flowctl.model.calls.held_calls import HeldQuery, HoldReason
 from flowctl.model.calls.messages import PURGED, REMOVED, Failure
+from flowctl.model.calls.runs import RunStatus
+from flowctl.model.calls.tags import Match
 from flowctl.model.cluster.access import Right, Role
+from flowctl.model.ids import RunId
 from flowctl.planning.unrun_calls import Destination, UnrunCall
 from flowctl.services.calls.approvals import find
-from flowctl.services.control import Control, LazyBroker
+from flowctl.services.control import Control, LazyBroker, open_control
 from flowctl.services.leader.flow_cache import FlowCache
+from flowctl.services.runs import found_runs
 from flowctl.state.store import Store
 from schedulerd.queues import approvals as decided_calls
 from tests import stores
@@ -26,6 +32,14 @@ from tests.approvals import SOCKET, request
 
 def decision(call: str, verdict: Verdict = Verdict.APPROVED) -> Decision:
     return Decision(call_id=call, verdict=verdict, who="ana", comment="", at=datetime.now(UTC))
+
+
+@pytest.fixture
+def control(store: Store, state_url: str, tmp_path: Path) -> Iterator[Control]:
+    settings = load({"FLOWCTL_HOME": str(tmp_path), "FLOWCTL_STATE": state_url})
+    settings.paths.make()
+    with open_control(settings, name="test") as opened:
+        yield opened
 
 
 def test_a_repeated_message_requests_nothing_and_a_released_one_gets_its_decision(
@@ -95,6 +109,31 @@ def test_a_decision_is_deleted_after_its_call_and_the_last_approval(
     control = Control(load({}), store, LazyBroker(pytest.fail))
     decided_calls.DecidedCalls(control, FlowCache(control)).run()
     assert not approvals.decisions(["c1"])
+
+
+def test_the_approvals_of_a_removed_socket_are_listed_again_when_it_returns(store: Store) -> None:
+    def listed() -> list[str]:
+        held = store.traffic.held.calls(HeldQuery(reason=HoldReason.APPROVAL))
+        return [call.message.id for call in held]
+
+    with_review = stores.shop(processors=(stores.processor("review", "order"),), plugs=())
+    stores.apply(store, with_review)
+    store.traffic.approvals.arrive([request("c1")])
+    assert listed() == ["c1"]
+    stores.apply(store, stores.shop())
+    assert listed() == []
+    stores.apply(store, with_review)
+    assert listed() == ["c1"]
+
+
+def test_a_run_whose_approval_is_decided_is_found_as_queued(control: Control) -> None:
+    store = control.store
+    stores.apply(store, stores.shop(processors=(stores.processor("review", "order"),), plugs=()))
+    store.traffic.approvals.arrive([request("c1")])
+    match = Match(run_id=RunId("c1"), network="shop", socket="review.order", at=stores.NOON)
+    assert found_runs.describe(control, match).status is RunStatus.APPROVAL
+    store.traffic.approvals.decide(decision("c1"))
+    assert found_runs.describe(control, match).status is RunStatus.QUEUED
 
 
 def test_only_calls_past_their_timeout_are_late(store: Store) -> None:

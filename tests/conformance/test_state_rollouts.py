@@ -13,7 +13,7 @@ import pytest
 from msgspec.structs import replace
 
 from flowctl.config.settings import load
-from flowctl.errors import Denied, Refused
+from flowctl.errors import Denied, InvalidInput, Refused
 from flowctl.model.cluster.access import Role
 from flowctl.model.cluster.journal import Author
 from flowctl.model.cluster.placement import Assignment, Create
@@ -63,9 +63,9 @@ def deployed(control: Control) -> Control:
     return control
 
 
-def plan(control: Control, code: str, **keys: Any) -> recipes.Plan:
+def plan(control: Control, code: str, network: str = "n", **keys: Any) -> recipes.Plan:
     values = {"source": {"code": code}, "sockets": {"f": {}}, **keys}
-    text = json.dumps({"network": "n", "processors": {"p": values}})
+    text = json.dumps({"network": network, "processors": {"p": values}})
     (planned,) = applying.plan(control, [recipes.parse_recipe(text, "n.yaml", Path("/"))])
     return planned
 
@@ -121,6 +121,18 @@ def test_a_withdrawal_restores_only_the_code_and_needs_no_new_executors(me: Cont
     last = versions.list_versions(me, "n")[0]
     assert (last.version, last.who, last.comment) == (3, "scheduler", "fails")
     assert NEW in versions.export(me, "n@2")
+
+
+def test_one_of_several_active_rollouts_must_be_named(me: Control) -> None:
+    first = apply(me, NEW, 10)
+    assert rollouts.find(me).name == first.name
+    apply(me, OLD, network="other")
+    second = apply(me, NEW, 10, network="other")
+    with pytest.raises(InvalidInput, match="several rollouts are active"):
+        rollouts.find(me)
+    assert rollouts.find(me, "other").name == second.name
+    canaries.promote(me, second, "as good")
+    assert rollouts.find(me).name == first.name
 
 
 def socket_names(control: Control) -> list[str]:

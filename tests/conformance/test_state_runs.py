@@ -200,6 +200,14 @@ def test_an_approval_holds_the_schedule_until_its_call_has_ended(store: Store) -
     assert (state(store).status, state(store).holds_schedule) == (RunStatus.DONE, False)
 
 
+def test_a_composition_between_two_steps_is_not_at_rest(store: Store) -> None:
+    waits_for_steps = finished_commit("run", result=None, status=CallStatus.WAITING)
+    waits_for_steps.call = replace(waits_for_steps.call, outputs=1, finished_at=None)
+    commit(store, waits_for_steps)
+    run = state(store)
+    assert (run.compositions, run.waits, run.is_at_rest) == (1, (), False)
+
+
 def test_only_delayed_sends_of_tasks_are_exempt_from_overlap(store: Store) -> None:
     unreceived = {"status": CallStatus.QUEUED, "received_at": None, "started_at": None}
     sender = finished_commit("run", output("sent", delay=60))

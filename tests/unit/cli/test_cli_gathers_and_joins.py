@@ -174,3 +174,11 @@ def test_summaries_and_graphs_show_a_partial_run(control: Control) -> None:
     assert "partial" in trial_notes.summary(trial).text
     marks = {item.name: mark.text for item, mark in trial_notes.marks(trial).items()}
     assert (marks["p"], marks["p.total"]) == ("◌ partial", "◌ partial")
+
+
+def test_a_run_that_waits_in_a_plug_is_found_at_the_target_of_the_plug(control: Control) -> None:
+    (plug,) = (plug for plug in control.store.flows.plugs() if plug.name == PLUG)
+    control.store.traffic.runs.expect([outgoing("queued", plug.queue, run_id=RUN)])
+    match = Match(run_id=RunId(RUN), network="shop", socket="p.split", at=NOON)
+    (place,) = search.describe(control, match).places
+    assert (place.status, place.network, place.socket) == (RunStatus.QUEUED, "shop", "p.total")

@@ -64,6 +64,7 @@ def test_a_start_may_have_a_schedule_and_a_queue() -> None:
     ("text", "expected"),
     [
         ("{type: pipeline, steps: [a.z]}", 'there is no socket "a.z"'),
+        ("{type: funnel, steps: [a.x, a.z], final: a.y}", 'there is no socket "a.z"'),
         ("{type: pipeline, steps: [tidy.start]}", "tidy would call itself"),
         (
             "{type: pipeline, steps: [a.x], final: a.y}",

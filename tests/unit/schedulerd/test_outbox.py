@@ -161,6 +161,15 @@ def test_entry_for_a_deleted_queue_is_parked(control, clock, forget):
     assert unsent_ids(control, clock) == []
 
 
+def test_a_parked_entry_does_not_count_as_published(control, clock, forget, declare):
+    declare(parse={})
+    control.broker.declare([QueueSpec(name=QUEUE)])
+    forget(outgoing("sent"), outgoing("parked", "shop.gone.rows"))
+    clock.pass_(6)
+    assert sweep(control, FlowCache(control), clock.now(), 5) == 1
+    assert unsent_ids(control, clock) == []
+
+
 def test_parked_entries_can_be_listed_and_redirected(control, clock, forget, declare):
     forget(outgoing())
     clock.pass_(6)

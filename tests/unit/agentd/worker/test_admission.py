@@ -129,6 +129,18 @@ def test_calls_behind_a_redelivered_one_start_when_it_turns_out_to_have_ended(
     assert executors.started == ["c3", "c2"]
 
 
+def test_a_held_call_does_not_wait_for_the_lookup_of_another_partition(
+    admission: Admission, executors: Executors
+) -> None:
+    returned, other = taken("c1", at=0.0), taken("c2", at=0.0)
+    returned.redelivered = True
+    for call in (returned, other):
+        limit = PartitionLimit(by="customer", concurrency=1)
+        call.route = replace(call.route, socket=socket(limit=limit))
+    assert admission.admit([returned, other], 0.0).lookups == [returned]
+    assert executors.started == ["c2"]
+
+
 def test_calls_of_a_paused_socket_leave_from_every_place(
     admission: Admission, executors: Executors
 ) -> None:
@@ -325,18 +337,32 @@ def test_the_start_of_a_suspect_call_is_counted_once_when_an_executor_is_free(
     assert executors.started == ["c1", "c2"]
 
 
-def test_suspect_calls_of_executors_with_many_are_counted_together(
-    admission: Admission, executors: Executors
-) -> None:
+def assign_three_calls_per_executor(admission: Admission) -> None:
     mine = make_assignment()
     spec = structs.replace(mine.processor.spec, calls_per_executor=3)
     processor = structs.replace(mine.processor, spec=spec)
     deployment = structs.replace(mine.deployment, concurrency=3)
     admission.assign(structs.replace(mine, processor=processor, deployment=deployment))
+
+
+def test_suspect_calls_of_executors_with_many_are_counted_together(
+    admission: Admission, executors: Executors
+) -> None:
+    assign_three_calls_per_executor(admission)
     calls = [new(f"c{number}", deliveries=DOUBTED_AFTER + 1) for number in range(4)]
     assert (admission.admit(calls, 0.0).starts, executors.started) == (calls[:3], [])
     assert admission.admit(calls[:3], 0.0).starts == calls[3:]
     assert executors.started == ["c0", "c1", "c2"]
+
+
+def test_the_start_of_a_sound_call_is_not_counted_with_that_of_a_suspect_one(
+    admission: Admission, executors: Executors
+) -> None:
+    assign_three_calls_per_executor(admission)
+    suspect = new("c1", deliveries=DOUBTED_AFTER + 1)
+    assert admission.admit([suspect, new("c2")], 0.0).starts == [suspect]
+    admission.admit([suspect], 0.0)
+    assert executors.started == ["c1", "c2"]
 
 
 def test_a_scheduled_call_ends_if_its_schedule_was_removed_while_it_was_queued(

@@ -133,6 +133,15 @@ def test_a_complete_gather_runs_with_the_list_in_order_without_absent_places() -
     assert made.gathers == (outer,), "the scatter ends here, the outer one goes on"
 
 
+def test_a_join_of_two_positions_keeps_the_tickets_of_both_for_a_later_gather() -> None:
+    gather = plug("add.pair", "sum.up", gather="read.file")
+    made = item(route(gather, inbound=LEFT, beyond=(plug("read.file", "a.x"),)))
+    first, second = (Gather("read.file", "p", n, 2, "id-read.file", gather.name) for n in (0, 1))
+    slots = [slot("left", b"1", gathers=(first,)), slot("right", b"2", gathers=(second,))]
+    complete(made, arrival(made, SIGNATURE), slots)
+    assert made.gathers == (first, second)
+
+
 def test_a_complete_zip_runs_with_named_arguments() -> None:
     made = item(route(inbound=LEFT))
     complete(made, arrival(made, SIGNATURE), [slot("left", b"[1]"), slot("right", b'"x"')])
