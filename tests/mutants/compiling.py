@@ -25,6 +25,11 @@ def changed(root: Path, *changes: Change) -> Modules:
     return _all_compiled(root, changes, edits.get)
 
 
+def unchanged(root: Path, *changes: Change) -> Modules:
+    """Return the same modules without the changes."""
+    return _all_compiled(root, changes, lambda _node, copied: copied)
+
+
 def probed(root: Path, changes: Mapping[int, Change]) -> Modules:
     """Return modules that behave as before, and report the numbers of the changes that would make a difference."""
     by_node: dict[ast.AST, list[tuple[int, Probe]]] = defaultdict(list)

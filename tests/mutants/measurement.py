@@ -83,7 +83,7 @@ class Measurement:
         """Run cases with one change. A failure counts if the case passes in the same way without the change."""
         while (verdict := self._run([number], cases)).case in cases:
             position = cases.index(verdict.case) + 1
-            control = self._run([], cases[:position])
+            control = self._run([number], cases[:position], is_control=True)
             if not (control.case or control.doubt):
                 break
             self.unchanged[verdict.case].failures.append("it depends on other cases or on chance")
@@ -133,14 +133,15 @@ class Measurement:
             elif (verdict := self._judge_alone(half[0], [case])).case:
                 yield half[0], verdict
 
-    def _run(self, numbers: list[int], cases: list[str]) -> Verdict:
-        """Run cases with changes, until one fails."""
+    def _run(self, numbers: list[int], cases: list[str], *, is_control: bool = False) -> Verdict:
+        """Run cases with changes, until one fails. A control loads the same modules without the changes."""
         affected = len(self._affected(*numbers))
         if not cases:
             return Verdict(affected)
         spare = self._suite.spare_seconds
         limits = {case: spare + 10 * self.unchanged[case].seconds for case in cases}
-        modules = compiling.changed(self._suite.root, *(self._changes[own] for own in numbers))
+        compiled = compiling.unchanged if is_control else compiling.changed
+        modules = compiled(self._suite.root, *(self._changes[own] for own in numbers))
         try:
             with closing(child.run(Order(self._suite, modules, limits))) as results:
                 for result in results:
