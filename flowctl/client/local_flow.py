@@ -176,8 +176,9 @@ class LocalFlow:
                 if schedules is None:
                     return
                 raise InvalidInput(
-                    f"app {recipe.name} is loaded already, so its schedules cannot be chosen",
-                    remedy="pass `schedules` to the first `load`, before any send",
+                    f"app {recipe.name} is loaded already, so its schedules cannot be chosen;"
+                    " the first `load`, send, `results` or `sent` loads an app",
+                    remedy="begin the test with this `load`",
                 )
             with _unmocked([recipe]):
                 parsed = read_one(recipe, warns=False)
