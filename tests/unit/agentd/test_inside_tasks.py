@@ -131,7 +131,8 @@ def test_waiting_and_sends_beyond_the_limits_are_refused(load: Any) -> None:
         "[other.send() for _ in range(10_001)]": "10,000 messages",
     }.items():
         assert expected in bench.failure("run", code)["message"]
-    (done,) = bench.call("run", "other.options(delay='1m', key='k').send('a')")
+    count, done = bench.call("run", "other.options(delay='1m', key='k').send('a')")
+    assert count.kind is Kind.COLLECTED
     assert done.head["sends"] == [["tasks.other", "k", 60, '{"text":"a"}', "", 0]]
 
 
@@ -183,7 +184,8 @@ def test_a_thread_that_outlives_its_call_cannot_send_in_the_next(load: Any, star
 def test_a_pool_sends_for_each_call_that_uses_it(load: Any) -> None:
     bench = load(HEAD + SENDS + LEFTOVERS, "run", place=PLACE)
     for _ in range(2):
-        (done,) = bench.call("run", "pool.submit(other.send, text='a').result()")
+        count, done = bench.call("run", "pool.submit(other.send, text='a').result()")
+        assert count.kind is Kind.COLLECTED
         assert len(done.head["sends"]) == 1
 
 
@@ -206,7 +208,8 @@ def test_what_may_serve_later_calls_sends_with_a_warning(
 
 def test_the_copy_of_a_network_sends_to_its_copies(load: Any) -> None:
     place = {"network": "mall", "processor": "a-b-tasks", "home": "street", "prefix": "a-"}
-    (done,) = load(HEAD + SENDS, "run", place=place).call("run", "other.send()")
+    count, done = load(HEAD + SENDS, "run", place=place).call("run", "other.send()")
+    assert count.kind is Kind.COLLECTED
     assert done.head["sends"][0][0] == "a-b-tasks.other"
 
 
@@ -263,6 +266,7 @@ async def f():
 """
 
 
+@pytest.mark.slow
 def test_spans_of_the_code_are_children_of_the_exported_span(load: Any) -> None:
     bench = load(SPANS, "f", paths=site.getsitepackages())
     document = dict.fromkeys(("parent", "socket", "plug", "worker", "agent"), "") | {
