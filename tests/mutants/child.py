@@ -75,7 +75,7 @@ def run(order: Order) -> Iterator[Result]:
     with own:
         with other:
             process = subprocess.Popen(
-                [sys.executable, "-c", _PROGRAM, str(other.fileno())],
+                [sys.executable, "-B", "-c", _PROGRAM, str(other.fileno())],
                 cwd=order.suite.root,
                 env=os.environ | {"PYTHONPATH": paths, "PYTHONHASHSEED": "0"},
                 stdin=subprocess.DEVNULL,
