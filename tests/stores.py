@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
+from contextlib import closing
 from datetime import UTC, datetime
 from functools import cache, partial
 from itertools import compress
@@ -10,6 +11,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
 
+from flowctl.config.settings import load
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.commits import Finished
 from flowctl.model.calls.held_calls import HeldCall
@@ -44,6 +46,14 @@ def migrate(store: Store) -> None:
         driver.create()
         driver.path.write_bytes(_migrated_file())
     store.migrate()
+
+
+def migrate_home(home: Path) -> None:
+    """Give a new `FLOWCTL_HOME` its SQLite database, which flowctl would migrate at the first use."""
+    settings = load({"FLOWCTL_HOME": str(home)})
+    settings.paths.make()
+    with closing(open_store(settings.state)) as store:
+        migrate(store)
 
 
 @cache

@@ -100,6 +100,7 @@ def test_invalid_arguments_are_rejected(shop: Command, words: tuple[str, str]) -
     assert shop("graph", "shop", *words).code == 2
 
 
+@pytest.mark.slow
 def test_listing_does_not_import_graph_modules(shop: Command) -> None:
     code = (
         "import sys\nfrom flowctl.cli.app import run\n"

@@ -72,6 +72,7 @@ def test_help_works_as_a_subcommand(shop: Command) -> None:
     assert "Did you mean 'errors retry'?" in shop("retry").err
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("line", "code", "expected"),
     [
@@ -131,6 +132,7 @@ def test_undecodable_argument_is_reported(shop: Command) -> None:
     assert "internal error" not in shop("show", "processor", odd).err
 
 
+@pytest.mark.slow
 def test_purging_an_empty_queue_records_no_change(shop: Command) -> None:
     before = shop.ok("history", "-o", "name").out
     shop.ok("queue", "purge", "a.go", "-y")

@@ -28,6 +28,7 @@ def test_unknown_network_is_rejected(shop: Command, line: list[str]) -> None:
     assert 'network "shpo" not found (did you mean "shop"?)' in result.err
 
 
+@pytest.mark.slow
 def test_logs_and_errors_reject_an_unknown_name(shop: Command) -> None:
     for line in (["logs", "pasre"], ["errors", "pasre"]):
         result = shop(*line)

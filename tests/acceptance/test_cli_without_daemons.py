@@ -27,6 +27,7 @@ plugs:
 """
 
 
+@pytest.mark.slow
 def test_plan_then_apply_then_nothing_to_do(fresh: Command) -> None:
     assert fresh("plan", "-", "--exit-code", stdin=RECIPE).code == 9
     fresh.ok("apply", "-", stdin=RECIPE)
@@ -36,6 +37,7 @@ def test_plan_then_apply_then_nothing_to_do(fresh: Command) -> None:
     assert "nothing to change" in fresh.ok("apply", "-", stdin=RECIPE).err
 
 
+@pytest.mark.slow
 def test_tree_shows_containment_and_upstream_objects(shop: Command) -> None:
     drawn = shop.ok("tree", "shop").out
     assert "├─ parse " in drawn
@@ -57,6 +59,7 @@ def test_tree_shows_containment_and_upstream_objects(shop: Command) -> None:
     assert shop("tree", "proc/nowhere").code == 4
 
 
+@pytest.mark.slow
 def test_a_stale_plan_is_refused(fresh: Command, tmp_path: Path) -> None:
     fresh.ok("apply", "-", stdin=RECIPE)
     saved = tmp_path / "plan.json"
@@ -68,6 +71,7 @@ def test_a_stale_plan_is_refused(fresh: Command, tmp_path: Path) -> None:
     assert fresh.ok("show", "proc", "store", "-o", "json").json["spec"]["cpus"] == 2
 
 
+@pytest.mark.slow
 def test_saved_plan_is_applied(fresh: Command, tmp_path: Path) -> None:
     saved = tmp_path / "plan.json"
     fresh.ok("plan", "-", "--out", str(saved), stdin=RECIPE)
@@ -75,6 +79,7 @@ def test_saved_plan_is_applied(fresh: Command, tmp_path: Path) -> None:
     assert fresh.ok("ls", "proc", "-o", "name").out == "parse\nstore\n"
 
 
+@pytest.mark.slow
 def test_export_is_a_recipe_that_changes_nothing(shop: Command) -> None:
     text = shop.ok("export").out
     assert shop("plan", "-", "--exit-code", stdin=text).code == 0
@@ -86,6 +91,7 @@ def test_diff_shows_both_sides(shop: Command) -> None:
     assert "-concurrency: 2\n+concurrency: 5\n" in text
 
 
+@pytest.mark.slow
 def test_all_recipe_errors_are_reported_at_once(fresh: Command) -> None:
     bad = "version: 1\nnetwork: x\nprocessors:\n  a: {sorce: 1, cpus: many}\n  b: {cpus: -1}\n"
     answer = fresh("apply", "-", stdin=bad)
@@ -98,6 +104,7 @@ def test_all_recipe_errors_are_reported_at_once(fresh: Command) -> None:
     assert fresh.ok("ls", "networks", "-o", "name").out == ""
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "kind",
     [
@@ -125,6 +132,7 @@ def test_every_kind_is_listed_as_table_and_as_document(shop: Command, kind: str)
     assert isinstance(document["items"], list)
 
 
+@pytest.mark.slow
 def test_all_output_formats_have_the_same_content(shop: Command) -> None:
     document = shop.ok("ls", "so", "-o", "json").json
     assert yaml.safe_load(shop.ok("ls", "so", "-o", "yaml").out) == document
@@ -143,6 +151,7 @@ def test_a_network_as_the_indented_tree(shop: Command) -> None:
     assert "                        target::store.save" in lines
 
 
+@pytest.mark.slow
 def test_flags_before_and_after_the_verb_mean_the_same(shop: Command) -> None:
     assert shop.ok("-o", "name", "ls", "so").out == shop.ok("ls", "so", "-o", "name").out
     assert shop.ok("ls", "socket", "parse.rows").out == shop.ok("show", "so/parse.rows").out
@@ -198,6 +207,7 @@ def test_error_is_json_when_json_output_is_requested(shop: Command) -> None:
     }
 
 
+@pytest.mark.slow
 def test_unreachable_database_gives_a_one_line_error(fresh: Command) -> None:
     url = f"postgresql://me:secret@127.0.0.1:{free_port()}/none"
     answer = fresh("ls", "proc", FLOWCTL_STATE=url)
@@ -207,6 +217,7 @@ def test_unreachable_database_gives_a_one_line_error(fresh: Command) -> None:
     assert "secret" not in answer.err
 
 
+@pytest.mark.slow
 def test_listings_work_with_an_unreachable_broker(fresh: Command) -> None:
     fresh.ok("apply", "-", stdin=RECIPE)
     url = f"amqp://guest:guest@127.0.0.1:{free_port()}/%2f"
@@ -215,6 +226,7 @@ def test_listings_work_with_an_unreachable_broker(fresh: Command) -> None:
     assert "?" in answer.out
 
 
+@pytest.mark.slow
 def test_read_only_refuses_writes_and_shows_the_rest(shop: Command) -> None:
     assert shop("scale", "parse=3", FLOWCTL_READONLY="1").code == 6
     assert (
@@ -224,6 +236,7 @@ def test_read_only_refuses_writes_and_shows_the_rest(shop: Command) -> None:
     assert shop("ls", "proc", FLOWCTL_READONLY="1").code == 0
 
 
+@pytest.mark.slow
 def test_a_closed_pipe_is_quiet(shop: Command) -> None:
     script = f"{sys.executable} -m flowctl ls so -o json | true; echo ${{PIPESTATUS[0]}}"
     done = subprocess.run(
@@ -238,12 +251,14 @@ def test_a_closed_pipe_is_quiet(shop: Command) -> None:
     assert done.stderr == ""
 
 
+@pytest.mark.slow
 def test_piped_output_is_coloured_only_on_request(shop: Command) -> None:
     assert "\x1b" not in shop.ok("ls", "proc").out
     assert "\x1b" in shop.ok("ls", "proc", "--color", "always").out
     assert "\x1b" in shop("ls", "proc", FORCE_COLOR="1").out
 
 
+@pytest.mark.slow
 def test_add_and_delete_single_objects(fresh: Command) -> None:
     code = "def up(text):\n    return text.upper()\n"
     fresh.ok("-n", "mine", "add", "proc", "case", "--code", "-", "--socket", "up", stdin=code)
@@ -264,6 +279,7 @@ def test_add_and_delete_single_objects(fresh: Command) -> None:
     assert fresh.ok("ls", "net", "-o", "name").out == ""
 
 
+@pytest.mark.slow
 def test_other_code_keeps_the_module_and_the_class(fresh: Command) -> None:
     code = "class Case:\n    def up(self, text):\n        return text.upper()\n"
     add = ("-n", "mine", "add", "proc", "to-case", "--code", "-", "--socket", "up")
@@ -274,6 +290,7 @@ def test_other_code_keeps_the_module_and_the_class(fresh: Command) -> None:
     assert (source["module"], "title" in source["code"]) == ("to_case:Case", True)
 
 
+@pytest.mark.slow
 def test_one_failing_object_does_not_stop_the_others(fresh: Command) -> None:
     fresh.ok("apply", "-", stdin=RECIPE)
     answer = fresh("pause", "parse", "nobody", "store")
@@ -284,6 +301,7 @@ def test_one_failing_object_does_not_stop_the_others(fresh: Command) -> None:
     assert fresh("pause", "nobody", "noone").code == 4
 
 
+@pytest.mark.slow
 def test_delete_does_not_lose_queued_messages(fresh: Command) -> None:
     fresh.ok("apply", "-", stdin=RECIPE)
     fresh.ok("send", "parse.rows", '"a b"')
@@ -295,6 +313,7 @@ def test_delete_does_not_lose_queued_messages(fresh: Command) -> None:
     fresh.ok("delete", "network", "shop", "-y", "--purge")
 
 
+@pytest.mark.slow
 def test_queues_can_be_inspected_and_modified(fresh: Command) -> None:
     fresh.ok("apply", "-", stdin=RECIPE)
     ids = fresh.ok("send", "parse.rows", "-", "--each", stdin='"a"\n"b"\n"c"\n').out.split()
@@ -311,6 +330,7 @@ def test_queues_can_be_inspected_and_modified(fresh: Command) -> None:
     assert "1 message removed" in fresh.ok("queue", "purge", "store.save", "-y").err
 
 
+@pytest.mark.slow
 def test_database_commands(fresh: Command) -> None:
     fresh.ok("db", "init")
     assert "schema" in fresh.ok("db", "check").err
@@ -323,6 +343,7 @@ def test_database_commands(fresh: Command) -> None:
     assert fresh.ok("ls", "net", "-o", "name").out == ""
 
 
+@pytest.mark.slow
 def test_settings_show_their_source(fresh: Command) -> None:
     items = fresh("config", "view", "-o", "json", FLOWCTL_LOG_LEVEL="debug").json["items"]
     assert {
@@ -363,6 +384,7 @@ def test_names_complete_in_the_shell(shop: Command, line: str, offered: set[str]
     assert set(answer.out.split()) == offered, answer
 
 
+@pytest.mark.slow
 def test_status_without_daemons_is_unhealthy_and_gives_the_reason(shop: Command) -> None:
     answer = shop("status")
     assert answer.code == 8

@@ -45,12 +45,14 @@ def test_failure_is_reported_with_its_traceback(recipe: Path) -> None:
     assert "--pdb" in caught.value.remedy
 
 
+@pytest.mark.slow
 def test_local_run_works_in_any_thread(recipe: Path) -> None:
     with ThreadPoolExecutor(2) as pool:
         made = [pool.submit(Flow.run_local, recipe, {"sums.share": [n]}) for n in (1, 2)]
         assert [item.result().results["sums.show"] for item in made] == [[12.0], [6.0]]
 
 
+@pytest.mark.slow
 def test_unrunnable_flow_is_reported(recipe: Path, tmp_path: Path) -> None:
     with pytest.raises(NotFound):
         Flow.run_local(recipe, {"sums.none": [1]})

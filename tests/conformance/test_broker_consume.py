@@ -248,6 +248,7 @@ def test_adding_twice_and_dropping_an_unknown_queue_change_nothing(
         until(lambda: depth(broker, queue).consumers == 1)
 
 
+@pytest.mark.slow
 def test_added_missing_queue_is_consumed_once_it_exists(
     connect: Callable[[], Broker], name: Name
 ) -> None:

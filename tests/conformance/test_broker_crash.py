@@ -39,6 +39,7 @@ def drain(broker: Broker, queue: str) -> list[str]:
     return inbox.bodies()
 
 
+@pytest.mark.slow
 def test_messages_of_a_killed_consumer_are_redelivered_flagged(
     broker: Broker, queue: str, start: Start
 ) -> None:
@@ -53,6 +54,7 @@ def test_messages_of_a_killed_consumer_are_redelivered_flagged(
     assert [one.redelivered for one in inbox.all] == [True] * 10 + [False] * 5
 
 
+@pytest.mark.slow
 def test_a_waiting_consumer_takes_over_from_a_killed_one(
     broker: Broker, queue: str, start: Start
 ) -> None:
@@ -66,6 +68,7 @@ def test_a_waiting_consumer_takes_over_from_a_killed_one(
     assert {one.redelivered for one in inbox.all} == {True}
 
 
+@pytest.mark.slow
 def test_messages_of_a_killed_consumer_become_ready_without_another_consumer(
     broker: Broker, queue: str, start: Start
 ) -> None:
@@ -77,6 +80,7 @@ def test_messages_of_a_killed_consumer_become_ready_without_another_consumer(
     assert depth(broker, queue).unacked == 0
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("batches", [1, 5, 17])
 def test_confirmed_messages_of_a_killed_publisher_exist_exactly_once(
     broker: Broker, queue: str, start: Start, batches: int

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+import pytest
+
 from flowctl.broker.base import Broker, QueueSpec
 from flowctl.model.calls.messages import Outgoing
 from tests.earlier_delays import delay_in_broker
@@ -54,6 +56,7 @@ def test_only_the_embedded_broker_shows_received_messages(
         assert [copy.message.body.decode() for copy in export_all(broker, queue)] == shown
 
 
+@pytest.mark.slow
 def test_a_delayed_message_that_becomes_ready_meanwhile_is_copied(
     broker: Broker, broker_url: str, connect: Callable[[], Broker], name: Callable[[str], str]
 ) -> None:

@@ -264,6 +264,7 @@ def test_a_queue_with_other_arguments_can_be_replaced(broker: Broker, name: Name
     assert bodies(broker, old) == ["0", "1", "2"]
 
 
+@pytest.mark.slow
 def test_a_queue_deleted_under_its_consumer_comes_back_and_is_reported(
     connect: Callable[[], Broker], name: Name
 ) -> None:

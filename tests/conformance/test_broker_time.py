@@ -5,6 +5,8 @@ from __future__ import annotations
 import time
 from collections.abc import Callable
 
+import pytest
+
 from flowctl.broker.base import Broker, QueueSpec
 from tests.earlier_delays import delay_in_broker
 from tests.inbox import consume_into_inbox, depth, outgoing, publish, until, until_ready
@@ -12,6 +14,7 @@ from tests.inbox import consume_into_inbox, depth, outgoing, publish, until, unt
 Name = Callable[[str], str]
 
 
+@pytest.mark.slow
 def test_messages_that_an_earlier_release_delayed_arrive_once(
     broker: Broker, broker_url: str, queue: str
 ) -> None:
@@ -35,6 +38,7 @@ def test_message_delayed_by_an_earlier_release_expires_with_its_reason(
     assert (letter.reason, letter.origin) == ("expired", spec.name)
 
 
+@pytest.mark.slow
 def test_an_expired_message_goes_to_the_dead_letters(broker: Broker, name: Name) -> None:
     spec = QueueSpec(name=name("q"), ttl=0.3, dead_letter=name("q.dead"))
     broker.declare([QueueSpec(name=spec.dead_letter), spec])
@@ -48,6 +52,7 @@ def test_an_expired_message_goes_to_the_dead_letters(broker: Broker, name: Name)
     assert {(one.reason, one.origin) for one in dead} == {("expired", spec.name)}
 
 
+@pytest.mark.slow
 def test_message_consumed_in_time_does_not_expire(broker: Broker, name: Name) -> None:
     spec = QueueSpec(name=name("q"), ttl=2.0, dead_letter=name("q.dead"))
     watch = QueueSpec(name=name("watch"), ttl=2.0, dead_letter=name("watch.dead"))
@@ -64,6 +69,7 @@ def test_message_consumed_in_time_does_not_expire(broker: Broker, name: Name) ->
     assert broker.peek(spec.dead_letter) == []
 
 
+@pytest.mark.slow
 def test_a_consumer_of_the_dead_letters_is_woken(connect: Callable[[], Broker], name: Name) -> None:
     broker, other = connect(), connect()
     spec = QueueSpec(name=name("q"), ttl=0.3, dead_letter=name("q.dead"))

@@ -86,6 +86,7 @@ def test_messages_that_waited_before_are_reported(agent: Agent, broker: Broker, 
     until_ready(broker, queue, 3)
 
 
+@pytest.mark.slow
 def test_many_deployments_are_reported_each(agent: Agent, broker: Broker, name: Name) -> None:
     names = {Key("shop", f"p{n}.deploy1"): name(f"q{n}") for n in range(30)}
     broker.declare([QueueSpec(name=queue) for queue in names.values()])
@@ -138,6 +139,7 @@ def test_deployments_that_share_a_queue_start_together(
     until_ready(broker, queue, 1)
 
 
+@pytest.mark.slow
 def test_a_message_survives_an_agent_that_dies_before_it_returns_it(
     agent: Agent, broker: Broker, broker_url: str, queue: str
 ) -> None:

@@ -96,6 +96,7 @@ def waiting(control: Control, queue: str) -> list[str]:
     return [message.id for message in queues.peek(control, queue)]
 
 
+@pytest.mark.slow
 def test_keys_and_senders_follow_each_new_name(control: Control, shop: str) -> None:
     first = send(control, f"{shop}/tasks.pay")
     assert first == keyed_call_id(f"{shop}.tasks.pay", "k")  # as 0.5.0 derives it

@@ -71,6 +71,7 @@ def count_waiting(control: Control, network: str) -> dict[str, int]:
     }
 
 
+@pytest.mark.slow
 def test_messages_follow_a_renamed_processor_and_its_plugs(control: Control, shop: str) -> None:
     fill(
         control, f"{shop}.price.total", f"{shop}.price.total.dead", f"{shop}.price.total-till.sum",
@@ -91,6 +92,7 @@ def test_messages_follow_a_renamed_processor_and_its_plugs(control: Control, sho
     assert "cost.total" in count_waiting(control, shop)
 
 
+@pytest.mark.slow
 def test_messages_follow_a_renamed_network(control: Control, shop: str) -> None:
     store = f"{shop}new"
     names = [row.name for row in queues.rows_of(control, shop)]

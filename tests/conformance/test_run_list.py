@@ -73,6 +73,7 @@ def listed(flow: LocalFlow, calls: CallFilter = ANY, **filters: Any) -> set[str]
     return {run["status"] for run in page}
 
 
+@pytest.mark.slow
 def test_runs_are_listed_and_filtered_also_before_their_first_record(flow: LocalFlow) -> None:
     ids = send_all(flow)
     runs = {run["status"]: run for run in kinds.page(flow._control, "run").items}

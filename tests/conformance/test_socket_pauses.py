@@ -106,6 +106,7 @@ def test_it_returns_with_a_deleted_socket_but_no_new_socket_has_it(control: Cont
     assert paused(control) == []
 
 
+@pytest.mark.slow
 def test_a_backup_contains_exactly_its_pauses(control: Control) -> None:
     file = io.BytesIO()
     backups.write(control, file.write, print)

@@ -151,6 +151,7 @@ def test_retries_and_dead_letters_of_a_step_are_not_sent_twice(store: Store) -> 
     assert conclude(store, dead) == []
 
 
+@pytest.mark.slow
 def test_wide_funnel_handles_branches_that_end_simultaneously(store: Store) -> None:
     branches = starts(store, funnel(*[step("a.mark")] * 60, final=step("d.size")))
     turns = count()
@@ -240,6 +241,7 @@ def test_patterns_around_a_failure_stop_waiting_until_it_is_retried(
     assert {call.status for call in store.traffic.calls.run("run")} == {CallStatus.FINISHED}
 
 
+@pytest.mark.slow
 def test_unsendable_result_fails_the_canvas(store: Store) -> None:
     (first,) = starts(store, pipeline(step("a.mark"), step("b.mark")))
     large = success_commit(first)

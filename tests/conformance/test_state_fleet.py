@@ -250,6 +250,7 @@ def test_only_the_leader_places(store: Store) -> None:
     assert len(store.fleet.deployments()) == 1
 
 
+@pytest.mark.slow
 def test_concurrent_planners_never_overcommit(store: Store, state_url: str) -> None:
     apply(store, shop())
     for name in ("a", "b", "c"):

@@ -228,6 +228,7 @@ def test_postgres_looks_for_left_values_without_reading_the_waiting_ones(postgre
     assert rows < 100
 
 
+@pytest.mark.slow
 def test_many_workers_fire_each_pair_once(store: Store, state_url: str) -> None:
     needs = ("left", "right")
     fired: list[tuple[str, ...]] = []
@@ -260,6 +261,7 @@ def test_many_workers_fire_each_pair_once(store: Store, state_url: str) -> None:
     assert joined == 24
 
 
+@pytest.mark.slow
 def test_many_workers_gather_once(store: Store, state_url: str) -> None:
     fired: list[list[str]] = []
     start = threading.Barrier(3)
@@ -318,6 +320,7 @@ _STEPS = st.lists(
 )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("mode", ["zip", "latest"])
 @settings(
     max_examples=25,

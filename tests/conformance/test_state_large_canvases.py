@@ -59,6 +59,7 @@ def test_a_lost_step_costs_the_same_in_a_longer_list(
     assert work(300) < 1.2 * work(40)
 
 
+@pytest.mark.slow
 @on_sqlite
 def test_a_kept_item_with_branches_costs_the_same_in_a_longer_list(store: Store) -> None:
     def work(length: int) -> int:

@@ -42,6 +42,7 @@ def test_migrating_is_done_once(fresh_url: str) -> None:
     store.close()
 
 
+@pytest.mark.slow
 def test_concurrent_migrations_run_once(fresh_url: str) -> None:
     done: list[list[str]] = []
 

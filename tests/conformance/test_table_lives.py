@@ -317,6 +317,7 @@ def test_a_purged_canvas_is_kept_until_its_step_cannot_return(store: Store) -> N
     assert canvases() == {"bank-id"}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("age", [timedelta(days=5000), timedelta(0)], ids=["young", "old"])
 def test_retention(store: Store, state_url: str, tmp_path: Path, age: timedelta) -> None:
     before = fill(store, socket="parse.removed")  # a join of a present socket keeps its values
@@ -338,6 +339,7 @@ def empty(tmp_path: Path) -> Iterator[Store]:
         yield opened
 
 
+@pytest.mark.slow
 def test_backup_and_recovery(store: Store, empty: Store) -> None:
     before = fill(store)
     written: list[bytes] = []

@@ -90,6 +90,7 @@ def test_due_messages_are_published_in_order_and_others_wait(
     assert control.store.traffic.outbox.list_unsent(FAR, 9) == []
 
 
+@pytest.mark.slow
 def test_a_timer_waits_until_the_first_sender_of_its_message_has_confirmed(store: Store) -> None:
     returned = outgoing(SAVE, delay=0.001)
     store.timers.add([returned])
@@ -104,6 +105,7 @@ def test_a_timer_waits_until_the_first_sender_of_its_message_has_confirmed(store
     assert len(store.traffic.outbox.list_unsent(FAR, 9)) == 1
 
 
+@pytest.mark.slow
 def test_competing_processes_fire_each_timer_once(store: Store, state_url: str) -> None:
     waiting = [outgoing(SAVE, delay=0.001) for _ in range(200)]
     store.timers.add(waiting)

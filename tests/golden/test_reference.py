@@ -41,6 +41,7 @@ def test_every_generated_block_is_on_a_page() -> None:
     assert sorted(used) == sorted(reference.BLOCKS)
 
 
+@pytest.mark.slow
 def test_every_environment_variable_in_the_source_is_described() -> None:
     sources = [
         path.read_text()

@@ -4,11 +4,14 @@ import ast
 import re
 from pathlib import Path
 
+import pytest
+
 from flowctl.failpoints import POINTS
 
 ROOT = Path(__file__).parents[2]
 
 
+@pytest.mark.slow
 def test_failpoint_names_match_their_uses() -> None:
     reached = {
         point

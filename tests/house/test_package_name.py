@@ -3,6 +3,8 @@
 import re
 from pathlib import Path
 
+import pytest
+
 ROOT = Path(__file__).parents[2]
 FOLDERS = (".ci", "agentd", "docs", "flowctl", "recipes", "schedulerd", "systemd", "tests")
 FETCHES = re.compile(
@@ -17,6 +19,7 @@ def test_the_pattern_finds_commands_that_fetch_the_other_program() -> None:
         assert not FETCHES.search(line)
 
 
+@pytest.mark.slow
 def test_no_text_installs_the_other_program() -> None:
     files = [*ROOT.iterdir(), *(file for name in FOLDERS for file in (ROOT / name).rglob("*"))]
     texts = [

@@ -58,6 +58,7 @@ def imported_modules(home: Path, *words: str) -> set[str]:
     return set(done.stdout.rpartition("MODULES ")[2].split())
 
 
+@pytest.mark.slow
 def test_listing_imports_nothing_heavy(tmp_path: Path) -> None:
     found = imported_modules(tmp_path, "ls", "processors")
     assert [name for name in HEAVY if name in found] == []
@@ -74,12 +75,14 @@ def test_listing_with_rows_imports_only_what_it_shows(tmp_path: Path) -> None:
     assert [name for name in (*HEAVY, *UNUSED) if name in found] == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("words", [("--help",), ("--version",), ("ls", "--help")], ids=" ".join)
 def test_help_imports_neither_state_nor_broker(tmp_path: Path, words: tuple[str, ...]) -> None:
     found = imported_modules(tmp_path, *words)
     assert [name for name in (*HEAVY, *STATE) if name in found] == []
 
 
+@pytest.mark.slow
 def test_the_client_starts_without_converters_and_tags() -> None:
     code = "import sys; from flowctl import Flow; print(*sys.modules)"
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)

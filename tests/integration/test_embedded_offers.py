@@ -177,6 +177,7 @@ def test_an_offer_is_durable_before_its_repeat_is_delivered(worker, sender):
     assert worker.peek("q") == [call.message]
 
 
+@pytest.mark.slow
 def test_a_sender_waits_longer_for_a_locked_file(path, worker, sender, monkeypatch):
     monkeypatch.setattr(sessions, "LEASE", TIMEOUT)
     monkeypatch.setattr(offer_sender, "OFFER_TIMEOUT", 3.0)
@@ -202,6 +203,7 @@ def test_the_reply_reaches_a_sender_that_gave_up_its_offer(worker, sender):
         until(lambda: sender.replies, "the reply arrives")
 
 
+@pytest.mark.slow
 def test_an_offer_never_overtakes_a_published_message(worker, sender):
     accepted = 0
     with consume_into_inbox(worker, "q", ack=True) as inbox:

@@ -41,6 +41,7 @@ def obstacle(release: Path, version: int) -> str:
     return installed_schema.start_obstacle(shell, sys.executable, str(release), version)
 
 
+@pytest.mark.slow
 def test_a_release_starts_until_a_migration_excludes_it(present: Path, own: Path) -> None:
     name = f"{NOW + 2:04}_split_needs_{NOW + 1:04}"
     for added in (f"{NOW + 1:04}_later", name):
@@ -49,6 +50,7 @@ def test_a_release_starts_until_a_migration_excludes_it(present: Path, own: Path
     assert obstacle(present, NOW + 2) == f"migration {name} of the database excludes it"
 
 
+@pytest.mark.slow
 def test_migrations_that_an_upgrade_added_do_not_count(present: Path) -> None:
     for number, name in schema.migrations():
         if number > 14:

@@ -111,6 +111,7 @@ def run(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
     return lambda program: python("-c", program)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("sender", SENDS)
 def test_send_imports_neither_planning_nor_rendering_nor_administration(
     run: Run, sender: str
@@ -126,6 +127,7 @@ def test_send_imports_neither_planning_nor_rendering_nor_administration(
         assert modules & {"asyncio", "yaml"} == set()
 
 
+@pytest.mark.slow
 def test_a_call_checks_its_processor_without_peewee(run: Run) -> None:
     assert "peewee" not in run(FIND_FOR_CALL + PRINT_MODULES).split()
 
@@ -139,11 +141,13 @@ def test_an_account_reads_itself_without_peewee(shared_postgres: PostgresServer)
     assert "peewee" not in modules.split()
 
 
+@pytest.mark.slow
 def test_a_first_celery_send_with_a_chosen_id_is_noted_in_the_database(run: Run) -> None:
     send = "import project; project.total.apply_async([1], task_id=str(__import__('uuid').uuid4()))"
     assert "transaction" in run(PRINT_REQUESTS + send).split()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("sender", SENDS)
 def test_first_send_makes_few_queries_and_no_transaction(run: Run, sender: str) -> None:
     requests = run(PRINT_REQUESTS + SENDS[sender]).split()

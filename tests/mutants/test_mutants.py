@@ -125,6 +125,7 @@ def judge(folder, before, after, **limits):
     return dict(measurement.verdicts())[1], (folder / "ran").read_text().split()
 
 
+@pytest.mark.slow
 def test_a_change_runs_where_it_makes_a_difference_until_a_case_fails(tmp_path):
     verdict, ran = judge(tmp_path, "count >= 10", "count > 10")
     assert verdict.affected == 2
@@ -134,6 +135,7 @@ def test_a_change_runs_where_it_makes_a_difference_until_a_case_fails(tmp_path):
     assert not list(tmp_path.rglob("engine*.pyc"))
 
 
+@pytest.mark.slow
 def test_changes_that_share_a_pass_get_their_own_verdicts(tmp_path, monkeypatch):
     monkeypatch.setattr("tests.mutants.measurement.FIRST_SECONDS", 0)
     (tmp_path / "toy.py").write_text(SUITE)
@@ -143,20 +145,24 @@ def test_changes_that_share_a_pass_get_their_own_verdicts(tmp_path, monkeypatch)
     assert verdicts == {1: Verdict(2, "ten", "ten"), 2: Verdict(affected=1)}
 
 
+@pytest.mark.slow
 def test_a_change_that_no_case_reaches_is_missed(tmp_path):
     assert judge(tmp_path, "count + 1", "count") == (Verdict(affected=0), [])
 
 
+@pytest.mark.slow
 def test_a_difference_during_the_import_affects_all_cases(tmp_path):
     verdict, _ = judge(tmp_path, "count * 2", "count")
     assert verdict == Verdict(affected=6, case="size", failure="size")
 
 
+@pytest.mark.slow
 def test_an_endless_loop_is_noticed_by_its_cpu_time(tmp_path):
     verdict, _ = judge(tmp_path, "items.pop()", "pass", spare_seconds=0.1)
     assert verdict == Verdict(affected=1, case="drain", failure=child.ENDLESS)
 
 
+@pytest.mark.slow
 def test_a_blocked_process_is_not_noticed(tmp_path):
     verdict, _ = judge(tmp_path, "done.set()", "pass", timeout=0.3)
     assert verdict == Verdict(affected=1, doubt="no result within 0.3 s")

@@ -2,6 +2,7 @@
 
 from itertools import pairwise
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -39,6 +40,7 @@ def alert_changes(steps: list[Step], rule: Rule = RULE) -> list[tuple[float, str
     return found
 
 
+@pytest.mark.slow
 @given(STEPS)
 def test_raise_and_clear_alternate_with_the_delay_between(steps: list[Step]) -> None:
     found = alert_changes(steps)

@@ -83,6 +83,7 @@ def test_publish_frames_match_pika(
     assert encode_publish(channel, route, properties, body, most) == expected
 
 
+@pytest.mark.slow
 @given(messages, st.none() | number)
 def test_every_message_round_trips(message: Message, large: int | None) -> None:
     table = to_properties(message)
@@ -113,6 +114,7 @@ def read_by_pika(data: bytes) -> dict[str, Any]:
     return {name: value for name, value in vars(found.properties).items() if value is not None}
 
 
+@pytest.mark.slow
 @given(anybodys, st.binary(max_size=50), channels, st.integers(1, 20), st.booleans(), st.binary())
 def test_a_delivery_is_read_as_pika_reads_it(
     table: dict[str, Any], body: bytes, channel: int, most: int, again: bool, before: bytes
@@ -127,6 +129,7 @@ def test_a_delivery_is_read_as_pika_reads_it(
     assert one.properties == read_by_pika(data)
 
 
+@pytest.mark.slow
 @given(ours, st.binary(max_size=30), st.data())
 def test_partial_delivery_waits_for_more_bytes(
     table: dict[str, Any], body: bytes, data: st.DataObject
@@ -140,6 +143,7 @@ def test_partial_delivery_waits_for_more_bytes(
     assert found or cut < length + 21
 
 
+@pytest.mark.slow
 @given(ours, st.binary(min_size=1, max_size=30), st.data())
 def test_arbitrary_bytes_raise_no_error(
     table: dict[str, Any], body: bytes, data: st.DataObject

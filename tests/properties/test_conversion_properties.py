@@ -165,6 +165,7 @@ def described(value: Any) -> Any:
     return type(value), value
 
 
+@pytest.mark.slow
 @settings(max_examples=100)
 @given(st.recursive(SCALARS, _plain, max_leaves=5), st.data())
 def test_a_value_of_a_plain_type_arrives_and_matches_its_schema(kind: Kind, data: Any) -> None:

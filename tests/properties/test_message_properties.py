@@ -53,6 +53,7 @@ fields = st.sampled_from(
 )
 
 
+@pytest.mark.slow
 @given(messages)
 def test_message_properties_round_trip(message: Message) -> None:
     properties = to_properties(message)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from datetime import timedelta
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -54,6 +55,7 @@ class World:
                 self.write(name, "", keeps_keys=True)
 
 
+@pytest.mark.slow
 @given(st.lists(SOCKETS, min_size=2, max_size=4), st.lists(STEPS, max_size=25))
 def test_records_and_keys_stay_with_their_socket(
     first: list[str], steps: list[tuple[str, str]]

@@ -46,6 +46,7 @@ def test_picture_matches_its_graph(drawn, options):
     read(draw(drawn, options), overlay(drawn))
 
 
+@pytest.mark.slow
 @settings(max_examples=60, deadline=None)
 @given(graphs(), st.sampled_from(Orient))
 def test_ascii_picture_has_the_same_shape(drawn, orient):

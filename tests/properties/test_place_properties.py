@@ -178,6 +178,7 @@ def test_placement_converges_after_retired_deployments_exit(snapshot):
     assert plan(snapshot).steps == ()
 
 
+@pytest.mark.slow
 @given(fleets())
 def test_all_demand_is_met_or_reported(snapshot):
     result = plan(snapshot)

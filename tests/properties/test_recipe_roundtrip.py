@@ -353,6 +353,7 @@ def test_rates_round_trip(calls: float, per: float) -> None:
         assert parse_rate(text) == (calls, per)
 
 
+@pytest.mark.slow
 @given(st.text(max_size=200))
 def test_no_text_breaks_the_parser(text: str) -> None:
     with pytest.raises(RecipeError) as caught:
@@ -360,6 +361,7 @@ def test_no_text_breaks_the_parser(text: str) -> None:
     assert caught.value.problems
 
 
+@pytest.mark.slow
 @given(payloads)
 def test_a_payload_is_kept_as_one_json_text(value: object) -> None:
     assert json.loads(json_text(value)) == value

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from datetime import UTC, datetime, timedelta
 
+import pytest
 from hypothesis import assume, given, settings
 from hypothesis import strategies as st
 
@@ -23,6 +24,7 @@ def all_dues(schedule, start, end):
     return seen
 
 
+@pytest.mark.slow
 @settings(max_examples=40, deadline=None)
 @given(
     st.sampled_from(EXPRESSIONS),
@@ -41,6 +43,7 @@ def test_catchup_all_fires_each_due_time_of_a_year_exactly_once(expression, zone
     assert len(set(fired)) == len(fired)
 
 
+@pytest.mark.slow
 @settings(max_examples=40, deadline=None)
 @given(
     st.sampled_from(EXPRESSIONS),

@@ -74,7 +74,6 @@ _WITHOUT_DAEMONS = {
     "tests/integration/test_installed_schema.py",
     "tests/integration/test_library_email.py",
     "tests/integration/test_library_http.py",
-    "tests/integration/test_send_imports.py",
     "tests/integration/test_worker_processes.py",
 }
 """The files to which `_BY_FOLDER` does not apply."""

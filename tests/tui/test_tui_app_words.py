@@ -42,6 +42,7 @@ def test_description_of_a_plugin_is_unchanged() -> None:
     assert plugin.description(OF_APPS) == "test the network"
 
 
+@pytest.mark.slow
 def test_help_palette_and_menu(home: Home) -> None:
     async def play(screen: Screen) -> None:
         await open_view(screen, "graph")
@@ -80,6 +81,7 @@ def test_page_of_a_call(home: Home) -> None:
     home.play(play)
 
 
+@pytest.mark.slow
 def test_confirmation_and_report(home: Home) -> None:
     async def play(screen: Screen) -> None:
         await open_view(screen, "apps")

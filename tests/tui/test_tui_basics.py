@@ -11,6 +11,7 @@ from flowctl.tui.app import CockpitOptions
 from tests.screen import Home, Screen
 
 
+@pytest.mark.slow
 def test_cockpit_opens_at_the_overview_and_confirms_quitting(home: Home) -> None:
     async def play(screen: Screen) -> None:
         assert "flowctl  all networks ▸ overview" in screen.lines()[0]
@@ -116,6 +117,7 @@ def test_concurrency_is_staged_applied_on_enter_and_undone(home: Home) -> None:
     home.play(play)
 
 
+@pytest.mark.slow
 def test_confirmation_dialog_defaults_to_no(home: Home) -> None:
     async def play(screen: Screen) -> None:
         await screen.press("5")
@@ -151,6 +153,7 @@ def test_answered_dialog_ignores_further_keys(home: Home) -> None:
     home.play(play)
 
 
+@pytest.mark.slow
 def test_read_only_changes_nothing(home: Home) -> None:
     async def play(screen: Screen) -> None:
         await screen.press("5")

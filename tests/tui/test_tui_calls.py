@@ -49,6 +49,7 @@ def ran(home: Home) -> Home:
     return home
 
 
+@pytest.mark.slow
 def test_a_retry_behind_an_error_plug_needs_a_confirmation(ran: Home) -> None:
     recipe = shop(("parse", "store", "mail", "undo"))
     ran.apply(recipe | {"plugs": [*shop()["plugs"], "mail.do !> undo.do"]})
@@ -285,6 +286,7 @@ def test_tags_and_versions_select_calls_runs_and_errors(ran: Home) -> None:
     ran.play(play, size=(140, 30))
 
 
+@pytest.mark.slow
 def test_the_copied_command_selects_the_version(ran: Home) -> None:
     other = stores.finished_commit("d" * 32, network="shop", socket="mail.do", version=4)
     ran.control.store.traffic.recorder.commit([other])

@@ -49,6 +49,7 @@ def test_a_second_function_begins_at_the_margin(home: Home) -> None:
     ]
 
 
+@pytest.mark.slow
 def test_pasted_code_keeps_its_lines(home: Home) -> None:
     texts: list[str] = []
 

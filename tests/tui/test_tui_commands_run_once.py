@@ -98,6 +98,7 @@ def test_a_call_is_made_instead_of_opening_a_list(home: Home) -> None:
     home.play(play, wishes=SHELL)
 
 
+@pytest.mark.slow
 def test_the_program_of_a_plugin_runs_once(home: Home, tmp_path: Path) -> None:
     runs = tmp_path / "runs"
     words = json.dumps(["sh", "-c", f"echo ran >> {runs}; echo ran"])

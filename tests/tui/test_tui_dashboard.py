@@ -33,6 +33,7 @@ class Three(Dashboard):
         return dict(zip(self.tiles, (left, right, right), strict=True))
 
 
+@pytest.mark.slow
 def test_focus_tabs_and_enlarging(home: Home) -> None:
     async def play(screen: Screen) -> None:
         view = Three(ViewPlace("three"))

@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+import pytest
+
 from flowctl.services.access import secret_values
 from tests.screen import Home, Screen
 
 
+@pytest.mark.slow
 def test_the_secrets_of_a_network_are_named_before_it_is_deleted(home: Home) -> None:
     secret_values.set_value(home.control, "shop/token", "a long secret")
 

@@ -67,6 +67,7 @@ def test_e_opens_the_failing_line_of_the_project_or_the_task(home: Home, tmp_pat
     home.play(play, wishes=DEV)
 
 
+@pytest.mark.slow
 def test_quitting_under_dev_announces_that_the_instance_stops(home: Home) -> None:
     async def play(shown: Screen) -> None:
         await shown.press("q")
@@ -87,6 +88,7 @@ def test_enter_accepts_the_tour(home: Home) -> None:
     home.play(play, wishes=CockpitOptions(tour=True))
 
 
+@pytest.mark.slow
 def test_declined_tour_starts_by_its_command(home: Home) -> None:
     async def play(shown: Screen) -> None:
         await shown.until_shows("Take a tour")

@@ -1,8 +1,11 @@
 """Confirmations: the equivalent command can be copied if there is one."""
 
+import pytest
+
 from tests.screen import Home, Screen
 
 
+@pytest.mark.slow
 def test_only_a_dialog_with_a_command_offers_to_copy_it(home: Home) -> None:
     async def play(screen: Screen) -> None:
         await screen.press("q")

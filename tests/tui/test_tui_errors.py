@@ -126,6 +126,7 @@ def test_what_failures_have_in_common_is_beside_the_error(home: Home) -> None:
     home.play(play, size=(120, 30))
 
 
+@pytest.mark.slow
 def test_control_sequences_in_the_name_of_an_exception_are_not_drawn(home: Home) -> None:
     failure = Failure(type="Bad\x1b]0;title\x07\x1b[2J\x9b1mRow", message="m", traceback="in parse")
     made = stores.finished_commit(

@@ -27,6 +27,7 @@ async def at_events(screen: Screen) -> None:
     await screen.until(lambda: feed(screen).grid.rows, "events")
 
 
+@pytest.mark.slow
 def test_newest_event_is_first_and_followed(busy: Home) -> None:
     async def play(screen: Screen) -> None:
         await at_events(screen)

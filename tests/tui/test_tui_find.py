@@ -1,5 +1,7 @@
 """`:find` lists the runs of a tag, and Enter opens the timeline of one."""
 
+import pytest
+
 from flowctl.model.calls.runs import RunStatus
 from flowctl.model.calls.tags import FoundRun, RunPlace, Tag
 from flowctl.render.basics.listing import board, fit, widths
@@ -8,6 +10,7 @@ from tests import stores
 from tests.screen import Home, Screen
 
 
+@pytest.mark.slow
 def test_a_run_is_found_and_opened(home: Home) -> None:
     store = home.control.store
     store.traffic.recorder.commit([stores.finished_commit("a" * 32)])

@@ -4,10 +4,13 @@ from __future__ import annotations
 
 from pathlib import Path
 
+import pytest
+
 from flowctl.features.monitoring.views.overview import OverviewView
 from tests.screen import Screen, home
 
 
+@pytest.mark.slow
 def test_the_overview_leads_to_the_graph(tmp_path: Path) -> None:
     async def play(screen: Screen) -> None:
         await screen.press("1")

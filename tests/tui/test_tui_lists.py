@@ -28,6 +28,7 @@ async def at_processors(screen: Screen) -> None:
     await screen.until(lambda: here(screen), "rows")
 
 
+@pytest.mark.slow
 def test_the_cursor_moves(busy: Home) -> None:
     async def play(screen: Screen) -> None:
         await at_processors(screen)
@@ -297,6 +298,7 @@ def test_staged_changes_are_not_discarded_without_confirmation(
     home.play(play)
 
 
+@pytest.mark.slow
 def test_read_only_user_cannot_stage_changes(home: Home) -> None:
     async def play(screen: Screen) -> None:
         await at_processors(screen)

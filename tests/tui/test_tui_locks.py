@@ -4,11 +4,14 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+import pytest
+
 from flowctl.model.cluster.journal import Author
 from flowctl.services.cluster import locks, processors
 from tests.screen import Home, Screen
 
 
+@pytest.mark.slow
 def test_locks_are_shown_and_respected(home: Home) -> None:
     ana = replace(home.control, author=Author(who="ana@host", interface="cli"))
     locks.lock(ana, "processor", "shop/mail", "month end")

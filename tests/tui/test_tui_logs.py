@@ -44,6 +44,7 @@ def talk(home: Home) -> Home:
     return home
 
 
+@pytest.mark.slow
 def test_all_logs_are_merged_by_time_and_followed(talk: Home) -> None:
     async def play(screen: Screen) -> None:
         await screen.press("7")
@@ -58,6 +59,7 @@ def test_all_logs_are_merged_by_time_and_followed(talk: Home) -> None:
     talk.play(play)
 
 
+@pytest.mark.slow
 def test_a_line_of_a_task_has_one_level_and_leads_to_its_run(home: Home) -> None:
     home.apply(shop())
     run = "a" * 32
@@ -106,6 +108,7 @@ def test_scrolling_up_keeps_the_position_and_counts_new_lines(talk: Home) -> Non
     talk.play(play)
 
 
+@pytest.mark.slow
 def test_the_note_of_a_search_with_context_fits_into_the_frame(talk: Home) -> None:
     async def play(screen: Screen) -> None:
         await screen.press("7")
@@ -237,6 +240,7 @@ def test_a_flood_is_dropped_and_counted_and_keys_still_work(talk: Home) -> None:
     talk.play(play)
 
 
+@pytest.mark.slow
 def test_stale_logs_show_their_age(talk: Home) -> None:
     async def play(screen: Screen) -> None:
         await screen.press("7")

@@ -29,6 +29,7 @@ async def at_processors(screen: Screen) -> None:
     await screen.until_shows("6 processors")
 
 
+@pytest.mark.slow
 def test_clicking_a_header_sorts_and_clicking_again_reverses(busy: Home) -> None:
     async def play(screen: Screen) -> None:
         await at_processors(screen)

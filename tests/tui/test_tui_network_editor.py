@@ -325,6 +325,7 @@ def test_functions_of_a_file_are_chosen_as_sockets(home: Home, tmp_path: Path) -
     assert (found.source.path, found.source.module) == (str(tmp_path), "money")
 
 
+@pytest.mark.slow
 def test_read_only_user_cannot_edit_a_draft(home: Home) -> None:
     async def play(shown: Screen) -> None:
         await open_graph(shown)

@@ -10,6 +10,7 @@ from tests.screen import Home, Screen
 from tests.tui.test_tui_network_editor import open_graph, view
 
 
+@pytest.mark.slow
 def test_a_search_begins_empty_and_a_filter_is_continued(home: Home) -> None:
     async def play(shown: Screen) -> None:
         await open_graph(shown)
@@ -27,6 +28,7 @@ def test_a_search_begins_empty_and_a_filter_is_continued(home: Home) -> None:
     home.play(play)
 
 
+@pytest.mark.slow
 def test_plug_shows_the_arguments_it_leaves_without_a_value(home: Home) -> None:
     code = {"source": {"code": "def pair(left, right): return left"}, "sockets": {"pair": "pair"}}
     read = {"source": {"code": "def rows(): return 1"}, "sockets": {"rows": "rows"}}

@@ -45,6 +45,7 @@ class Line:
             yield replace(control, store=self.store)  # type: ignore[arg-type]
 
 
+@pytest.mark.slow
 def test_lost_database_is_reported_and_stale_data_is_not_acted_on(home: Home) -> None:
     line = Line(home)
 
@@ -81,6 +82,7 @@ def test_lost_database_is_reported_and_stale_data_is_not_acted_on(home: Home) ->
     home.play(play, opener=line.open, size=(140, 24))
 
 
+@pytest.mark.slow
 def test_the_history_undoes_nothing_while_disconnected(home: Home) -> None:
     processors.scale(home.control.for_user("cli", "flowctl scale"), "shop/mail", "7")
     line = Line(home)

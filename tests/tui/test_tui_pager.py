@@ -1,10 +1,13 @@
 """Searching in a long text."""
 
+import pytest
+
 from flowctl.render.basics.lines import line
 from flowctl.tui.core.textview import TextView
 from tests.screen import Home, Screen
 
 
+@pytest.mark.slow
 def test_the_next_match_wraps_around_from_the_last_page(home: Home) -> None:
     async def play(screen: Screen) -> None:
         await screen.press("5")

@@ -130,6 +130,7 @@ def test_light_theme_and_ascii_match_their_snapshots(filled: Home, look: str) ->
     filled.play(play, size=(120, 40), wishes=LOOKS[look])
 
 
+@pytest.mark.slow
 def test_alerts_match_their_snapshot(tmp_path: Path) -> None:
     """On an afternoon of their own: what is raised stands in the feed of events, too."""
 
@@ -143,6 +144,7 @@ def test_alerts_match_their_snapshot(tmp_path: Path) -> None:
         made.play(play, size=(80, 24))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["help", "palette", "dialog", "staged", "marked", "beside"])
 def test_dialogs_and_chips_match_their_snapshots(filled: Home, name: str) -> None:
     keys = {

@@ -61,6 +61,7 @@ def test_vim_walks_by_h_and_l_and_has_logs_on_L(home: Home) -> None:
     home.play(play, wishes=CockpitOptions(keymap="vim"))
 
 
+@pytest.mark.slow
 def test_n_goes_from_one_problem_to_the_next(home: Home) -> None:
     sample_cluster.fill(home.control)
 
@@ -78,6 +79,7 @@ def test_n_goes_from_one_problem_to_the_next(home: Home) -> None:
     home.play(play)
 
 
+@pytest.mark.slow
 def test_b_in_a_list_reports_that_there_is_no_bottleneck(home: Home) -> None:
     async def play(screen: Screen) -> None:
         await screen.press("5")

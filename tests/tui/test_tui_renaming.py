@@ -10,6 +10,7 @@ from flowctl.services.networks import networks, renaming
 from tests.screen import Home, Screen, shop
 
 
+@pytest.mark.slow
 def test_the_rights_that_end_are_reported(home: Home) -> None:
     home.apply(shop() | {"network": "mall"})
     tokens.add(home.control, "kiosk", Role.VIEWER, ["mall", "shop"])
@@ -29,6 +30,7 @@ def test_the_rights_that_end_are_reported(home: Home) -> None:
     home.play(play, size=(200, 30))
 
 
+@pytest.mark.slow
 def test_undo_and_redo_report_what_is_left_to_do(
     home: Home, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -106,6 +106,7 @@ def test_a_gather_is_offered_behind_a_generator(home: Home) -> None:
     assert plug.gather == "read.read"
 
 
+@pytest.mark.slow
 def test_a_socket_is_tried_with_the_input_of_its_schedule(home: Home) -> None:
     tick = {"task": "do", "every": "1h", "payload": {"day": 7}}
     code = {"source": {"code": "def do(x): return x"}, "sockets": {"do": tick}}

@@ -77,6 +77,7 @@ def test_runs_are_approved_and_retried_from_their_lists(ran: Home) -> None:
     assert not decisions([LATER])
 
 
+@pytest.mark.slow
 def test_a_cancellation_names_the_runs_that_it_skips_and_the_failures_that_it_gives_up(
     ran: Home,
 ) -> None:
@@ -100,6 +101,7 @@ def test_a_cancellation_names_the_runs_that_it_skips_and_the_failures_that_it_gi
     ran.play(play, size=(80, 24))
 
 
+@pytest.mark.slow
 def test_a_refusal_among_several_runs_stays_on_the_screen(ran: Home) -> None:
     async def play(screen: Screen) -> None:
         await screen.type("$")
@@ -115,6 +117,7 @@ def test_a_refusal_among_several_runs_stays_on_the_screen(ran: Home) -> None:
     ran.play(play, size=(80, 24))
 
 
+@pytest.mark.slow
 def test_an_opened_run_approves_only_what_it_has_shown(ran: Home) -> None:
     async def play(screen: Screen) -> None:
         screen.main_screen.navigation.go(ViewPlace("trace", Target("run", FIRST)))
@@ -160,6 +163,7 @@ def test_an_error_shows_its_input_and_leads_to_its_run(ran: Home) -> None:
     ran.play(play, size=(80, 24))
 
 
+@pytest.mark.slow
 def test_a_change_of_all_rows_names_what_it_misses_and_shows_its_progress(
     ran: Home, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -218,6 +222,7 @@ def test_a_word_finds_the_runs_of_its_task_beyond_the_newest(
         assert [run.socket for run in page.runs] == [task]
 
 
+@pytest.mark.slow
 def test_a_change_leaves_only_its_failures_marked(ran: Home) -> None:
     async def play(screen: Screen) -> None:
         def marked() -> list[str]:

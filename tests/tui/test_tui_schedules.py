@@ -63,6 +63,7 @@ def test_schedule_is_paused_and_resumed(busy: Home) -> None:
     busy.play(play, size=(120, 24))
 
 
+@pytest.mark.slow
 def test_firing_a_schedule_requires_confirmation(busy: Home) -> None:
     async def play(screen: Screen) -> None:
         await at_schedules(screen)
@@ -101,6 +102,7 @@ def test_schedule_times_can_be_changed(busy: Home, text: str, expected: str, com
     busy.play(play, size=(120, 24))
 
 
+@pytest.mark.slow
 def test_invalid_time_is_reported(busy: Home) -> None:
     async def play(screen: Screen) -> None:
         await at_schedules(screen)
@@ -112,6 +114,7 @@ def test_invalid_time_is_reported(busy: Home) -> None:
     busy.play(play, size=(120, 24))
 
 
+@pytest.mark.slow
 def test_schedule_is_removed(busy: Home) -> None:
     async def play(screen: Screen) -> None:
         await at_schedules(screen)

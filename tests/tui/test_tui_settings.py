@@ -92,6 +92,7 @@ def test_the_network_has_a_form_with_agents_and_deployments(home: Home) -> None:
     assert [(item.processor, item.agent) for item in found.deployments] == [("mail", "h1")]
 
 
+@pytest.mark.slow
 def test_the_network_has_a_form_if_nothing_is_selected(home: Home) -> None:
     home.apply({"version": 1, "network": "bare"})
 

@@ -52,6 +52,7 @@ def test_side_panel_follows_the_cursor_and_cycles_details_logs_and_charts(
     busy.play(play, size=size)
 
 
+@pytest.mark.slow
 def test_side_panel_scrolls_and_opens(busy: Home) -> None:
     async def play(screen: Screen) -> None:
         await at_processors(screen)

@@ -12,6 +12,7 @@ from tests.screen import Home, Screen
 SLOW = "import time; print('half way', flush=True); time.sleep(600)"
 
 
+@pytest.mark.slow
 def test_timeout_keeps_the_output_and_shows_the_shell_command(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:

@@ -69,6 +69,7 @@ def test_a_run_opens_at_its_failure_and_is_searched_by_input(home: Home, run_id:
     home.play(play, size=(80, 30))
 
 
+@pytest.mark.slow
 def test_keys_act_on_the_call_of_the_row(home: Home) -> None:
     review = stores.processor("review", "order")
     stores.apply(home.control.store, stores.shop(processors=(review,), plugs=()))

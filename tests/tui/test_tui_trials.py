@@ -162,6 +162,7 @@ def test_a_run_can_be_cancelled(home: Home) -> None:
     home.play(play)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("options", "expected"),
     [

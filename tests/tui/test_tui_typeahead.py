@@ -53,6 +53,7 @@ def play(home: Home, store: Slow) -> Callable[[Play], None]:
     return lambda act: home.play(act, opener=open_, size=(140, 30))
 
 
+@pytest.mark.slow
 def test_keys_are_applied_in_order_through_several_views(
     play: Callable[[Play], None], store: Slow
 ) -> None:
@@ -67,6 +68,7 @@ def test_keys_are_applied_in_order_through_several_views(
     play(act)
 
 
+@pytest.mark.slow
 def test_the_cursor_moves_and_a_change_is_for_the_row_it_reaches(
     play: Callable[[Play], None], store: Slow, home: Home
 ) -> None:
@@ -99,6 +101,7 @@ def test_a_command_about_the_object_under_the_cursor_waits_for_it(
     play(act)
 
 
+@pytest.mark.slow
 def test_buffered_keys_are_shown_and_escape_discards_them(
     play: Callable[[Play], None], store: Slow
 ) -> None:

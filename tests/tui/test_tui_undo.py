@@ -17,6 +17,7 @@ def concurrency(home: Home) -> int:
     return processors.find(home.control, "shop/mail").spec.concurrency
 
 
+@pytest.mark.slow
 def test_undoing_a_change_made_elsewhere_requires_confirmation(home: Home) -> None:
     async def play(screen: Screen) -> None:
         scale_elsewhere(home)

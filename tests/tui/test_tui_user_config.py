@@ -22,6 +22,7 @@ def complaint(folder: Path) -> str:
     return f"{caught.value.message} | {caught.value.remedy}"
 
 
+@pytest.mark.slow
 def test_columns_are_those_of_the_file_and_are_read_again(home: Home) -> None:
     file = home.folder / "views.toml"
     file.write_text(
@@ -190,6 +191,7 @@ def test_plugins_are_explained_and_found(home: Home) -> None:
     home.play(play, size=(100, 60))
 
 
+@pytest.mark.slow
 def test_dangerous_plugin_is_rejected_in_read_only_mode(home: Home) -> None:
     file = home.folder / "touched"
     (home.folder / "plugins.toml").write_text(PLUGINS.replace("FILE", str(file)))

@@ -25,6 +25,7 @@ def concurrency(made: Home) -> int:
     return processors.find(made.control, "shop/mail").spec.concurrency
 
 
+@pytest.mark.slow
 def test_a_version_is_compared_and_restored(home: Home) -> None:
     change(home)
 

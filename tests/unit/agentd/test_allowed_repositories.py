@@ -21,6 +21,7 @@ from tests.needs import SERVERS, need_program
 from tests.unit.agentd.test_submodules import Repositories
 
 
+@pytest.mark.slow
 def test_a_submodule_from_elsewhere_is_refused_and_not_fetched(tmp_path: Path) -> None:
     made = Repositories(tmp_path / "made")
     made.folder.mkdir()

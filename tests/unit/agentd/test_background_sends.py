@@ -97,6 +97,7 @@ def test_asend_between_calls_leaves_at_once(bench: Bench) -> None:
     assert (frame.kind, frame.head.get("sends")) == (Kind.DONE, None)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("benches", [sys.executable], indirect=True, ids=["with Django"])
 def test_each_send_of_on_commit_waits_until_the_worker_has_stored_it(load: Any) -> None:
     bench = load(HEAD + CODE + COMMITS, "commit", "other", place=PLACE)

@@ -131,6 +131,7 @@ def test_requirements_are_installed_once_and_moved_into_place(
     assert log.count("$ ") == 2, "the second time nothing is run"
 
 
+@pytest.mark.slow
 def test_builders_at_the_same_time_share_one_environment(settings: Settings, package: str) -> None:
     built: list[BuiltEnvironment] = []
     threads = [
@@ -147,6 +148,7 @@ def test_builders_at_the_same_time_share_one_environment(settings: Settings, pac
     assert len(venvs) == 1
 
 
+@pytest.mark.slow
 def test_processors_of_one_source_are_built_at_the_same_time(settings: Settings) -> None:
     barrier, found = threading.Barrier(4), []
 

@@ -698,6 +698,7 @@ def test_executor_exits_on_stop_and_on_worker_exit(load: Any) -> None:
     assert left.launched.process.wait(TIMEOUT) == 0, "a thread of the user does not keep it"
 
 
+@pytest.mark.slow
 def test_executor_exits_with_its_parent_even_while_user_code_runs(tmp_path: Path) -> None:
     script = tmp_path / "worker.py"
     script.write_text(

@@ -52,6 +52,7 @@ def push_file(repository: Repository) -> None:
     write(repository.folder, {stored: CONTENT.decode()})
 
 
+@pytest.mark.slow
 def test_a_checkout_has_the_content_and_the_line_ends_of_a_clone(
     tmp_path: Path, repository: Repository, log: BuildLog
 ) -> None:

@@ -79,6 +79,7 @@ def test_late_events_are_not_treated_as_extra_output(run: object) -> None:
     assert len({pid for _, pid in answers}) == 1
 
 
+@pytest.mark.slow
 def test_log_lines_are_still_found(run: object) -> None:
     call = run(LOGS)
 
@@ -94,6 +95,7 @@ def test_log_lines_are_still_found(run: object) -> None:
     assert all("write logs to stderr" in str(found) for found in wrong.values())
 
 
+@pytest.mark.slow
 def test_a_program_that_stays_busy_is_not_waited_for(run: object) -> None:
     call = run(BUSY)
     assert call(1) == 1

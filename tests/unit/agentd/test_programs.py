@@ -98,6 +98,7 @@ while start := sys.stdin.read(2):
     assert [bench.result("any", digit * 900_000) for digit in "123"] == [1, 2, 3]
 
 
+@pytest.mark.slow
 def test_a_program_ends_with_its_executor(program: Any) -> None:
     bench = program("sh", "-c", "read line; setsid sleep 300 & echo $$; sleep 300")
     bench.next()
@@ -243,6 +244,7 @@ for line in sys.stdin:
     assert json.loads(bench.call("any", 2)[-1].body) == 2
 
 
+@pytest.mark.slow
 def test_print_needs_no_flush(program: Any) -> None:
     code = "import json, sys\nfor line in sys.stdin: print(json.dumps(json.loads(line) + 1))"
     bench = program("python3", "-c", code)

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from pathlib import Path
 
+import pytest
+
 from tests.command import Command
 
 RECIPE = """\
@@ -19,6 +21,7 @@ processors:
 """
 
 
+@pytest.mark.slow
 def test_comments_of_a_file_make_no_version(tmp_path: Path) -> None:
     flowctl = Command(tmp_path / "home")
     flowctl.ok("apply", "-", "-y", stdin=RECIPE)

@@ -47,6 +47,7 @@ def test_json_and_yaml_hold_the_same_in_every_encoding(encoding: str) -> None:
     assert document(stdout_bytes("yaml", encoding).decode()) == VALUE
 
 
+@pytest.mark.slow
 def test_text_output_escapes_characters_the_terminal_lacks() -> None:
     assert stdout_bytes("text", "latin-1").startswith("Zoë \\U0001f469".encode("latin-1"))
     assert stdout_bytes("text", "ascii").startswith(b"Zo\\xeb ")

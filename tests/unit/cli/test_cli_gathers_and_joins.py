@@ -65,6 +65,7 @@ def omit(control: Control) -> None:
     record(control, "omitted", CallStatus.CANCELLED, Failure(type=OMITTED, message=REASON))
 
 
+@pytest.mark.slow
 def test_on_failure_changes_only_the_choice_and_can_be_undone(command: Command) -> None:
     before = command.ok("show", "plug", PLUG, "-o", "json").json
     assert "warning" not in command.ok("update", "plug", PLUG, "--on-failure", "fail").err
@@ -76,6 +77,7 @@ def test_on_failure_changes_only_the_choice_and_can_be_undone(command: Command) 
     assert "not set" in command.ok("show", "plug", PLUG).out
 
 
+@pytest.mark.slow
 def test_on_failure_goes_with_its_gather(command: Command) -> None:
     command.ok("update", "plug", PLUG, "--on-failure", "wait")
     command.ok("update", "plug", PLUG, "--gather", "")
@@ -83,6 +85,7 @@ def test_on_failure_goes_with_its_gather(command: Command) -> None:
     assert "gathers without" in command.ok("update", "plug", PLUG, "--gather", "p.split").err
 
 
+@pytest.mark.slow
 def test_zip_is_set_only_by_its_option_and_can_be_removed(command: Command) -> None:
     for options, written in (
         (("--join-timeout", "1m", "--by-run"), "{by: run, timeout: 1m}"),
@@ -138,6 +141,7 @@ def test_wait_does_not_call_a_run_done_that_leaves_the_records(
     assert "is done" not in report
 
 
+@pytest.mark.slow
 def test_runs_are_listed_with_their_status_and_numbers(command: Command, control: Control) -> None:
     def listed() -> list[object]:
         (run,) = command.ok("ls", "runs", "-o", "json").json["items"]

@@ -91,6 +91,7 @@ def test_a_cockpit_for_this_machine_warns_that_it_has_no_tls(flowctl: Command) -
         assert f"warning: {option} has no effect without --host" in printed
 
 
+@pytest.mark.slow
 def test_the_stop_of_an_agent_is_awaited(flowctl: Command, control: Control) -> None:
     stores.beat(control.store, "h1")
     assert "its stop was cancelled" in fleet.check_stopped(control, "h1").sentence

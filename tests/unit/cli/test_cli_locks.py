@@ -24,6 +24,7 @@ def flowctl(tmp_path: Path) -> Command:
     return Command(tmp_path / "home")
 
 
+@pytest.mark.slow
 def test_locks_are_shown(flowctl: Command) -> None:
     sentence = "locked by ana@host since "
     for words in (["ls", "processors"], ["status"]):

@@ -25,6 +25,7 @@ def requested_statuses(flowctl: Command, network: str) -> dict[str, str]:
     return {item["name"]: item["requested_status"] for item in listed}
 
 
+@pytest.mark.slow
 def test_pause_and_resume_leave_stopped_processors_as_they_are(flowctl: Command) -> None:
     flowctl.ok("stop", "price/store")
     paused = flowctl.ok("pause", "network", "price")

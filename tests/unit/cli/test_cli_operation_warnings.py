@@ -86,6 +86,7 @@ def test_saving_variables_in_the_library_names_them(flowctl: Command) -> None:
     assert "can read the values of DSN" in flowctl.ok("library", "add", "saver", "store").err
 
 
+@pytest.mark.slow
 def test_a_backup_names_what_it_lacks_and_its_recovery_what_runs_again(
     flowctl: Command, control: Control, tmp_path: Path
 ) -> None:

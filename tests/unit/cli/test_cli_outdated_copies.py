@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from pathlib import Path
 
+import pytest
+
 from tests.command import Command
 
 BILLING = """\
@@ -13,6 +15,7 @@ processors: {till: {source: {code: 'def charge(n): return n'}, sockets: {charge:
 SHOP = "network: shop\nprocessors: {pay: {network: billing}}\n"
 
 
+@pytest.mark.slow
 def test_apply_updates_outdated_copies(tmp_path: Path) -> None:
     flowctl = Command(tmp_path / "home")
     for text in (BILLING, SHOP):

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from pathlib import Path
 
+import pytest
+
 from flowctl.model.ids import new_id
 from tests.command import Command
 
@@ -15,6 +17,7 @@ processors:
 """
 
 
+@pytest.mark.slow
 def test_queued_call_is_found_by_its_id(tmp_path: Path) -> None:
     command = Command(tmp_path / "home")
     command.ok("apply", "-", "-y", stdin=RECIPE)

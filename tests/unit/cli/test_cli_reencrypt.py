@@ -52,6 +52,7 @@ def generation(flowctl: Command) -> int:
     return int(flowctl.ok("show", "processor", "pay", "-o", "json").json["generation"])
 
 
+@pytest.mark.slow
 def test_the_old_key_is_not_needed_afterwards(flowctl: Command) -> None:
     before = generation(flowctl)
     done = flowctl.ok("secret", "reencrypt", "-o", "json").json

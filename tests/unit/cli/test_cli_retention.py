@@ -17,6 +17,7 @@ def flowctl(tmp_path_factory: pytest.TempPathFactory) -> Command:
     return Command(folder)
 
 
+@pytest.mark.slow
 def test_retention_ages_are_set_shown_and_reset(flowctl: Command) -> None:
     assert "calls: kept for 14d" in flowctl.ok("gc", "--keep", "calls=14d").err
     items = json.loads(flowctl.ok("gc", "--dry-run", "-o", "json").out)["items"]
@@ -35,6 +36,7 @@ def test_retention_ages_are_set_shown_and_reset(flowctl: Command) -> None:
     assert [(item["older_than"], item["who"]) for item in items] == [(7 * 86400, "")]
 
 
+@pytest.mark.slow
 def test_permanent_deletion_requires_confirmation(flowctl: Command) -> None:
     result = flowctl("gc", "--older-than", "0", "--no-input")
     assert result.code == 2

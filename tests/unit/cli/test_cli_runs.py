@@ -2,6 +2,8 @@
 
 from pathlib import Path
 
+import pytest
+
 from flowctl import exit_codes
 from flowctl.config.settings import load
 from flowctl.model.calls.messages import Failure
@@ -15,6 +17,7 @@ RECIPE = "{network: shop, processors: {review: {type: approval, sockets: {order:
 RUN = "1" * 32
 
 
+@pytest.mark.slow
 def test_all_approvals_of_a_run_are_found_and_decided(tmp_path: Path) -> None:
     command = Command(tmp_path / "home")
     command.ok("apply", "-", "-y", stdin=RECIPE)
@@ -33,6 +36,7 @@ def test_all_approvals_of_a_run_are_found_and_decided(tmp_path: Path) -> None:
     assert not command.ok(*waiting).out
 
 
+@pytest.mark.slow
 def test_a_retry_that_skips_all_calls_fails_and_a_cut_list_says_so(tmp_path: Path) -> None:
     command = Command(tmp_path / "home")
     command.ok("apply", "-", "-y", stdin=RECIPE)
@@ -50,6 +54,7 @@ def test_a_retry_that_skips_all_calls_fails_and_a_cut_list_says_so(tmp_path: Pat
     assert not command.ok("errors", "ls", "--limit", "2").err
 
 
+@pytest.mark.slow
 def test_runs_are_counted_beyond_the_list_and_decided_by_tag(tmp_path: Path) -> None:
     command = Command(tmp_path / "home")
     command.ok("apply", "-", "-y", stdin=RECIPE)
@@ -83,6 +88,7 @@ def test_runs_are_counted_beyond_the_list_and_decided_by_tag(tmp_path: Path) -> 
     assert not command.ok("ls", "approvals", "-o", "name").out
 
 
+@pytest.mark.slow
 def test_the_id_of_each_argument_has_the_result_of_their_call(tmp_path: Path) -> None:
     command = Command(tmp_path / "home")
     command.ok("apply", "-", "-y", stdin=RECIPE)
@@ -95,6 +101,7 @@ def test_the_id_of_each_argument_has_the_result_of_their_call(tmp_path: Path) ->
     assert command.ok("result", RUN).out == command.ok("result", second.call.id).out == "3\n"
 
 
+@pytest.mark.slow
 def test_a_second_replay_warns_and_runs(tmp_path: Path) -> None:
     command = Command(tmp_path / "home")
     command.ok("apply", "-", "-y", stdin=RECIPE)

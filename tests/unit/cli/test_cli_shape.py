@@ -66,6 +66,7 @@ def test_top_shows_hosts_processors_and_queues(flowctl: Command) -> None:
     assert {line["table"] for line in lines} == {"processors", "queues"}
 
 
+@pytest.mark.slow
 def test_top_prints_the_charts_of_an_object(flowctl: Command) -> None:
     assert flowctl.ok("top", "processor/parse").out == "no metrics yet\n"
     assert "parse messages" in flowctl.ok("top", "network/shop", "--since", "1h").out

@@ -41,6 +41,7 @@ def concurrency(flowctl: Command, *words: str) -> dict[str, int]:
     return {name: spec.get("concurrency", 1) for name, spec in processors.items()}
 
 
+@pytest.mark.slow
 def test_versions_are_listed_newest_first(flowctl: Command) -> None:
     found = items(flowctl.ok("versions", "shop", "-o", "json").out)
     assert [(item["name"], item["action"], item["comment"]) for item in found] == [

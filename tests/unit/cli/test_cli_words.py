@@ -52,6 +52,7 @@ def test_tasks_that_no_worker_has_loaded_are_not_called_missing(flowctl: Command
     assert 'task "cost" not found' in answer(flowctl, "show task cost")
 
 
+@pytest.mark.slow
 def test_changes_and_events(flowctl: Command) -> None:
     flowctl.ok("pause", "price")
     (change, *_) = flowctl.ok("history", "-o", "json").json["items"]
@@ -66,6 +67,7 @@ def test_changes_and_events(flowctl: Command) -> None:
     assert {event["kind"] for event in events} == {"socket"}
 
 
+@pytest.mark.slow
 def test_locks(flowctl: Command) -> None:
     assert "app orders locked" in answer(flowctl, "lock app orders")
     assert "app orders unlocked" in answer(flowctl, "unlock app orders")
@@ -75,6 +77,7 @@ def test_locks(flowctl: Command) -> None:
         assert "flowctl unlock app billing" in text
 
 
+@pytest.mark.slow
 def test_queues_and_tasks(flowctl: Command) -> None:
     flowctl.ok("send", "price", "3")
     assert "BODY" in answer(flowctl, "queue peek price")
@@ -105,6 +108,7 @@ def test_answer(flowctl: Command, line: str, expected: str) -> None:
     assert expected in answer(flowctl, line)
 
 
+@pytest.mark.slow
 def test_typing_mistakes(flowctl: Command) -> None:
     for line in ("pause app order", "lock app order", "export order", "send order/price 1"):
         assert 'app "order" not found (did you mean "orders"?)' in answer(flowctl, line), line
@@ -112,6 +116,7 @@ def test_typing_mistakes(flowctl: Command) -> None:
         assert 'did you mean "price"?' in answer(flowctl, f"{verb} prise"), verb
 
 
+@pytest.mark.slow
 def test_versions(flowctl: Command) -> None:
     flowctl.ok("apply", "-", "-y", stdin=json.dumps(app("mail", "send")))
     flowctl.ok("apply", "-", "-y", stdin=json.dumps(app("mail", "send", "bounce")))

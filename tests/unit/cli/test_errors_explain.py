@@ -76,6 +76,7 @@ def test_each_kind_of_error_is_explained(command: Command) -> None:
     ]
 
 
+@pytest.mark.slow
 def test_filters_limit_both_sides_and_python_gets_the_same(command: Command) -> None:
     words = ("errors", "explain", "price", "--type", "KeyError", "--ran-by", "shop/price@1")
     (item,) = command.ok(*words, "-o", "json").json["items"]

@@ -17,7 +17,7 @@ from flowctl.client import Flow, streams
 from flowctl.model.cluster.access import Role
 from flowctl.model.ids import RunId
 from flowctl.services.access import tokens
-from tests.stores import finished_commit
+from tests.stores import finished_commit, migrate_home
 
 CODE = "source: {code: 'def f(n): return n'}"
 TAX = f"""\
@@ -34,6 +34,7 @@ def kiosk(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Flow]:
     for name in ("STATE", "BROKER", "NETWORK", "CONFIG", "READONLY"):
         monkeypatch.delenv(f"FLOWCTL_{name}", raising=False)
     monkeypatch.setenv("FLOWCTL_HOME", str(tmp_path))
+    migrate_home(tmp_path)
     (tmp_path / "tax.yaml").write_text(TAX)
     (tmp_path / "kiosk.yaml").write_text("network: kiosk\nprocessors: {vat: {network: tax}}\n")
     with Flow() as every:

@@ -29,7 +29,7 @@ from flowctl.model.ids import CallId, RunId
 from flowctl.model.networks.flow import NetworkSpec
 from flowctl.model.states import CallStatus
 from tests.inbox import TIMEOUT
-from tests.stores import call, finished_commit
+from tests.stores import call, finished_commit, migrate_home
 
 RECIPE = """\
 version: 1
@@ -58,6 +58,7 @@ def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
 @pytest.fixture
 def shop(home: Path) -> Iterator[Flow]:
+    migrate_home(home)
     (home / "shop.yaml").write_text(RECIPE)
     with Flow("shop") as opened:
         assert opened.apply(home / "shop.yaml")
@@ -212,6 +213,7 @@ def test_map_limits_calls_in_flight(shop: Flow) -> None:
         shop.price.total.map([1], ahead=0)
 
 
+@pytest.mark.slow
 def test_map_raises_or_returns_failures_in_position(shop: Flow) -> None:
     failure = Failure(type="ValueError", message="no")
     for _ in range(2):
@@ -246,6 +248,7 @@ def test_abandoning_an_async_wait_leaks_nothing(shop: Flow) -> None:
 
 
 def test_a_recipe_is_a_file_a_spec_or_a_class(home: Path) -> None:
+    migrate_home(home)
     (home / "shop.yaml").write_text(RECIPE)
     with Flow("shop") as opened:
         assert opened.apply(str(home / "shop.yaml")) is True

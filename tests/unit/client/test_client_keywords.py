@@ -13,6 +13,7 @@ from flowctl import Flow
 from flowctl.errors import InvalidInput
 from flowctl.model.networks.flow import Task
 from flowctl.recipe.syntax.functions import functions
+from tests.stores import migrate_home
 
 CODE = """
 def read(bucket, key): ...
@@ -44,6 +45,7 @@ def unloaded(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Flow]:
     for name in ("STATE", "BROKER", "NETWORK", "CONFIG", "READONLY"):
         monkeypatch.delenv(f"FLOWCTL_{name}", raising=False)
     monkeypatch.setenv("FLOWCTL_HOME", str(tmp_path))
+    migrate_home(tmp_path)
     (tmp_path / "shop.yaml").write_text(RECIPE)
     with Flow("shop") as flow:
         flow.apply(tmp_path / "shop.yaml")

@@ -119,6 +119,7 @@ def test_task_of_on_start_runs_once_at_a_time(shop: ModuleType) -> None:
         assert len(shop.ended) > before
 
 
+@pytest.mark.slow
 def test_search_ends_when_all_tasks_are_found(
     shop: ModuleType, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -20,7 +20,7 @@ from flowctl.services.calls import calls
 from flowctl.services.records import repeated_keys, send_warnings
 from tests.accounts import OWNER, Team
 from tests.servers.postgres import PostgresServer
-from tests.stores import finished_commit
+from tests.stores import finished_commit, migrate_home
 
 RECIPE = """
 network: shop
@@ -50,6 +50,7 @@ def shop(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Flow]:
     for name in ("STATE", "BROKER", "NETWORK", "CONFIG", "READONLY"):
         monkeypatch.delenv(f"FLOWCTL_{name}", raising=False)
     monkeypatch.setenv("FLOWCTL_HOME", str(tmp_path))
+    migrate_home(tmp_path)
     (tmp_path / "shop.yaml").write_text(RECIPE)
     with Flow("shop") as flow:
         flow.apply(tmp_path / "shop.yaml")
@@ -165,6 +166,7 @@ def test_accounts_that_read_no_inputs_send_with_keys(
     shared_postgres: PostgresServer, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("FLOWCTL_HOME", str(tmp_path))
+    migrate_home(tmp_path)
     (tmp_path / "shop.yaml").write_text(RECIPE)
     broker = f"embedded:///{tmp_path / 'queues.db'}"
     with closing(Team(shared_postgres)) as team:

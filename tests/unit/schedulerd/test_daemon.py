@@ -146,6 +146,7 @@ def test_duty_that_detects_another_leader_steps_down(daemon):
     assert daemon._act("schedules", act) is None
 
 
+@pytest.mark.slow
 def test_scheduler_runs_until_stopped(control, daemon, beat, declare):
     beat()
     declare(parse={"concurrency": 1})
@@ -186,6 +187,7 @@ def test_scheduler_is_ready_while_waiting_for_the_schema(control, daemon, monkey
     assert not thread.is_alive()
 
 
+@pytest.mark.slow
 def test_scheduler_creates_a_missing_local_database(tmp_path):
     settings = load({"FLOWCTL_HOME": str(tmp_path)})
     settings.paths.make()

@@ -97,6 +97,7 @@ def test_a_resting_fleet_is_read_and_judged_once_a_minute(
     assert counts == {"write_health": 1, "processor_readings": 1, "_beats_without_calls": 1}
 
 
+@pytest.mark.slow
 def test_unchanged_samples_are_still_repeated_in_time(leader: Leader) -> None:
     since = leader.clock.now()
     leader.run(3 * stats.STALE)

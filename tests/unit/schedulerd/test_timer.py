@@ -46,6 +46,7 @@ def test_jobs_due_together_share_one_due_time() -> None:
     assert all(moment % 0.5 < 0.001 for moment in due), due
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("jump", [timedelta(hours=-1), timedelta(days=3650)])
 def test_changing_the_system_clock_does_not_stop_timers(
     monkeypatch: pytest.MonkeyPatch, jump: timedelta

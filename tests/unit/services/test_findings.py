@@ -69,6 +69,7 @@ def missing_texts(texts: tuple[str, ...], output: str) -> list[str]:
     return [text for text in texts if text not in output]
 
 
+@pytest.mark.slow
 def test_commands_and_alerts_use_the_same_words(home: Home) -> None:
     flowctl, every = Command(home.folder), (*OF_SCHEDULER, NO_SCHEDULER)
     status = flowctl("status")

@@ -26,6 +26,7 @@ def home(tmp_path: Path) -> Iterator[Home]:
         yield made
 
 
+@pytest.mark.slow
 def test_a_newer_version_is_announced_until_the_update(home: Home) -> None:
     control = home.control
     notice = "shop/mine was made from parser@1, version 2 exists; flowctl library update shop/mine"

@@ -75,6 +75,7 @@ def warning(plan: Plan, part: str) -> str:
     return text
 
 
+@pytest.mark.slow
 def test_one_host_runs_it_in_place_with_the_shell(
     control: Control, found: dict[str, Any], monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -101,6 +102,7 @@ def test_one_host_runs_it_in_place_with_the_shell(
     assert warning(apply(control)[1], "the tasks lose READ_BY_A_PROGRAM")
 
 
+@pytest.mark.slow
 def test_it_stays_on_its_host_when_another_joins(servers: Control, found: dict[str, Any]) -> None:
     assert apply(servers)[0].host == "here"
     beat(servers.store, "second")
@@ -273,6 +275,7 @@ def with_task(network: str, task: str) -> Description:
     return structs.replace(TASKS, network=network, processors={"celery": {"sockets": sockets}})
 
 
+@pytest.mark.slow
 def test_another_project_with_the_same_module_is_not_replaced(
     control: Control, found: dict[str, Any], monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
@@ -313,6 +316,7 @@ def test_the_network_in_the_settings_of_django_also_gets_celery(
     assert recipe.spec.name == "staging"
 
 
+@pytest.mark.slow
 def test_beat_stays_one_process_beside_a_shared_concurrency_and_a_canary(
     control: Control, found: dict[str, Any]
 ) -> None:

@@ -153,6 +153,7 @@ def test_without_a_commit_new_workers_follow_those_that_run(me: Control, tmp_pat
     assert [item.commit for item in me.store.fleet.assignments("b")] == [""]
 
 
+@pytest.mark.slow
 def test_code_that_does_not_exist_is_refused(me: Control, repository: Repository) -> None:
     repository.commit(app="")
     gone = repository.folder / "gone"

@@ -19,6 +19,7 @@ def control(control: Control) -> Control:
     return control
 
 
+@pytest.mark.slow
 def test_first_send_with_an_unpublishable_payload_delivers_the_others(control: Control) -> None:
     socket = sockets.find(control, "store.save")
     payloads = [Payload(body=b"1"), Payload(body=b"2", content_type="x" * 70_000)]

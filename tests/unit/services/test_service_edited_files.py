@@ -95,6 +95,7 @@ def plan(control: Control, spec: NetworkSpec) -> recipes.Plan:
     return applying.plan(control, [recipe])[0]
 
 
+@pytest.mark.slow
 def test_an_edit_on_one_host_is_a_change_that_replaces_executors(
     control: Control, spec: NetworkSpec, tmp_path: Path
 ) -> None:

@@ -142,6 +142,7 @@ def lead(control: Control) -> None:
     assert control.store.scheduling.acquire("s1", 600.0)
 
 
+@pytest.mark.slow
 def test_a_failed_build_is_a_problem_while_the_previous_version_serves(control: Control) -> None:
     stores.apply(control.store, stores.shop())
     stores.beat(control.store, "h1")

@@ -152,6 +152,7 @@ print(*received)
 """An agent that waits for a call, and prints the signals that it received."""
 
 
+@pytest.mark.slow
 def test_an_agent_with_heartbeats_is_awaited_and_signalled_again_only_by_force(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

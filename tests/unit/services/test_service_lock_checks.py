@@ -73,6 +73,7 @@ def lock(project: Path, indexes: Indexes, settings: str, *needs: str) -> None:
     uv_lock(write(project, {"pyproject.toml": pyproject("top", *needs, more=settings)}), indexes)
 
 
+@pytest.mark.slow
 def test_a_changed_constraint_causes_a_warning(
     control: Control, project: Path, indexes: Indexes
 ) -> None:

@@ -4,6 +4,8 @@ from collections.abc import Iterator
 from datetime import UTC, datetime
 from pathlib import Path
 
+import pytest
+
 from flowctl.config.settings import load
 from flowctl.services.control import Control, open_control
 from flowctl.services.logs import logs
@@ -119,6 +121,7 @@ def test_name_matches_its_own_lines_and_daemon_lines_about_it(tmp_path: Path) ->
     assert [line.text for line in lines] == ["worker of shop/g.deploy1 started", "serves"]
 
 
+@pytest.mark.slow
 def test_a_record_that_is_being_written_is_followed_when_it_is_whole(control: Control) -> None:
     file = control.settings.paths.logs / "schedulerd.log"
     whole = record(1, "ready") + "\n"
@@ -134,6 +137,7 @@ def test_a_record_that_is_being_written_is_followed_when_it_is_whole(control: Co
     assert line.text == "ready"
 
 
+@pytest.mark.slow
 def test_lines_are_followed_if_their_run_gets_its_tag_later(control: Control) -> None:
     def line(text: str, run: str) -> logs.Line:
         return logs.Line(at=NOW, source="p.take", level="print", text=text, run_id=run)

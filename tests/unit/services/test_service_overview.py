@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import sqlite3
 
+import pytest
+
 from flowctl.broker.connect import embedded_path, open_broker
 from flowctl.features.monitoring.services import status
 from flowctl.model.networks.nodes import ProcessorType
@@ -37,6 +39,7 @@ def test_drained_agent_is_not_reported_as_missing(control: Control) -> None:
     ]
 
 
+@pytest.mark.slow
 def test_a_locked_broker_is_a_problem_and_its_numbers_are_known(control: Control) -> None:
     stores.apply(control.store, stores.shop())
     control.broker.depth([])

@@ -65,6 +65,7 @@ def test_a_call_that_a_worker_has_taken_and_not_recorded_is_queued(
         assert (found.call.status, "a worker has received it" in found.waits) == ("queued", True)
 
 
+@pytest.mark.slow
 def test_a_call_is_found_while_its_message_moves(
     control: Control, save: Socket, monkeypatch: pytest.MonkeyPatch
 ) -> None:

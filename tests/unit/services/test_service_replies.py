@@ -82,6 +82,7 @@ def test_a_sender_that_waits_for_the_reply_first_still_learns_of_a_refusal(
         requester.send(limited, [calls.json_payload("2")], will_wait=True)
 
 
+@pytest.mark.slow
 def test_hint_and_missing_reply_both_fall_back_to_the_record(control: Control) -> None:
     requester = Requester(control)
     hinted, silent = requester.send_each(SOCKET, [calls.json_payload("1"), calls.json_payload("2")])
@@ -103,6 +104,7 @@ def test_a_hint_that_comes_before_its_record_changes_nothing(control: Control) -
     assert pending.wait(control, 60).result.body == b"3"
 
 
+@pytest.mark.slow
 def test_an_event_loop_waits_in_the_same_way(control: Control) -> None:
     replied, recorded = (PendingCall([CallId(name)], expects_reply=True) for name in ("c1", "c2"))
     record(control, "c2")
@@ -149,6 +151,7 @@ def test_missing_result_reports_the_reason(control: Control, status: CallStatus,
     assert why in f"{explained.value.message}; {explained.value.remedy}"
 
 
+@pytest.mark.slow
 def test_waiter_on_a_queued_call_is_notified_of_its_cancellation(control: Control) -> None:
     sent = CallId(new_id())
     run_cancellations.cancel_run(control, sent)

@@ -69,6 +69,7 @@ def agent(control: Control, name: str, images: list[str], requests: Requests) ->
         yield
 
 
+@pytest.mark.slow
 def test_all_agents_with_an_engine_remove_their_images(control: Control) -> None:
     requests: Requests = []
     beat(control, "h3", engine="")

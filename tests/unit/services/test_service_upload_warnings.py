@@ -194,6 +194,7 @@ def test_a_secret_of_the_recipe_is_not_missing_in_the_copy(project):
     assert [text for text in warnings if "in a copy of the project" in text] == []
 
 
+@pytest.mark.slow
 def test_a_large_constant_is_read_only_in_part(project):
     write(project, {"tasks.py": f"{HEAD}TABLE = [list(range(1000))] * 1000"})
     source = Source(kind=SourceKind.PATH, path=str(project), celery="tasks")

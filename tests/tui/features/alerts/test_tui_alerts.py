@@ -38,6 +38,7 @@ def test_existing_alerts_are_counted_and_new_ones_are_announced(home: Home) -> N
     home.play(play, wishes=CockpitOptions(bell=True))
 
 
+@pytest.mark.slow
 def test_alerts_link_to_their_object_and_appear_in_the_feed(home: Home) -> None:
     home.control.store.alerts.change([alert(home)], [])
 
@@ -111,6 +112,7 @@ def test_header_counts_the_problems_of_the_overview_in_every_view(home: Home) ->
     home.play(play)
 
 
+@pytest.mark.slow
 def test_a_stalled_processor_is_marked_in_the_graph_with_its_call(home: Home) -> None:
     text = "shop/parse is stalled: call 0123456789ab hangs"
     home.control.store.scheduling.acquire("test", 1e6)

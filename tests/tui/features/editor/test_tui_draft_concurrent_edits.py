@@ -21,6 +21,7 @@ from tests.tui.test_tui_network_editor import TOTAL, add, editor, open_graph, vi
 TWO = "def do(x): return x\ndef undo(x): return x\n"
 
 
+@pytest.mark.slow
 def test_the_graph_stays_with_its_network_and_shows_new_names(home: Home) -> None:
     async def play(shown: Screen) -> None:
         await open_graph(shown)

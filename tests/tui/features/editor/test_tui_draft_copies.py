@@ -32,6 +32,7 @@ def draft_of(shown: Screen, network: str = "shop") -> Any:
     return draft
 
 
+@pytest.mark.slow
 def test_copy_is_added_to_the_draft_and_undone(home: Home) -> None:
     async def play(shown: Screen) -> None:
         await begin_draft(shown)

@@ -23,6 +23,7 @@ processors:
 """
 
 
+@pytest.mark.slow
 def test_the_draft_is_saved_in_the_file_of_the_network(home: Home, tmp_path: Path) -> None:
     file = tmp_path / "sales.yaml"
     file.write_text(RECIPE)

@@ -39,6 +39,7 @@ async def opened_sales(shown: Screen) -> None:
     await shown.ready()
 
 
+@pytest.mark.slow
 def test_the_graph_names_the_recipe_file_before_an_edit(managed: Home) -> None:
     async def play(shown: Screen) -> None:
         await opened_sales(shown)
@@ -56,6 +57,7 @@ def test_the_graph_names_the_recipe_file_before_an_edit(managed: Home) -> None:
     managed.play(play, size=(80, 24))
 
 
+@pytest.mark.slow
 def test_code_edited_from_a_list_names_the_recipe_file(managed: Home) -> None:
     async def play(shown: Screen) -> None:
         await shown.press("5")

@@ -76,6 +76,7 @@ def test_editing_without_a_terminal_is_reported(home: Home) -> None:
     home.play(play)
 
 
+@pytest.mark.slow
 def test_read_only_user_cannot_edit(home: Home) -> None:
     async def play(screen: Screen) -> None:
         await screen.press("5")

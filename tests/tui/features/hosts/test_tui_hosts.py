@@ -22,6 +22,7 @@ async def at_hosts(screen: Screen) -> None:
     await screen.until_shows("3 hosts")
 
 
+@pytest.mark.slow
 def test_gauges_and_the_last_sentence_fit_into_80_columns(busy: Home) -> None:
     async def play(screen: Screen) -> None:
         await at_hosts(screen)

@@ -186,6 +186,7 @@ def test_staged_changes_are_applied_in_the_overview(busy: Home) -> None:
     busy.play(play, size=(100, 24))
 
 
+@pytest.mark.slow
 def test_empty_cluster_shows_how_to_get_started(home: Home) -> None:
     async def play(screen: Screen) -> None:
         await at_overview(screen)

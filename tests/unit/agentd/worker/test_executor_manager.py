@@ -101,6 +101,7 @@ def test_crash_after_a_recall_is_attributed_to_the_running_call(stand: Stand) ->
     assert stand.returned == items[1:]
 
 
+@pytest.mark.slow
 def test_endless_generator_fails_before_exhausting_worker_memory(
     stand: Stand, monkeypatch: pytest.MonkeyPatch
 ) -> None:

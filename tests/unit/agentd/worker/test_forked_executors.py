@@ -115,6 +115,7 @@ def start(tmp_path: Path) -> Iterator[Start]:
     reap_orphans(())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("calls", [1, 2])
 def test_executors_share_one_import_but_no_random_numbers(start: Start, calls: int) -> None:
     imported = (
@@ -191,6 +192,7 @@ def test_the_exit_of_the_import_happens_once_and_last(start: Start, tmp_path: Pa
     assert not Path(folders[0]).exists()
 
 
+@pytest.mark.slow
 def test_executors_outlive_their_server(start: Start) -> None:
     stand = start(1)
     (before,) = stand.results("0")
@@ -202,6 +204,7 @@ def test_executors_outlive_their_server(start: Start) -> None:
     assert stand.broken == []
 
 
+@pytest.mark.slow
 def test_a_server_that_hangs_is_replaced(start: Start) -> None:
     stand = start(1)
     frozen = stand.server
@@ -216,6 +219,7 @@ def test_a_server_that_hangs_is_replaced(start: Start) -> None:
     assert stand.results("0")[0]["import"] == stand.server != frozen
 
 
+@pytest.mark.slow
 def test_new_code_gets_a_new_server(start: Start) -> None:
     stand = start()
     old = stand.server
@@ -224,6 +228,7 @@ def test_new_code_gets_a_new_server(start: Start) -> None:
     stand.turn_until(lambda: not procfs.exists(old))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "settings", [{}, {"fork_executors": False}, {"calls_per_executor": 2}], ids=str
 )

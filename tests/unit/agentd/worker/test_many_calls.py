@@ -257,6 +257,7 @@ def test_stuck_call_with_a_limit_or_a_retry_fails_when_it_or_its_process_ends(
     )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("caller", "is_caught"), [*((caller, False) for caller in CALLERS), ("to_thread", True)]
 )
@@ -299,6 +300,7 @@ def test_stuck_call_without_attempts_left_fails_at_once(start: Start) -> None:
     assert (stand.failures, executor in stand.crew.pool) == ({"late": "timeout"}, True)
 
 
+@pytest.mark.slow
 def test_executor_is_replaced_if_a_thread_outlasts_the_cancelled_wait_for_it(start: Start) -> None:
     stand = start(
         "async def rows(name): await asyncio.to_thread(lambda: (mark(name), wait_for('end')))"
@@ -351,6 +353,7 @@ def test_others_run_again_if_an_interrupted_call_keeps_the_interpreter(start: St
     assert (stand.folder / "other").read_text() == "xx"
 
 
+@pytest.mark.slow
 def test_blocked_loop_is_reported_with_its_line_and_freed_by_the_timeout(start: Start) -> None:
     stand = start("async def rows(name):\n if name == 'blocks':\n  time.sleep(600)\n return 1")
     stand.start("blocks")
@@ -369,6 +372,7 @@ def test_blocked_loop_is_reported_with_its_line_and_freed_by_the_timeout(start: 
     assert blocked_at() == ""
 
 
+@pytest.mark.slow
 def test_in_an_installed_package_the_coroutine_that_blocks_is_reported(start: Start) -> None:
     package = "import time\ndef get(): time.sleep(600)\nasync def rows(name): get()"
     stand = start(f"exec(compile({package!r}, '/venv/site-packages/shop.py', 'exec'))")

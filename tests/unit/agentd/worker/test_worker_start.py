@@ -4,6 +4,8 @@ import json
 import subprocess
 import sys
 
+import pytest
+
 PROGRAM = """
 import gc, json, runpy, sys
 collections = []
@@ -20,6 +22,7 @@ except SystemExit as end:
 """
 
 
+@pytest.mark.slow
 def test_no_garbage_is_collected_while_a_worker_is_imported() -> None:
     done = subprocess.run(
         [sys.executable, "-c", PROGRAM], capture_output=True, text=True, check=True

@@ -32,6 +32,7 @@ def locked(tmp_path: Path) -> Iterator[Path]:
     other.close()
 
 
+@pytest.mark.slow
 def test_locked_file_can_be_read_but_blocks_senders(locked: Path) -> None:
     broker = EmbeddedBroker(locked, connect_timeout=0.1)
     try:
@@ -43,6 +44,7 @@ def test_locked_file_can_be_read_but_blocks_senders(locked: Path) -> None:
         broker.close()
 
 
+@pytest.mark.slow
 def test_the_deadline_of_the_caller_ends_a_wait_for_the_file(locked: Path) -> None:
     broker = EmbeddedBroker(locked, connect_timeout=10 * TIMEOUT)
     began = broker._clock.monotonic()

@@ -41,6 +41,7 @@ def test_an_entry_is_saved_inserted_and_updated(flowctl: Command) -> None:
     assert flowctl("library", "show", "chain").code == 4
 
 
+@pytest.mark.slow
 def test_included_entries_are_explained(flowctl: Command) -> None:
     shown = flowctl.ok("library", "show", "http-request").out
     assert "http-request.request" in shown

@@ -85,6 +85,7 @@ class TimerHost:
         self.job = msgspec.json.decode(job, type=BackupJob)
 
 
+@pytest.mark.slow
 def test_the_recovery_key_stays_until_the_backups_are_turned_off(
     control: Control, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

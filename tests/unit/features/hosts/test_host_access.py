@@ -101,6 +101,7 @@ def facts(place: Path, *files: str) -> HostFacts:
     return HostFacts(python=(3, 11, 2), path=str(place), hostname="h1", pip=True, order=order)
 
 
+@pytest.mark.slow
 def test_the_files_in_urls_reach_the_host_and_new_content_changes_its_urls(tmp_path: Path) -> None:
     shell, found = host(tmp_path), facts(tmp_path / "place")
     authority, key = tmp_path / "a b.pem", tmp_path / "key.pem"

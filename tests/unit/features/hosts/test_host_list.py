@@ -182,6 +182,7 @@ def test_an_unknown_host_is_not_reported_as_forgotten(ann: Control) -> None:
         dead_hosts.remove_or_forget(ann, HostAddress(address="h9"), unreachable, print, force=True)
 
 
+@pytest.mark.slow
 def test_programs_from_the_database_must_not_be_open_to_other_users(
     ann: Control, tmp_path: Path
 ) -> None:

@@ -45,6 +45,7 @@ def test_an_installation_has_one_lock_however_it_is_named(lock_of: Locker, tmp_p
     assert lock_of("", "bo").acquire() == ""
 
 
+@pytest.mark.slow
 def test_a_waiting_command_holds_no_host(lock_of: Locker, monkeypatch: pytest.MonkeyPatch) -> None:
     first = lock_of("h2", "ana")
     first.acquire()

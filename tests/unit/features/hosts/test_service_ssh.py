@@ -14,6 +14,7 @@ from flowctl.features.hosts.services.ssh import Shell, _SshProcess
 from tests.cluster import TIMEOUT, until
 
 
+@pytest.mark.slow
 def test_command_is_abandoned_while_others_hold_its_output(tmp_path: Path) -> None:
     """With a shared connection, another process of `ssh` has the streams until the command ends."""
     holder = tmp_path / "holder"

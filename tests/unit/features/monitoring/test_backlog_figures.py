@@ -65,6 +65,7 @@ def test_ready_and_held_calls_are_the_backlog_in_each_view(
     assert with_present_backlog(chart, overview.read(control)).series[0].values == (9, 5)
 
 
+@pytest.mark.slow
 def test_only_tables_for_people_omit_empty_dead_queues(command: Command, control: Control) -> None:
     def listed(*words: str) -> list[str]:
         return [row.split()[0] for row in command.ok(*words).out.splitlines()[1:]]

@@ -130,6 +130,7 @@ def test_a_disk_that_fills_up_leaves_no_half_line(tmp_path: Path) -> None:
     assert reported == [1, 2]
 
 
+@pytest.mark.slow
 def test_rejected_webhook_delivery_is_retried(
     control: Control, leading: Callable[..., Adaptors], hook: Hook
 ) -> None:
@@ -142,6 +143,7 @@ def test_rejected_webhook_delivery_is_retried(
     assert [item["action"] for item in hook.received] == ["received", "prerun", "postrun"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "rest",
     ["127.0.0.1:{port}/to/hunter2", "127.0.0.1:{port}/?t=hunter2", "me:hunter2@127.0.0.1:99999/"],
@@ -194,6 +196,7 @@ def test_broken_adaptor_affects_no_other(
     hanging.set()
 
 
+@pytest.mark.slow
 def test_failing_adaptor_is_reported_visibly(
     control: Control, leading: Callable[..., Adaptors], clock: Any, hook: Hook
 ) -> None:
