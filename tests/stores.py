@@ -45,7 +45,8 @@ def migrate(store: Store) -> None:
     if isinstance(driver, SqliteDriver) and not driver.path.exists():
         driver.create()
         driver.path.write_bytes(_migrated_file())
-    store.migrate()
+    else:
+        store.migrate()
 
 
 def migrate_home(home: Path) -> None:

@@ -31,6 +31,7 @@ plugs:
 """
 
 
+@pytest.mark.slow
 def test_graph_draws_a_network(shop: Command) -> None:
     assert shop.ok("graph", "shop").out == shop.ok("graph", "-n", "shop").out
     assert (

@@ -86,6 +86,7 @@ def test_export_is_a_recipe_that_changes_nothing(shop: Command) -> None:
     assert shop.ok("diff", "-", stdin=text).out == ""
 
 
+@pytest.mark.slow
 def test_diff_shows_both_sides(shop: Command) -> None:
     text = shop.ok("diff", "-", stdin=RECIPE.replace("cpus: 2", "cpus: 5")).out
     assert "-concurrency: 2\n+concurrency: 5\n" in text

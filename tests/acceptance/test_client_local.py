@@ -35,6 +35,7 @@ def recipe(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return file
 
 
+@pytest.mark.slow
 def test_failure_is_reported_with_its_traceback(recipe: Path) -> None:
     found = Flow.run_local(recipe, {"sums.share": [3, 0, 4]}, timeout=120)
     assert found.results == {"sums.show": [4.0, 3.0]}

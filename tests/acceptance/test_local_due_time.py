@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from pathlib import Path
 
+import pytest
+
 from flowctl import Flow
 
 RECIPE = """
@@ -17,6 +19,7 @@ plugs: [p.first -> steps.start, steps.complete -> p.third]
 """
 
 
+@pytest.mark.slow
 def test_the_due_time_of_a_local_run_is_in_the_zone_of_its_schedule(tmp_path: Path) -> None:
     (file := tmp_path / "due.yaml").write_text(RECIPE)
     assert Flow.run_local(file).results["p.third"] == ["+0900"]

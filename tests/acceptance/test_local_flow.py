@@ -253,6 +253,7 @@ def test_recipe_with_scatter_join_and_canvas(project: Path) -> None:
             assert flow.send("both.start", 1).result() == -2
 
 
+@pytest.mark.slow
 def test_run_local_uses_mocks_but_not_another_module_of_that_name(project: Path) -> None:
     other = project / "other"
     other.mkdir()

@@ -356,6 +356,7 @@ CASES = [
 ]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("stage", "operation"), CASES, indirect=["stage"])
 def test_no_operation_loses_a_message(stage, operation):
     steps, fate, exceptions = OPERATIONS[operation]
@@ -444,6 +445,7 @@ def test_held_calls_count_for_alerts_and_for_the_shortest_queue(stage):
     assert {socket.name for socket in chosen} == {"a.other"}
 
 
+@pytest.mark.slow
 def test_nobody_decides_at_a_removed_socket(stage):
     def pending():
         return {approval.id for approval in approvals.pending(stage.control)}
@@ -456,6 +458,7 @@ def test_nobody_decides_at_a_removed_socket(stage):
     assert pending() == before
 
 
+@pytest.mark.slow
 def test_a_socket_that_takes_a_name_continues_the_values_that_were_left(stage):
     delete_processor(stage, force=True)
     store = stage.control.store
@@ -468,6 +471,7 @@ def test_a_socket_that_takes_a_name_continues_the_values_that_were_left(stage):
     assert stage.fates()["join"] == "waits"
 
 
+@pytest.mark.slow
 def test_retention_keeps_the_records_of_what_the_database_holds_for_a_removed_socket(stage):
     delete_processor(stage, force=True)
     stage.run_scheduler()

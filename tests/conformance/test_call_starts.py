@@ -70,6 +70,7 @@ def recovered(store: Store, waiting: list[Outgoing], folder: Path) -> Iterator[S
         yield other
 
 
+@pytest.mark.slow
 def test_the_work_in_a_backup_counts_as_started(store: Store, tmp_path: Path) -> None:
     marked = stores.processor("store", sockets=(SocketSpec(name="save", at_most_once=True),))
     stores.apply(store, stores.shop(processors=(stores.processor("parse", "rows"), marked)))
@@ -135,6 +136,7 @@ def test_a_deadline_since_the_backup_may_have_started_a_call(store: Store, tmp_p
         assert other.traffic.starts.earlier("shop", handlers) == {"after-late": RECOVERY}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("reason", [HoldReason.LIMIT, HoldReason.APPROVAL])
 def test_a_call_that_was_held_in_the_backup_may_have_started(
     store: Store, tmp_path: Path, reason: HoldReason

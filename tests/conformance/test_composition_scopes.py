@@ -279,6 +279,7 @@ def test_giving_up_a_step_ends_its_running_composition(
     assert has_ended(store, handle)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("sender", ["task", "omitted part", "program"])
 def test_a_key_runs_again_after_the_records_of_its_rejected_composition_are_deleted(
     flow: LocalFlow, store: Store, sender: str

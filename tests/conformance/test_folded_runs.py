@@ -70,6 +70,7 @@ def rows(flow: LocalFlow, name: str, search: str = "", **sizes: int) -> list[str
     return [re.sub(r"(?<=\w)  +", ": ", row.line.text[:end].rstrip()) for row in drawn.rows[1:]]
 
 
+@pytest.mark.slow
 @both_ways
 def test_a_map_is_one_row_and_shows_the_parts_that_failed_or_wait(flow: LocalFlow) -> None:
     PLANS.update({name: lambda name=name: work.s(name) for name in NAMES})

@@ -460,6 +460,7 @@ def test_a_busy_partition_runs_after_the_maximum(store: Store, longest: float, l
     assert line.take() == f"a{last}"
 
 
+@pytest.mark.slow
 def test_places_and_order_follow_new_names_and_a_restore(store: Store, tmp_path: Path) -> None:
     stores.apply(store, NetworkSpec(name="shop", processors=(stores.processor("p", "sync"),)))
     line = Line(store, limit=ONE)

@@ -104,6 +104,7 @@ def test_the_users_of_a_renamed_network_follow(control: Control) -> None:
     check_messages(control)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("address", "new", "old_start", "new_start", "users"),
     [
@@ -170,6 +171,7 @@ JOINED = structs.replace(
 """A network with a join of all plugs, whose values are matched by the names of these plugs."""
 
 
+@pytest.mark.slow
 def test_values_waiting_for_all_plugs_follow_a_renamed_source(control: Control) -> None:
     apply(control.store, JOINED)
     before, name = networks(control), "vat-rate.find-sum.add"

@@ -137,6 +137,7 @@ def test_functions_of_a_later_copy_send_by_the_same_names(control: Control) -> N
     assert found == {"sum.add", "size", "top.high"}
 
 
+@pytest.mark.slow
 def test_a_plug_that_gathers_the_values_of_a_copy_stays_as_declared(control: Control) -> None:
     def office(name: str, source: str = "do") -> NetworkSpec:
         steps = processor(source, "work"), user(name, "reader"), processor("sum", "add")

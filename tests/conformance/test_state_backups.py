@@ -122,6 +122,7 @@ def test_restore_releases_leases_and_claims_of_daemons(
     assert lease.term == 2
 
 
+@pytest.mark.slow
 def test_a_replaced_database_continues_its_numbers(store: Store, spool: MessageSpool) -> None:
     stores.apply(store, stores.shop())
     store.sent_messages.keep_sent("ana")

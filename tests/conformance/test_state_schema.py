@@ -169,6 +169,7 @@ def test_tables_match_the_models(store: Store) -> None:
     )
 
 
+@pytest.mark.slow
 def test_drop_removes_everything_and_migrate_recreates_it(fresh_url: str) -> None:
     store = open_store(fresh_url)
     store.migrate()

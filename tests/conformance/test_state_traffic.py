@@ -432,6 +432,7 @@ def test_unsent_begins_with_the_oldest_and_obeys_its_limit(store: Store) -> None
     assert store.traffic.outbox.list_unsent(NOON, 3) == []
 
 
+@pytest.mark.slow
 def test_large_batches(store: Store) -> None:
     batch = [finished_commit(f"c{n:05}", outgoing(f"d{n}"), result=b"x" * 100) for n in range(3000)]
     assert len(store.traffic.recorder.commit(batch).won) == 3000

@@ -135,6 +135,7 @@ def test_a_repeated_commit_does_not_set_a_fired_timer_again(store: Store) -> Non
     assert store.timers.seconds_left() is None
 
 
+@pytest.mark.slow
 def test_messages_for_a_full_queue_stay_visible_and_hold_up_no_others(control: Control) -> None:
     control.broker.declare([QueueSpec(name="n.full", max_length=1), QueueSpec(name="n.free")])
     waiting = [outgoing("n.full", str(number), delay=0.001) for number in range(3)]
@@ -163,6 +164,7 @@ def test_timers_stay_while_the_broker_is_unavailable(control: Control) -> None:
     assert [timer.message.again for timer in control.store.timers.fire(9)] == [True]
 
 
+@pytest.mark.slow
 def test_a_worker_fires_the_timers_of_its_queues_without_a_scheduler(
     control: Control, save: Socket
 ) -> None:

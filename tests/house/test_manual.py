@@ -45,6 +45,7 @@ def test_every_link_leads_to_a_file_and_a_heading(page: Path) -> None:
     ] == []
 
 
+@pytest.mark.slow
 def test_pages_that_the_source_names_exist() -> None:
     named = {
         path

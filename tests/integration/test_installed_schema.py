@@ -60,5 +60,6 @@ def test_migrations_that_an_upgrade_added_do_not_count(present: Path) -> None:
     assert obstacle(present, 40).startswith("migration 0040_")
 
 
+@pytest.mark.slow
 def test_a_release_without_its_files_is_reported(tmp_path: Path) -> None:
     assert obstacle(tmp_path, NOW) == "its installation is incomplete"

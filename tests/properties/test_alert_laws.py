@@ -51,6 +51,7 @@ def test_raise_and_clear_alternate_with_the_delay_between(steps: list[Step]) -> 
         assert after - before >= (RULE.quiet if word == "cleared" else RULE.hold)
 
 
+@pytest.mark.slow
 @given(STEPS)
 def test_alert_is_raised_only_if_the_condition_held_throughout(steps: list[Step]) -> None:
     moments, now = [], 0.0

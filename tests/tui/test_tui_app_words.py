@@ -70,6 +70,7 @@ def test_titles_of_views(home: Home, view: str) -> None:
     home.play(play, size=(80, 24))
 
 
+@pytest.mark.slow
 def test_page_of_a_call(home: Home) -> None:
     finished = stores.finished_commit("c" * 32, network="orders", socket="tasks.price")
     home.control.store.traffic.recorder.commit([finished])

@@ -73,6 +73,7 @@ def test_a_retry_behind_an_error_plug_needs_a_confirmation(ran: Home) -> None:
     ran.play(play, size=(80, 24))
 
 
+@pytest.mark.slow
 def test_a_running_call_shows_for_how_long_and_where(home: Home) -> None:
     running = stores.finished_commit(
         FIRST, socket="parse.do", status=CallStatus.RUNNING, finished_at=None, duration=None

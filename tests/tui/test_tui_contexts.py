@@ -96,6 +96,7 @@ def test_unreachable_cluster_is_reported_and_can_be_left(named: Home) -> None:
     named.play(play, size=(120, 30))
 
 
+@pytest.mark.slow
 def test_context_that_fails_to_open_is_reported_and_retried(home: Home) -> None:
     broken = True
 

@@ -79,6 +79,7 @@ def test_quitting_under_dev_announces_that_the_instance_stops(home: Home) -> Non
     home.play(play, wishes=DEV)
 
 
+@pytest.mark.slow
 def test_enter_accepts_the_tour(home: Home) -> None:
     async def play(shown: Screen) -> None:
         await shown.until_shows("Take a tour")

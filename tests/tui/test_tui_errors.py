@@ -103,6 +103,7 @@ def test_deleting_failures_requires_typing_the_name(failed: Home) -> None:
     assert len(replays.failures(failed.control, replays.Choice())) == 3
 
 
+@pytest.mark.slow
 def test_what_failures_have_in_common_is_beside_the_error(home: Home) -> None:
     batch = []
     for number in range(60):

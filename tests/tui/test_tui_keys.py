@@ -74,6 +74,7 @@ def test_action_has_either_a_handler_or_an_effect() -> None:
             assert action.kinds, action.id
 
 
+@pytest.mark.slow
 def test_handler_has_its_receiver_in_every_view_where_it_is_active(home: Home) -> None:
     async def play(screen: Screen) -> None:
         parts = [type(part) for part in (screen.main_screen, *screen.main_screen.parts)]

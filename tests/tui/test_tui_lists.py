@@ -269,6 +269,7 @@ def test_help_is_searched(home: Home) -> None:
     home.play(play)
 
 
+@pytest.mark.slow
 def test_ctrl_c_twice_quits(home: Home) -> None:
     async def play(screen: Screen) -> None:
         await screen.press("ctrl+c")

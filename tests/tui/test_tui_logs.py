@@ -253,6 +253,7 @@ def test_stale_logs_show_their_age(talk: Home) -> None:
     talk.play(play)
 
 
+@pytest.mark.slow
 def test_a_tail_counts_every_line_once_and_leaves_half_a_line(home: Home) -> None:
     tail = Tail(Filter())
     file = write(home, "agentd-h1", record(home, 1))

@@ -105,6 +105,7 @@ def test_the_history_undoes_nothing_while_disconnected(home: Home) -> None:
     home.play(play, opener=line.open, size=(140, 24))
 
 
+@pytest.mark.slow
 def test_unreadable_logs_are_not_labelled_live(home: Home) -> None:
     @contextmanager
     def nobody() -> Iterator[Control]:
@@ -226,6 +227,7 @@ def test_change_outcome_is_reported_as_far_as_known(
     assert confirmation.failure(error, whole=whole) == expected
 
 
+@pytest.mark.slow
 def test_a_lost_broker_leaves_its_numbers_unknown(home: Home) -> None:
     (home.settings.paths.data / "broker.db").mkdir()
 

@@ -42,6 +42,7 @@ def test_the_key_pauses_and_resumes_the_selected_task(home: Home, view: str, rea
     home.play(play, size=(160, 40))
 
 
+@pytest.mark.slow
 def test_the_command_line_takes_the_name_of_a_task(home: Home) -> None:
     home.apply(RECIPE)
 

@@ -210,6 +210,7 @@ def test_without_unicode_and_without_colour(filled: Home, wishes: CockpitOptions
     filled.play(play, size=(80, 24), wishes=wishes)
 
 
+@pytest.mark.slow
 def test_a_picture_can_be_saved_as_svg(filled: Home) -> None:
     async def play(shown: Screen) -> None:
         saved = shown.app.export_screenshot(title="flowctl")

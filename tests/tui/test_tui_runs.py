@@ -201,6 +201,7 @@ def test_a_change_of_all_rows_names_what_it_misses_and_shows_its_progress(
     assert waits == [2]
 
 
+@pytest.mark.slow
 def test_a_tag_that_is_also_a_status_hides_no_run_with_that_status(ran: Home) -> None:
     tag = (FIRST, "reason", "failed", "", "shop", "review.order", FIRST)
     ran.control.store.tags.add([tag], ran.clock.now())

@@ -28,6 +28,7 @@ def row(home: Home, name: str) -> schedules.ScheduleRow:
     )
 
 
+@pytest.mark.slow
 def test_next_runs_and_paused_schedules_are_shown(busy: Home) -> None:
     async def play(screen: Screen) -> None:
         screen.main_screen.command_line.run(":cron")
@@ -127,6 +128,7 @@ def test_schedule_is_removed(busy: Home) -> None:
     busy.play(play, size=(120, 24))
 
 
+@pytest.mark.slow
 def test_paused_schedule_does_not_catch_up(busy: Home) -> None:
     schedules.pause(busy.control, "shop/parse.tick")
     busy.clock.pass_by(timedelta(days=3).total_seconds())

@@ -166,6 +166,7 @@ def test_a_deleted_token_ends_its_windows(two: Home) -> None:
         asyncio.run(visit(base))
 
 
+@pytest.mark.slow
 def test_other_hosts_need_tls(home: Home) -> None:
     env = {**os.environ, "FLOWCTL_HOME": str(home.folder)}
     line = [sys.executable, "-m", "flowctl", "ui", "--serve", "--host", "0.0.0.0", "--port", "0"]

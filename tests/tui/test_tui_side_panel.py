@@ -105,6 +105,7 @@ def test_calls_and_messages_have_their_own_side_panel_pages(busy: Home) -> None:
     busy.play(play, size=(160, 40))
 
 
+@pytest.mark.slow
 def test_keys_typed_while_the_cockpit_closes_are_ignored(home: Home) -> None:
     async def play(screen: Screen) -> None:
         main_screen = screen.main_screen

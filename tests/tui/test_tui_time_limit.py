@@ -26,6 +26,7 @@ def test_timeout_keeps_the_output_and_shows_the_shell_command(
     ]
 
 
+@pytest.mark.slow
 def test_typed_command_is_shown_in_shell_syntax(
     home: Home, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -140,6 +140,7 @@ def test_opening_another_view_does_not_wait_for_buffered_keys(
     play(act)
 
 
+@pytest.mark.slow
 def test_typeahead_does_not_answer_an_unseen_prompt(
     play: Callable[[Play], None], store: Slow, home: Home
 ) -> None:

@@ -74,6 +74,7 @@ def test_the_versions_of_a_processor(home: Home) -> None:
     home.play(play, size=(80, 24))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("width", "height"), SIZES[:1])
 def test_versions_match_their_snapshot(home: Home, width: int, height: int) -> None:
     change(home)

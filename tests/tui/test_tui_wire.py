@@ -1,11 +1,13 @@
 """What goes over the line: the cells that changed, and no other."""
 
+import pytest
 from textual.geometry import Region
 
 from flowctl.services.cluster import processors
 from tests.screen import Home, Screen
 
 
+@pytest.mark.slow
 def test_only_changed_cells_are_sent(home: Home) -> None:
     async def play(screen: Screen) -> None:
         await screen.press("5")
@@ -32,6 +34,7 @@ def test_only_changed_cells_are_sent(home: Home) -> None:
     home.play(play)
 
 
+@pytest.mark.slow
 def test_unchanged_screen_sends_nothing(home: Home) -> None:
     async def play(screen: Screen) -> None:
         await screen.press("4")

@@ -13,6 +13,7 @@ PRIVATE = encryption.new_private_key()
 PUBLIC = encryption.public_key_of(PRIVATE)
 
 
+@pytest.mark.slow
 @given(st.text(alphabet=st.characters(exclude_categories=["Cs"])))
 def test_value_round_trips(value: str) -> None:
     assert encryption.decrypt(encryption.encrypt(value, PUBLIC, "a/b"), PRIVATE, "a/b") == value

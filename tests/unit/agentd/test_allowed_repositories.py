@@ -69,6 +69,7 @@ def server() -> Iterator[HTTPServer]:
     made.server_close()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("follows", [True, False])
 def test_git_follows_no_redirect_to_another_repository(server: HTTPServer, follows: bool) -> None:
     need_program("git", SERVERS)

@@ -128,6 +128,7 @@ def test_a_background_task_that_dies_is_logged(load: Any, calls: int) -> None:
     assert "the background task dies() has failed" in log_until(bench, "ZeroDivisionError")
 
 
+@pytest.mark.slow
 def test_a_failure_that_its_call_reads_later_is_not_logged(bench: Bench) -> None:
     assert printed_text(bench.call("handle", {}, named=True), "error") == ""
 

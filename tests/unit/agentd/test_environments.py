@@ -182,6 +182,7 @@ def test_failed_install_leaves_nothing_and_reports_the_last_lines(
     assert [p for p in (settings.paths.cache / "venvs").iterdir() if p.is_dir()] == []
 
 
+@pytest.mark.slow
 def test_cache_key_depends_only_on_relevant_inputs(
     settings: Settings, package: str, tmp_path: Path
 ) -> None:
@@ -307,6 +308,7 @@ def repository(tmp_path: Path) -> Source:
     return Source(kind=SourceKind.GIT, url=f"file://{repository}", module="job")
 
 
+@pytest.mark.slow
 def test_pruned_repository_is_fetched_again(settings: Settings, repository: Source) -> None:
     built = build(assignment(source=repository), settings=settings)
     assert (Path(built.paths[0]) / "job.py").exists()

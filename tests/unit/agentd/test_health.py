@@ -58,6 +58,7 @@ def _get(url: str) -> str:
         return str(answer.read().decode())
 
 
+@pytest.mark.slow
 def test_health_in_json(address: str) -> None:
     document = json.loads(_get(address))
     assert document == {
@@ -67,6 +68,7 @@ def test_health_in_json(address: str) -> None:
     }
 
 
+@pytest.mark.slow
 def test_metrics_in_prometheus_format(address: str) -> None:
     text = _get(f"{address}/metrics")
     assert 'flowctl_agent_workers{status="running"} 1.0' in text
@@ -75,6 +77,7 @@ def test_metrics_in_prometheus_format(address: str) -> None:
     assert "flowctl_agent_tick_age_seconds 1.0" in text
 
 
+@pytest.mark.slow
 def test_unknown_path_is_not_found(address: str) -> None:
     with pytest.raises(urllib.error.HTTPError) as caught:
         _get(f"{address}/etc/passwd")
@@ -82,6 +85,7 @@ def test_unknown_path_is_not_found(address: str) -> None:
     caught.value.close()
 
 
+@pytest.mark.slow
 def test_port_in_use_is_reported(address: str) -> None:
     with pytest.raises(Misconfigured, match="cannot listen on"):
         serve(Shown(), "127.0.0.1", int(address.rpartition(":")[2]), Frozen())

@@ -34,6 +34,7 @@ def test_a_verdict_changes_only_after_several_results_in_a_row(results: str, ver
     assert seen == verdicts
 
 
+@pytest.mark.slow
 def test_facts_outlast_faults_and_restarts(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     points = {FACTS.group: {"site": "local:facts"}, CHECK.group: {"heat": "local:check"}}
     install(tmp_path, "local", CODE, points)

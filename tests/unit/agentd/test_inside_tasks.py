@@ -206,6 +206,7 @@ def test_what_may_serve_later_calls_sends_with_a_warning(
     assert len(frames[-1].head["sends"]) == 1
 
 
+@pytest.mark.slow
 def test_the_copy_of_a_network_sends_to_its_copies(load: Any) -> None:
     place = {"network": "mall", "processor": "a-b-tasks", "home": "street", "prefix": "a-"}
     count, done = load(HEAD + SENDS, "run", place=place).call("run", "other.send()")

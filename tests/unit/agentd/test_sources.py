@@ -88,6 +88,7 @@ def test_branches_tags_and_the_default_are_pinned_to_a_commit(
     assert code.note == ""
 
 
+@pytest.mark.slow
 def test_commit_is_resolved_by_full_or_short_hash(
     tmp_path: Path, repository: Repository, log: BuildLog
 ) -> None:
@@ -99,6 +100,7 @@ def test_commit_is_resolved_by_full_or_short_hash(
     assert code.commit == repository.first
 
 
+@pytest.mark.slow
 def test_a_branch_moves_and_the_old_checkout_stays(
     tmp_path: Path, repository: Repository, log: BuildLog
 ) -> None:
@@ -137,6 +139,7 @@ def test_missing_ref_is_reported(tmp_path: Path, repository: Repository, log: Bu
         fetch(tmp_path, log, repository.url, "main", "lib")
 
 
+@pytest.mark.slow
 def test_hooks_and_links_of_a_repository_do_nothing(
     tmp_path: Path, repository: Repository, log: BuildLog
 ) -> None:

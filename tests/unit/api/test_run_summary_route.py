@@ -24,6 +24,7 @@ def local_flow() -> Iterator[LocalFlow]:
         yield opened
 
 
+@pytest.mark.slow
 def test_tokens_read_the_summaries_of_their_runs(local_flow: LocalFlow) -> None:
     def get(run_id: str, secret: str) -> tuple[int, dict]:
         headers = {"Authorization": f"Bearer {secret}"}

@@ -45,6 +45,7 @@ def test_cancel_reports_that_nothing_will_start(command: Command) -> None:
     assert run == f"run {first} cancelled; no call is left to start\n"
 
 
+@pytest.mark.slow
 def test_the_other_names_are_cancelled_if_one_is_refused(command: Command) -> None:
     sent = command.ok("-q", "send", "p.f", "1").out.strip()
     answer = command("cancel", "nonsense", sent)

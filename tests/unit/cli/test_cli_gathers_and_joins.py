@@ -102,6 +102,7 @@ def test_zip_is_set_only_by_its_option_and_can_be_removed(command: Command) -> N
     }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "words", [("ls", "runs"), ("show", "run", RUN), ("trace", RUN), ("wait", "run", RUN)]
 )
@@ -118,12 +119,14 @@ def test_commands_show_a_partial_run(
     assert '"partial": true' in command.ok(*words, "-o", "json").out
 
 
+@pytest.mark.slow
 def test_wait_counts_the_failed_calls_of_a_run(command: Command, control: Control) -> None:
     record(control, "failed", CallStatus.FAILED, Failure(type="KeyError", message="pot"))
     assert "1 call failed" in command.ok("wait", "run", RUN).err
     assert '"failed": 1' in command.ok("wait", "run", RUN, "-o", "json").out
 
 
+@pytest.mark.slow
 def test_wait_does_not_call_a_run_done_that_leaves_the_records(
     command: Command, control: Control
 ) -> None:
@@ -156,6 +159,7 @@ def test_runs_are_listed_with_their_status_and_numbers(command: Command, control
     assert " queued " in command.ok("ls", "runs").out
 
 
+@pytest.mark.slow
 def test_found_run_is_partial_beside_its_failure(control: Control) -> None:
     match = Match(run_id=RunId(RUN), network="shop", socket="p.split", at=NOON)
     omit(control)

@@ -72,6 +72,7 @@ def test_every_listing_is_whole(home: tuple[Command, Control]) -> None:
     assert {row["message"] for row in rows} == {"'=1+1"}
 
 
+@pytest.mark.slow
 def test_explicit_limits_are_respected(home: tuple[Command, Control]) -> None:
     command, _ = home
     assert len(command.ok("ls", "calls", "--rows", "7", "-o", "json").json["items"]) == 7

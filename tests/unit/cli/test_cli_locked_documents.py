@@ -22,6 +22,7 @@ def flowctl(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Command]:
     command.close()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("change", ["scale {}=3", "stop {}", "start {}", "restart {}"])
 def test_a_changed_processor_is_printed_with_its_lock(flowctl: Command, change: str) -> None:
     for name in ("parse", "mail"):

@@ -31,6 +31,7 @@ def flowctl(control: Control, tmp_path: Path) -> Command:
     return Command(tmp_path)
 
 
+@pytest.mark.slow
 def test_deleting_a_network_names_what_undo_does_not_restore(
     flowctl: Command, control: Control
 ) -> None:

@@ -49,6 +49,7 @@ def test_permanent_deletion_requires_confirmation(flowctl: Command) -> None:
     assert [item["kind"] for item in items] == ["calls", "events", "journal"]
 
 
+@pytest.mark.slow
 def test_invalid_kinds_and_ages_are_reported(flowctl: Command) -> None:
     assert 'did you mean "calls"' in flowctl("gc", "cals").err
     assert "belong to no network" in flowctl("gc", "samples", "-n", "shop").err

@@ -78,6 +78,7 @@ def test_versions_are_compared(flowctl: Command, tmp_path: Path) -> None:
     )
 
 
+@pytest.mark.slow
 def test_a_file_takes_precedence_over_a_version(flowctl: Command, tmp_path: Path) -> None:
     name = str(tmp_path / "shop@1")
     Path(name).write_text(RECIPE % (3, 9))

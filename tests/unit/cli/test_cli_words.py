@@ -141,6 +141,7 @@ def test_followed_events_on_a_terminal(tmp_path: Path) -> None:
     assert not _OF_RECIPES.search(text), text
 
 
+@pytest.mark.slow
 def test_whole_app(flowctl: Command) -> None:
     flowctl.ok("stop", "app", "orders")
     assert "try: flowctl start app orders" in answer(flowctl, "pause app orders")

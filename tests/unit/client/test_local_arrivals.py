@@ -56,6 +56,7 @@ app.plug(forward, changes)
 app.plug(forward, keys)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["Ann", "A" * 2**21], ids=["small", "stored"])
 def test_unset_fields_stay_unset_and_other_readers_get_all_fields(name: str) -> None:
     patch = Patch(name=name, homes=[Home(zip=None)])

@@ -261,6 +261,7 @@ def test_composing_call_keeps_the_duration_of_its_function(shop):
         assert flow._control.store.traffic.calls.get(handle.id).duration < 60
 
 
+@pytest.mark.slow
 def test_large_arguments_outlast_the_collection_of_unused_values(shop):
     with LocalFlow() as flow:
         assert shop.lengths.call(2_000_000) == (2_000_000, 2_000_000)

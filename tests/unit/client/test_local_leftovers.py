@@ -42,6 +42,7 @@ def filled_tables(flow):
     return {name for name, rows in flow._control.store.dump().items() if rows}
 
 
+@pytest.mark.slow
 def test_no_table_keeps_rows_of_expired_runs(shop):
     with LocalFlow() as flow:
         control = flow._control

@@ -117,6 +117,7 @@ def test_the_code_of_a_recipe_is_not_checked(project, source, expected):
     assert_only_plan_checks(recipe_with(project, source), expected)
 
 
+@pytest.mark.slow
 def test_a_repository_is_checked_only_for_refusals(project):
     git = ["git", "-C", project, "-c", "user.name=test", "-c", "user.email=test@example.com"]
     for command in (["init"], ["add", "."], ["commit", "-m", "Begin"]):

@@ -117,6 +117,7 @@ def test_retry_with_other_values_fails_at_once_and_passes_nothing_on(local_flow:
     assert (seen, local_flow.results(length), handle.call.attempt) == (["You may", " "], [7, 1], 2)
 
 
+@pytest.mark.slow
 def test_large_values_are_compared_by_their_content(local_flow: LocalFlow) -> None:
     assert words.send(["a", "a"], 2_000_000).result() is None
     with pytest.raises(CallFailed, match="diverged"):

@@ -163,6 +163,7 @@ def test_error_plugs_and_records_get_the_input_of_the_function(
     assert outline([recorded_input(failing, c) for c in failing.failures()]) == outline(inputs)
 
 
+@pytest.mark.slow
 def test_the_error_plug_of_a_canvas_gets_the_input_of_its_step(failing: LocalFlow) -> None:
     for size in SIZES:
         failing.send("canvas.start", "x" * size)
@@ -180,6 +181,7 @@ def test_a_value_whose_join_times_out_reaches_the_error_plug(failing: LocalFlow)
     ].ready
 
 
+@pytest.mark.slow
 def test_a_held_join_that_expires_reports_all_its_values(failing: LocalFlow) -> None:
     for size in (1, *SIZES):
         failing.send("p.slow", size, argument="right")

@@ -24,6 +24,7 @@ def address(request, daemon, clock):
     server.server_close()
 
 
+@pytest.mark.slow
 def test_a_scheduler_is_healthy_while_its_main_thread_works(address, daemon, clock):
     clock.pass_(STALE + 1)
     with pytest.raises(urllib.error.HTTPError) as caught:

@@ -329,6 +329,7 @@ def test_the_index_of_a_requirements_file_comes_before_those_of_uv_on_the_host(
     assert origins(control)["own"] == "1.0 corp"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_secret", [True, False])
 def test_a_token_in_the_address_of_an_index_is_masked(
     control: Control,

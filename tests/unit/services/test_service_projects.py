@@ -224,6 +224,7 @@ def test_only_changed_dependencies_build_another_environment(me: Control, projec
     assert built(me).python != first.python
 
 
+@pytest.mark.slow
 def test_a_host_reports_what_it_lacks_or_does_not_allow(me: Control, project: Path) -> None:
     write(project, {"requirements.txt": "six"})
     apply(me, project, {"python": "3.99"})

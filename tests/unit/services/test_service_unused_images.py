@@ -84,6 +84,7 @@ def test_all_agents_with_an_engine_remove_their_images(control: Control) -> None
     assert control.store.retention.ages() == []
 
 
+@pytest.mark.slow
 def test_a_request_without_an_order_removes_nothing(control: Control) -> None:
     requests: Requests = []
     body = msgspec.json.encode(ImageQuery(images_unused_for=WEEK)).decode()

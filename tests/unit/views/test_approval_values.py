@@ -90,6 +90,7 @@ def test_long_texts_and_lists_give_way_to_short_fields() -> None:
     assert "[8,800 items not shown]" in text
 
 
+@pytest.mark.slow
 def test_an_omission_is_named_if_even_the_fields_are_too_many() -> None:
     assert shown({f"field {n}": n for n in range(20_000)}).endswith("characters not shown]")
 

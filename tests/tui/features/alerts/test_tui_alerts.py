@@ -16,6 +16,7 @@ def alert(home: Home, name: str = "parse") -> Alert:
     )  # fmt: skip
 
 
+@pytest.mark.slow
 def test_existing_alerts_are_counted_and_new_ones_are_announced(home: Home) -> None:
     home.control.store.alerts.change([alert(home)], [])
 
@@ -55,6 +56,7 @@ def test_alerts_link_to_their_object_and_appear_in_the_feed(home: Home) -> None:
     home.play(play)
 
 
+@pytest.mark.slow
 def test_overview_shows_alerts_not_covered_by_other_findings(home: Home) -> None:
     full = alert(home)
     other = Alert(

@@ -79,6 +79,7 @@ def stand(tmp_path) -> Iterator[Stand]:
     made.crew.close()
 
 
+@pytest.mark.slow
 def test_tasks_of_a_failed_call_are_cancelled(stand: Stand) -> None:
     for form in ("gather", "task", "connection"):
         assert stand.call(form) == "ValueError"
@@ -86,6 +87,7 @@ def test_tasks_of_a_failed_call_are_cancelled(stand: Stand) -> None:
     assert len(stand.ready) == 1, "the executor stays"
 
 
+@pytest.mark.slow
 def test_background_tasks_and_their_children_survive_failed_calls(stand: Stand) -> None:
     assert stand.call("earlier") is None
     for form in ("wake earlier", "pool", "gather"):

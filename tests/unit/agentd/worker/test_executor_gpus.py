@@ -62,6 +62,7 @@ def test_each_executor_sees_its_own_gpu(stand: Stand) -> None:
     assert stand.visible() == ["0", "1"]
 
 
+@pytest.mark.slow
 def test_new_executors_wait_for_the_gpus_of_those_that_they_replace(stand: Stand) -> None:
     pool = stand.crew.pool
     old = list(pool)

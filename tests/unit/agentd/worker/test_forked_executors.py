@@ -134,6 +134,7 @@ def test_executors_share_one_import_but_no_random_numbers(start: Start, calls: i
     assert stand.ended[0][1].printed.strip() == f"in {first['pid']}"
 
 
+@pytest.mark.slow
 def test_seeds_of_the_import_are_kept(start: Start) -> None:
     imported = (
         "import random, numpy.random as n; own = random.Random(42); old = n.RandomState(42)\n"
@@ -148,6 +149,7 @@ def test_seeds_of_the_import_are_kept(start: Start) -> None:
     assert result["value"] == eval(numbers, unforked)
 
 
+@pytest.mark.slow
 def test_a_crash_has_its_status_and_kills_only_its_own_descendants(start: Start) -> None:
     stand = start(1)
     server = stand.server
@@ -177,6 +179,7 @@ def test_what_the_import_leaves_prevents_forks(start: Start, imported: str, name
     assert named in stand.crew.pool.forks.report(2).obstacles
 
 
+@pytest.mark.slow
 def test_the_exit_of_the_import_happens_once_and_last(start: Start, tmp_path: Path) -> None:
     notes = tmp_path / "notes"
     imported = (
@@ -241,6 +244,7 @@ def test_an_executor_is_replaced_between_calls(
     assert pids[0] == pids[1] != pids[2]
 
 
+@pytest.mark.slow
 def test_a_limit_below_the_import_is_reported(start: Start) -> None:
     stand = start(1, "table = b'x' * (20 << 20)", replace_after=Replacement(memory=10 * MIB))
     pool = stand.crew.pool
@@ -254,6 +258,7 @@ def test_a_limit_below_the_import_is_reported(start: Start) -> None:
     assert pool.first_call_bytes(now) == 0
 
 
+@pytest.mark.slow
 def test_what_a_server_has_left_is_reported_until_the_code_changes(start: Start) -> None:
     stand = start(1)
     forks = stand.crew.pool.forks
@@ -264,6 +269,7 @@ def test_what_a_server_has_left_is_reported_until_the_code_changes(start: Start)
     assert forks.report(1) is None
 
 
+@pytest.mark.slow
 def test_a_repeat_by_memory_is_counted_for_an_hour(start: Start) -> None:
     stand = start(1, memory=100 * MIB)
     stand.results("kept.append(b'x' * (60 << 20))")
@@ -276,12 +282,14 @@ def test_a_repeat_by_memory_is_counted_for_an_hour(start: Start) -> None:
     assert pool.count_memory_repeats(stand.clock.monotonic() + REPEATS_SHOWN + 1) == 0
 
 
+@pytest.mark.slow
 def test_forks_are_recommended_for_a_heavy_import(start: Start) -> None:
     forks = start(1, "table = b'x' * (60 << 20)", fork_executors=None).crew.pool.forks
     assert forks.report(2) is None
     assert 7 * 60 * MIB <= forks.report(8).saved_bytes < 7 * 80 * MIB
 
 
+@pytest.mark.slow
 def test_async_functions_run_beside_a_loop_that_is_marked_as_running(start: Start) -> None:
     imported = "import asyncio\nasync def later(): return await asyncio.sleep(0, 5)"
     stand = start(1, imported, fork_executors=False)

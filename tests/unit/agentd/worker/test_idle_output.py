@@ -72,6 +72,7 @@ def rows(n):
 """
 
 
+@pytest.mark.slow
 def test_output_of_import_threads_and_exit_is_logged(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:

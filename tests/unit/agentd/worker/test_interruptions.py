@@ -106,6 +106,7 @@ def test_a_cancellation_passes_handlers_of_ordinary_exceptions(start: Start) -> 
     assert (stand.folder / "clean").exists()
 
 
+@pytest.mark.slow
 def test_interrupted_program_gets_sigterm(start: Start) -> None:
     stand = start(command=(sys.executable, "-c", PROGRAM))
     stand.crew.cut_short()

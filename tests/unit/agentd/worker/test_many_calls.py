@@ -109,6 +109,7 @@ def rows(name, context, emit):
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", TOGETHER)
 def test_calls_run_together_and_keep_their_output_apart(start: Start, kind: str) -> None:
     stand = start(TOGETHER[kind], 50)
@@ -122,6 +123,7 @@ def test_calls_run_together_and_keep_their_output_apart(start: Start, kind: str)
         assert [json.loads(output.body) for output in call.outputs or ()] == [name]
 
 
+@pytest.mark.slow
 def test_concurrency_limits_the_calls_of_all_executors(start: Start) -> None:
     stand = start("def rows(name): wait_for('end')", executors=2)
     manager = stand.crew
@@ -286,6 +288,7 @@ def test_cancelled_step_ends_with_its_thread_so_that_no_handler_overlaps(
     assert stand.failures == {"step": "cancelled"}
 
 
+@pytest.mark.slow
 def test_stuck_call_without_attempts_left_fails_at_once(start: Start) -> None:
     stand = start(UNINTERRUPTIBLE + CALLERS["to_thread"])
     (executor,) = stand.crew.pool

@@ -26,6 +26,7 @@ def recorded_output(mask: Mask, pieces: list[str]) -> str:
     return transcript.text()
 
 
+@pytest.mark.slow
 @given(st.lists(st.integers(0, 200), max_size=8), st.sampled_from([KEY, PEM, "aab", "a\na\nab"]))
 def test_a_value_is_masked_wherever_writes_divide_it(cuts: list[int], value: str) -> None:
     mask = Mask([value.ljust(4, "x")])
@@ -41,6 +42,7 @@ def test_short_remainder_of_a_value_after_control_sequences_is_not_masked(value:
     assert recorded_output(Mask([value]), ["abx 31m\n"]) == "abx 31m\n"
 
 
+@pytest.mark.slow
 @given(st.lists(st.text("abc\n", max_size=4), max_size=12))
 def test_text_without_a_value_is_unchanged(pieces: list[str]) -> None:
     assert recorded_output(Mask(["abcabcx", "bb\nbbx"]), pieces) == recorded_output(Mask(), pieces)
@@ -84,6 +86,7 @@ def test_text_is_not_held_back_longer_than_necessary() -> None:
     assert transcript.take("stdout", "of another\n") == ["***", "of another"]
 
 
+@pytest.mark.slow
 @given(st.lists(st.integers(0, 200), max_size=8))
 def test_a_link_is_masked_wherever_writes_divide_it(cuts: list[int]) -> None:
     link = "fca_" + "0f" * 32

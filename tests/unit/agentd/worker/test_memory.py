@@ -81,6 +81,7 @@ def stand(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Stand]:
     made.crew.close()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("what", ["takes", "child"])
 def test_a_call_that_uses_too_much_fails_and_names_the_limit(stand: Stand, what: str) -> None:
     (before,) = stand.crew.pool

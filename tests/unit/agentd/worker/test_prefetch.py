@@ -39,6 +39,7 @@ def test_long_calls_are_never_prefetched_in_excess(durations: list[float], execu
     assert ahead(pace) == 1
 
 
+@pytest.mark.slow
 @given(st.lists(st.floats(0, 100)), st.integers(1, 64))
 def test_the_window_stays_within_its_bounds(durations: list[float], executors: int) -> None:
     pace = MeanDuration()

@@ -2,6 +2,7 @@ from __future__ import annotations
 
 from collections import Counter
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -14,6 +15,7 @@ from flowctl.broker.rabbit.prefetch import (
 )
 
 
+@pytest.mark.slow
 @given(
     st.integers(1, 500),
     st.sets(st.sampled_from("abcdefgh"), min_size=1),

@@ -47,6 +47,7 @@ def control(command: Command, tmp_path: Path) -> Iterator[Control]:
         yield control
 
 
+@pytest.mark.slow
 def test_ready_and_held_calls_are_the_backlog_in_each_view(
     command: Command, control: Control
 ) -> None:
@@ -80,6 +81,7 @@ def test_only_tables_for_people_omit_empty_dead_queues(command: Command, control
     assert "waits for a decision" in command.ok("top", "queues").out
 
 
+@pytest.mark.slow
 def test_the_list_of_approvals_says_why_the_user_cannot_decide(
     command: Command, control: Control
 ) -> None:

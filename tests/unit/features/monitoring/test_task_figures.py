@@ -77,6 +77,7 @@ def test_stall_concerns_only_the_tasks_with_work() -> None:
     assert with_state(ProcessorLive(status="running", waiting=3), stalled).status == STALLED
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("count", [40, 400])
 def test_table_begins_with_the_tasks_that_cause_trouble(control, count: int) -> None:
     sample_applications.saas(control, count)

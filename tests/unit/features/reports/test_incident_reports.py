@@ -126,6 +126,7 @@ def leaked_places(members: dict[str, str]) -> set[str]:
     return {place for place, secret in SECRETS.items() if secret in text}
 
 
+@pytest.mark.slow
 def test_a_report_contains_no_secret_and_no_payload(cluster: Home, tmp_path: Path) -> None:
     members, missing = write_report(cluster.control, tmp_path / "report.zip")
     assert leaked_places(members) == set()

@@ -77,6 +77,7 @@ def test_a_new_leader_raises_nothing_again_and_a_deposed_one_nothing_at_all(
     assert len(alert_events(control)) == 1
 
 
+@pytest.mark.slow
 def test_a_queue_that_keeps_growing_keeps_its_alert_under_a_new_leader(
     control: Control, clock, declare: Callable[..., None], alarms: AlertMonitor
 ) -> None:

@@ -112,6 +112,7 @@ def traced_commit(id_: str, traceparent: str = "", **fields: Any) -> Finished:
     return made
 
 
+@pytest.mark.slow
 def test_a_run_is_a_trace_with_a_span_for_each_call(
     control: Control, collector: Collector, deliver: Callable[[], str]
 ) -> None:
@@ -137,6 +138,7 @@ def test_a_run_is_a_trace_with_a_span_for_each_call(
     assert ("status" in root, child["status"]["code"]) == (False, 2)
 
 
+@pytest.mark.slow
 def test_a_run_continues_the_trace_of_its_sender(
     control: Control, collector: Collector, deliver: Callable[[], str]
 ) -> None:
@@ -158,6 +160,7 @@ def test_a_run_continues_the_trace_of_its_sender(
     assert found["parse.invalid"]["traceId"] == RUN
 
 
+@pytest.mark.slow
 def test_an_outage_of_the_collector_delays_spans_and_a_rejection_is_logged(
     control: Control,
     collector: Collector,

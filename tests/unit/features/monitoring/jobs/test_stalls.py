@@ -355,6 +355,7 @@ def test_a_wait_for_the_queue_of_a_paused_task_is_a_problem(open_site: Open) -> 
     assert site.stalls() == []
 
 
+@pytest.mark.slow
 def test_a_wait_for_a_slow_consumer_is_no_stall(open_site: Open) -> None:
     site = open_site(sockets=TWO_TASKS, timeout=HOUR)
     slow = LongCall(id=CALL, socket="parse.price", since=site.control.clock.now())
@@ -416,6 +417,7 @@ def test_a_call_may_use_the_time_limit_that_its_worker_reports(open_site: Open) 
     assert "its limit is 10m" in site.stalls()[0]
 
 
+@pytest.mark.slow
 def test_the_rate_of_a_limit_may_delay_queued_calls(open_site: Open) -> None:
     limit = PartitionLimit(rate=Rate(calls=1, per=HOUR))
     site = open_site(sockets=(SocketSpec(name="rows", task="rows", limit=limit),))
