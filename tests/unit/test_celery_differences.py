@@ -251,6 +251,7 @@ def test_comments_and_texts_are_not_code(tmp_path) -> None:
 
 def test_django_that_is_imported_without_settings_is_ignored(monkeypatch) -> None:
     monkeypatch.delenv("DJANGO_SETTINGS_MODULE", raising=False)
-    monkeypatch.setattr(django.conf, "settings", django.conf.LazySettings())
+    # `setattr` of pytest 9.0 asks the value for its class, which would load the settings.
+    monkeypatch.setitem(vars(django.conf), "settings", django.conf.LazySettings())
     assert subjects(application()) == []
     assert django_queues() == []
