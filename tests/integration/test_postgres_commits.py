@@ -234,7 +234,8 @@ def test_a_new_kind_of_content_takes_a_transaction(
     assert execute(url, effect) > 0
 
 
-def test_an_upgrade_replaces_the_procedure(url: str) -> None:
+def test_an_upgrade_replaces_the_procedure(postgres_server: PostgresServer) -> None:
+    url = postgres_server.database()
     execute(url, (Path(__file__).parents[1] / "released" / "postgres.sql").read_text())
     with closing(open_store(url)) as store:
         store.migrate()
