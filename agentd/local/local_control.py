@@ -33,8 +33,10 @@ def open_local(settings: Settings, *, follows_system: bool = True) -> Iterator[L
     clock = SimulatedClock(follows_system=follows_system)
     broker = MemoryBroker(clock)
     lazy_broker = LazyBroker(lambda: cast("Broker", broker))
-    # The queues are in memory, so no run could continue after a power cut: syncs are useless.
-    unsynced = replace(settings, state=f"{settings.state}?synchronous=off")
-    with open_control(unsynced, clock=clock) as control:
+    state = settings.state
+    if state.startswith("sqlite:") and "?" not in state:
+        # The queues are in memory, so no run could continue after a power cut: syncs are useless.
+        state += "?synchronous=off"
+    with open_control(replace(settings, state=state), clock=clock) as control:
         local = replace(control, settings=settings, lazy_broker=lazy_broker)
         yield LocalControl(local, broker, clock)
