@@ -365,7 +365,6 @@ def plan(
     code = PlannedCode(control, origin, source_text, warns=warns)
     projects = ProjectCode(control, recipe.spec, recipe.blobs, warns=warns)
     spec = code.fix(recipe.spec, stored, projects)
-    notes: list[str] = []
     files = env_files.plan(
         control,
         spec,
@@ -374,16 +373,7 @@ def plan(
         unset=recipe.unset_variables,
         warns=warns,
     )
-    spec = files.spec
-    if stored and origin is not Origin.EDIT:
-        spec, notes = operating_state.keep(control, spec, stored, recipe.resumed)
-    if stored and origin is Origin.RECIPE and not (recipe.has_pages or spec.pages):
-        spec = msgspec.structs.replace(spec, pages=stored.pages)
-    if spec.pages:
-        from flowctl.recipe.load.pages import without_missing
-
-        spec, missing = without_missing(spec)
-        notes += missing
+    spec, notes = _with_kept_parts(control, recipe, files.spec, stored, origin)
     changes = msgspec.structs.replace(diff(stored, spec), names=dict(names))
     edited = files.edited()
     for name, paths in projects.changed_files(changes):
@@ -400,6 +390,23 @@ def plan(
         warnings=(*recipe.warnings, *code.warnings, *projects.warnings, *files.warnings, *notes),
         env_files=files,
     )
+
+
+def _with_kept_parts(
+    control: Control, recipe: Recipe, spec: NetworkSpec, stored: NetworkSpec | None, origin: Origin
+) -> tuple[NetworkSpec, list[str]]:
+    """Return a network with the state of operation and the pages that it keeps, and notes."""
+    notes: list[str] = []
+    if stored and origin is not Origin.EDIT:
+        spec, notes = operating_state.keep(control, spec, stored, recipe.resumed)
+    if stored and origin is Origin.RECIPE and not (recipe.has_pages or spec.pages):
+        spec = msgspec.structs.replace(spec, pages=stored.pages)
+    if spec.pages:
+        from flowctl.recipe.load.pages import without_missing
+
+        spec, missing = without_missing(spec)
+        notes += missing
+    return spec, notes
 
 
 def _notes_on_changes(
