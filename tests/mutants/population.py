@@ -152,7 +152,6 @@ SUBJECTS = {
         "schedulerd/rollouts.py",
     ),
     "retention": (
-        "flowctl/model/cluster/retention.py",
         "flowctl/services/records/retention.py",
         "flowctl/state/calls/call_deletion.py",
         "flowctl/state/records/retention.py",
