@@ -7,13 +7,16 @@ from datetime import datetime
 import msgspec
 
 from flowctl import decoding
-from flowctl.model.calls.call_events import MOST_DATA
+from flowctl.model.calls.call_events import DATA, MOST_DATA
 from flowctl.model.calls.calls import Event
 from flowctl.model.calls.messages import Message
 from flowctl.model.ids import CallId
 
 MAX_EVENTS = 1000
-"""Values of one call that are held at once; what comes on top is counted only."""
+"""Values of one call that are held at once; further ones are only counted.
+
+The newest value on `data` is kept in addition, because it is the progress of the call.
+"""
 MAX_DEPTH = 200
 """Maximum nesting of lists and objects; a thousand levels would crash or stall event readers."""
 
@@ -23,18 +26,23 @@ class EmittedEvents(msgspec.Struct):
 
     _held: list[Event] = []
     _dropped: int = 0
+    _progress: Event | None = None
 
     def take(self, event: Event) -> None:
         """Add an event if there is room."""
         if len(self._held) < MAX_EVENTS:
             self._held.append(event)
+        elif event.action == DATA:
+            self._dropped += self._progress is not None
+            self._progress = event
         else:
             self._dropped += 1
 
     def give(self) -> list[Event]:
         """Remove and return the events; the last one counts those dropped."""
-        held = self._held
+        held = [*self._held, self._progress] if self._progress else self._held
         self._held = []
+        self._progress = None
         if self._dropped:
             last = held[-1]
             note = f'{last.note[:-1]},"dropped":{self._dropped}}}'

@@ -40,6 +40,10 @@ BY_USER = Failure(type="cancelled", message="cancelled by a user")
 """The failure of calls that a user cancelled while they waited."""
 LOST_START = Failure(type="interrupted", message="its worker was lost after the call had started")
 """The failure of a call with `at_most_once` that would otherwise run again, or expire."""
+DATA = "data"
+"""The channel whose last value is the progress of a call."""
+EMITTED = ("log", DATA)
+"""The channels that user code may emit to, and the actions of those events."""
 MOST_DATA = 64 * 1024
 """Maximum size of a value that user code emits, in bytes of JSON."""
 

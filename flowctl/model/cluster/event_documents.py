@@ -13,7 +13,7 @@ from fnmatch import fnmatchcase
 from typing import Any
 
 from flowctl.model.addresses import SocketName, processor_of
-from flowctl.model.calls.call_events import BATCH, Attempt, Attempts, Mark, unpack
+from flowctl.model.calls.call_events import BATCH, EMITTED, Attempt, Attempts, Mark, unpack
 from flowctl.model.calls.calls import Event
 from flowctl.model.cluster.alerts import CHANGE
 from flowctl.model.states import CallStatus
@@ -23,8 +23,6 @@ EventDocument = dict[str, Any]
 VERSION = 1
 CHANNELS = ("task", "log", "data", "state")
 """The suffixes of channels: events of calls, output of user code, and state changes."""
-EMITTED = ("log", "data")
-"""The channels that user code may emit to."""
 _COVERED_BY_POSTRUN = frozenset({"failed", "retried", "cancelled"})
 _OPEN = (CallStatus.RUNNING, CallStatus.WAITING)
 """States of calls that have not ended: a canvas waits for its steps."""

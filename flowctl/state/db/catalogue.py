@@ -13,10 +13,9 @@ from __future__ import annotations
 from functools import cache
 from typing import Any
 
-from flowctl.model.calls.call_events import BATCH, ORPHANED, STARTED
+from flowctl.model.calls.call_events import BATCH, EMITTED, ORPHANED, STARTED
 from flowctl.model.calls.messages import OMITTED, RESULT_PLUG
 from flowctl.model.cluster.alerts import CHANGE
-from flowctl.model.cluster.event_documents import EMITTED
 from flowctl.state.db import canvas_tables, tables, traffic_tables, value_tables
 from flowctl.state.db.account_conditions import (
     ENDS_CALLS,

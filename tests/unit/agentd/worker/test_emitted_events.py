@@ -28,10 +28,23 @@ def test_oversized_value_is_reported() -> None:
 def test_events_over_the_limit_are_counted() -> None:
     emitted = EmittedEvents()
     for number in range(MAX_EVENTS + 3):
-        emitted.take(emission(message(), PLACE, "data", str(number).encode(), NOW))
+        emitted.take(emission(message(), PLACE, "log", str(number).encode(), NOW))
     held = [json.loads(event.note) for event in emitted.give()]
     assert [item["data"] for item in held] == list(range(MAX_EVENTS))
     assert held[-1]["dropped"] == 3
+    assert emitted.give() == []
+
+
+def test_the_last_progress_is_kept_behind_a_full_buffer() -> None:
+    emitted = EmittedEvents()
+    for number in range(3 * MAX_EVENTS):
+        for channel in ("data", "log"):
+            emitted.take(emission(message(), PLACE, channel, str(number).encode(), NOW))
+    events = emitted.give()
+    last = json.loads(events[-1].note)
+    assert (events[-1].action, last["data"]) == ("data", 3 * MAX_EVENTS - 1)
+    assert len(events) == MAX_EVENTS + 1
+    assert len(events) + last["dropped"] == 6 * MAX_EVENTS
     assert emitted.give() == []
 
 
