@@ -480,12 +480,12 @@ def _route_retry(
 def _route_poll(
     route: CallRoute, message: Message, outcome: CallEnd, received_at: datetime, delay: float
 ) -> Finished:
-    polls = message.polls + 1
-    counted = structs.replace(message, polls=polls)
+    # The poll has worked, so earlier errors no longer count.
+    counted = structs.replace(message, polls=message.attempt)
     finished = _route_retry(route, counted, outcome, received_at, delay)
     finished.is_poll = True
-    # A call may poll for weeks, so only polls 1, 2, 4, 8 and so on leave an event.
-    if polls.bit_count() > 1:
+    # A call may poll for weeks, so only attempts 1, 2, 4, 8 and so on leave an event.
+    if message.attempt.bit_count() > 1:
         finished.events = ()
     return finished
 

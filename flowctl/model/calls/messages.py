@@ -221,7 +221,7 @@ class Message(Value, frozen=True, kw_only=True):
     """If several arguments were sent as one call: their names, separated by commas."""
     attempt: int = 1
     polls: int = 0
-    """The earlier attempts that were polls below a deadline, which are no failures."""
+    """The attempts up to its last poll below a deadline; they do not count towards `retry`."""
     hops: int = 0
     """Rises with each plug on the way to it; a limit on the number ends endless cycles."""
     round: int = 0

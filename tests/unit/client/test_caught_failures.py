@@ -105,6 +105,15 @@ def report(failure: dict[str, object]) -> None:
     ran.append("report")
 
 
+@app.task(context=True, retry=2)
+def shaky_poll(context: Context, errors: list[int]) -> str:
+    if context.attempt in errors:
+        raise KeyError("a short outage")
+    if context.attempt < max(errors):
+        raise Retry(after=1)
+    return "ready"
+
+
 @app.task(context=True, retry=1)
 def poll(context: Context) -> int:
     if context.attempt == 31:
@@ -316,6 +325,13 @@ def test_a_task_without_retries_polls_until_its_deadline(flow: LocalFlow) -> Non
     assert handle.result() == "deadline"
     assert len(attempts(flow, "tasks.wait")) == 30
     assert state(flow, handle).status is RunStatus.DONE
+
+
+@pytest.mark.parametrize(
+    ("errors", "outcome"), [([1, 2, 4, 5, 7], "ready"), ([2, 3, 4], "KeyError")]
+)
+def test_only_errors_in_a_row_end_a_poll(flow: LocalFlow, errors: list[int], outcome: str) -> None:
+    assert shaky_poll.s(errors).options(deadline="1h").catch(rescue).send().result() == outcome
 
 
 def test_without_a_deadline_each_poll_is_a_retry(flow: LocalFlow) -> None:
