@@ -96,16 +96,6 @@ class UnrunCall(Struct, frozen=True, kw_only=True):
     failure: Failure
 
     @property
-    def is_awaited(self) -> bool:
-        """Whether its end must be recorded: for users, a gather, canvas, sender or error plug."""
-        if self.failure.type in (PURGED, LOST_START.type):  # only a record can show these
-            return True
-        message = self.message
-        destination = self.destination
-        is_needed = message.gathers or message.canvas or message.reply_to or destination.error_plugs
-        return destination.track is not Track.NONE or bool(is_needed) or message.attempt > 1
-
-    @property
     def awaits_backoff(self) -> bool:
         """Whether it is a retry that no worker has received; a lease is then of a past attempt."""
         message = self.message
@@ -175,14 +165,17 @@ def outcome(
     is_gathered = any(collector.queue == destination.queue for collector in tickets.awaiting())
     # A single value of a gather or join is not the input of the function.
     is_whole = message.content_type and not (is_absence or is_gathered or message.argument)
-    return Finished(
+    finished = Finished(
         call=call,
         outgoing=tuple(sent),
         sent=tuple(after.records),
         events=(*failure_events, *after.events(call)),
         given=keep(given) if joined or is_whole else StoredInput(),
         pointer=message.canvas,
-    ), arrival
+    )
+    if destination.track is Track.NONE:
+        finished.omit_payloads()
+    return finished, arrival
 
 
 def _failure_event(call: Call, failure: Failure, at: datetime) -> Event:

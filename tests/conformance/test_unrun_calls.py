@@ -376,6 +376,15 @@ def test_a_lost_single_start_that_expires_is_recorded_despite_track(control: Con
     assert end_of(control, "c1") == ("failed", "interrupted")
 
 
+def test_an_expiry_fails_its_run_with_track_none_and_records_no_input(control: Control) -> None:
+    set_up(control, network(ttl=3600, track=Track.NONE))
+    expire(control, WORK, stores.message("c1"))
+    scheduler(control).run()
+    assert end_of(control, "c1") == ("failed", "expired")
+    assert control.store.traffic.calls.get("c1").failure.input is None
+    assert control.store.traffic.calls.input("c1") is None
+
+
 def test_undo_of_a_purge_returns_no_call_that_a_copy_has_finished(control: Control) -> None:
     finished, other = calls.send(control, set_up(control, network()), [*ONE, *ONE])
     queues.purge(control, WORK)

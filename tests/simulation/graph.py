@@ -111,7 +111,7 @@ class Node:
         return self.processor not in ("errors", "none")
 
     @property
-    def records_failures(self) -> bool:
+    def records_failed_inputs(self) -> bool:
         return self.processor != "none"
 
     @property

@@ -144,8 +144,7 @@ def _recorded_failures(trial: Trial, expected: Expected, observed: Observed) -> 
     for (name, kind), count in () if trial.is_repaired else expected.failures.items():
         node = trial.flow.nodes[name]
         most = count + expected.possible_failures[name, kind] + _passed_on(expected, name, kind)
-        is_counted = node.records_failures and not node.steps
-        if is_counted and not count <= observed.failures[name, kind] <= most:
+        if not node.steps and not count <= observed.failures[name, kind] <= most:
             detail = f"{name}: {observed.failures[name, kind]} instead of {count}"
             yield Violation(f"number of failures ({kind})", detail)
 

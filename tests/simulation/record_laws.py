@@ -126,7 +126,9 @@ class RecordLaws:
             yield "attempt of the failure", failure.attempt == call.attempt
             yield "traceback", failure.type in failure.traceback
             last = self._attempts[call.id][-1]
-            if "~" not in last.input and not last.input.startswith("!"):
+            if not (call.canvas or self._flow.nodes[last.socket].records_failed_inputs):
+                yield "payload despite track", failure.input is None and not call.output
+            elif "~" not in last.input and not last.input.startswith("!"):
                 yield "input of the failure", failure.input is not None
 
     def _of_origin(self, call: Call) -> Claims:

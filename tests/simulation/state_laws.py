@@ -124,9 +124,7 @@ class StateLaws:
                 "waiting run is reported as ended", ", ".join(sorted(expected.must_wait))
             )
         is_shown = any(own[FIND].has_failure for own in reports.values())
-        recorded = [
-            name for name, _ in expected.failures if self._flow.nodes[name].records_failures
-        ]
+        recorded = [name for name, _ in expected.failures]
         recorded += [own.node.name for own in expected.compositions if _fails_itself(own)]
         if reports and recorded and not self._trial.is_repaired and not is_shown:
             yield Violation("failure is not reported", f"{min(recorded)} in {FIND}")
@@ -146,8 +144,7 @@ class StateLaws:
         unguarded = [a for a in _failed(observed.attempts) if not _is_guarded(a, expected)]
         failed = [a for a in _failed(observed.attempts) if a in unguarded or a.socket in uncaught]
         own = [attempt for attempt in failed if attempt.run == run]
-        nodes = self._flow.nodes
-        recorded = [a.socket for a in own if a in unguarded and nodes[a.socket].records_failures]
+        recorded = [a.socket for a in own if a in unguarded]
         for view in (WAIT, FIND):
             report = reports[view]
             if recorded and report.has_failure is False:
@@ -218,7 +215,7 @@ def _fails_itself(composition: Composition) -> bool:
     outcome = composition.outcome
     steps = outcome.steps if isinstance(outcome, Failed) else ()
     is_own = steps and all(step.is_caught or step.failure == "deadline" for step in steps)
-    return bool(is_own) and composition.node.records_failures
+    return bool(is_own)
 
 
 def _is_task(node: Node) -> bool:

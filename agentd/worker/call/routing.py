@@ -543,7 +543,6 @@ def _route_failure(
         outgoing=tuple(sent),
         sent=(*_delayed_calls(route, sent), *after.records),
         events=(event, *after.events(call)),
-        record=route.processor.spec.track != "none",
     )
 
 
@@ -581,7 +580,6 @@ def _route_cancellation(
         outgoing=tuple(after.outgoing),
         sent=tuple(after.records),
         events=(call_event(call, "cancelled", failure.message, outcome.finished_at),),
-        record=route.processor.spec.track != "none",
     )
 
 

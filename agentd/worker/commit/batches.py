@@ -172,6 +172,8 @@ def _refused_input(item: ActiveCall) -> Value | None:
 
 def _commit(item: ActiveCall, finished: Finished) -> Commit:
     finished.is_scheduled = item.message.scheduled
+    if finished.call.failure and item.route.processor.spec.track == "none":
+        finished.omit_payloads()
     if not finished.record and (item.redelivered or item.message.again):
         # No record shows whether it has run before, and has sent the same messages.
         finished.outgoing = tuple(sent.as_resent() for sent in finished.outgoing)

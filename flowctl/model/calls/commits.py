@@ -12,9 +12,10 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from datetime import datetime
 
-from msgspec import Struct
+from msgspec import UNSET, Struct, structs
 
 from flowctl.model.addresses import QueueName
+from flowctl.model.calls.call_events import EMITTED
 from flowctl.model.calls.calls import Answer, Call, Event
 from flowctl.model.calls.canvas import Launch
 from flowctl.model.calls.held_calls import Place
@@ -90,6 +91,19 @@ class Finished(Struct, kw_only=True):
         """The messages of `separate_calls`."""
         ids = {call.id for call in self.separate_calls}
         return [sent for sent in self.outgoing if sent.message.id in ids]
+
+    def omit_payloads(self) -> None:
+        """Reduce the record of a failed or cancelled attempt to what `track: none` keeps.
+
+        Its messages stay whole. So does the record of a step, from which its canvas continues.
+        """
+        failure = self.call.failure
+        if failure is None or self.pointer:
+            return
+        failure = structs.replace(failure, input=None, task_input=UNSET, details=None)
+        self.call = structs.replace(self.call, failure=failure, output="")
+        self.given = StoredInput()
+        self.events = tuple(event for event in self.events if event.action not in EMITTED)
 
 
 class Passed(Struct, frozen=True):

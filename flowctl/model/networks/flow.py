@@ -76,7 +76,7 @@ class Track(StrEnum):
 
     ALL = "all"  # every call, its result and its events
     ERRORS = "errors"  # failures only: a repeated delivery of a successful call is not recognised
-    NONE = "none"  # nothing but counters; calls may run more than once
+    NONE = "none"  # failures only, and without their payloads
 
 
 class SocketSpec(Struct, frozen=True, kw_only=True):

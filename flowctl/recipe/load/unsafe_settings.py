@@ -7,29 +7,18 @@ from collections.abc import Iterator, Mapping, Sequence
 
 from flowctl.model.addresses import processor_of, socket_name
 from flowctl.model.networks.embedding import declared_spec
-from flowctl.model.networks.flow import NetworkSpec, PlugKind, PlugSpec, Track
+from flowctl.model.networks.flow import NetworkSpec, PlugKind, PlugSpec
 from flowctl.model.networks.naming import links_networks, plug_name
 from flowctl.recipe.load.wiring import reach
-from flowctl.text.formatting import first_of
 
 
 def setting_warnings(spec: NetworkSpec) -> list[str]:
-    """Return the warnings about gathers, joins and `track`; each names its place and the remedy."""
+    """Return the warnings about gathers and joins; each names its place and the remedy."""
     return [
         *_gather_warnings(spec),
         *_list_warnings(spec),
         *_join_warnings(spec),
-        *_track_warnings(spec),
     ]
-
-
-def _track_warnings(spec: NetworkSpec) -> Iterator[str]:
-    """Yield one warning for all processors that do not record their failures."""
-    if names := [processor.name for processor in spec.processors if processor.track is Track.NONE]:
-        yield (
-            f"`track: none` hides the failures of {first_of(names)}: a run can be reported as done "
-            "although one of its calls has failed; `track: errors` records only the failures"
-        )
 
 
 def _gather_warnings(spec: NetworkSpec) -> Iterator[str]:

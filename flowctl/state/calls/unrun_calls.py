@@ -80,7 +80,6 @@ class UnrunCalls(Repository):
         ids = [(unrun.message.id,) for unrun in calls]
         recorded: _SendTimes = dict(look_up(self.database, _SENT_AT, ids))
         by_id = _one_per_call(self._without_copies(calls, recorded), recorded)
-        # Also those of the calls that `track` excludes, which get no record.
         queued = [unrun.message for unrun in by_id.values() if may_have_row(unrun.message)]
         close_calls(self.database, [(message.run_id, message.id) for message in queued])
         by_id |= self._as_lost_starts(list(by_id.values()))
@@ -185,7 +184,7 @@ class UnrunCalls(Repository):
         chosen = CallRow.id.in_(sorted(recorded))
         records = load(self.database, Call, CallRow, chosen, order=(CallRow.id,), locked=True)
         records = self._with_decided_as_queued(records)
-        ended = [id_ for id_, unrun in calls.items() if id_ not in recorded and unrun.is_awaited]
+        ended = [id_ for id_ in calls if id_ not in recorded]
         ended += [record.id for record in records if calls[record.id].ends(record)]
         return ended, [record.id for record in records if calls[record.id].corrects(record)]
 

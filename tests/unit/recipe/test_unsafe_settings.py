@@ -52,7 +52,7 @@ def test_on_failure_needs_gather() -> None:
     assert (problem.path, problem.message) == ("plugs[1].on_failure", "on_failure needs gather")
 
 
-def test_only_processors_that_hide_failures_are_reported() -> None:
+def test_no_value_of_track_is_reported() -> None:
     spec = parse("""
 network: n
 processors:
@@ -60,8 +60,7 @@ processors:
   views: {source: {command: cat}, sockets: {a: {}}, track: errors}
   clicks: {source: {command: cat}, sockets: {a: {}}, track: none}
 """)
-    (warning,) = setting_warnings(spec)
-    assert warning.startswith("`track: none` hides the failures of clicks: a run can be reported")
+    assert setting_warnings(spec) == []
 
 
 def test_gather_without_a_choice_is_reported() -> None:

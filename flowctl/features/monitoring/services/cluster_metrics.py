@@ -33,7 +33,7 @@ from flowctl.services.control import Control
 from flowctl.services.queues import backlog, queues
 from flowctl.services.waits import waits
 
-_RECORDED = {Track.ALL: OUTCOMES, Track.ERRORS: OUTCOMES[1:], Track.NONE: ()}
+_RECORDED = {Track.ALL: OUTCOMES, Track.ERRORS: OUTCOMES[1:], Track.NONE: OUTCOMES[1:]}
 """The outcomes that are recorded, and therefore counted."""
 _PROCESSOR = ("network", "processor")
 _QUEUE = (*_PROCESSOR, "queue")

@@ -10,13 +10,14 @@ from celery.exceptions import TimeLimitExceeded
 
 from agentd.runtime.failures import failure_of
 from agentd.runtime.values import Fault, ProgramError
+from agentd.worker.call.emitted_events import emission
 from agentd.worker.call.input_masks import mask_of
 from agentd.worker.call.masking import Mask
 from agentd.worker.call.routing import CallEnd
 from agentd.worker.call.sent_calls import Send
 from agentd.worker.commit.batches import commit_of, unrun_commits
 from flowctl.model.calls.messages import Failure
-from flowctl.model.networks.flow import PlugKind
+from flowctl.model.networks.flow import PlugKind, Track
 from flowctl.model.networks.limits import Retry
 from flowctl.model.states import CallStatus
 from tests import flows
@@ -89,3 +90,24 @@ def test_the_values_of_a_hidden_input_are_masked_beside_secrets() -> None:
     call = flows.item(route, body=b'{"cards": [{"number": 41111111, "name": "Ann Lee"}], "n": 1}')
     masked = mask_of(call, Mask(["s3cret"])).hide("1 number: 41111111, Ann Lee, s3cret")
     assert masked == "1 number: ***, ***, ***"
+
+
+@pytest.mark.parametrize("ending", ["failed", "retrying", "cancelled", "refused"])
+def test_track_none_records_a_failure_without_payloads(ending: str) -> None:
+    errors = flows.plug("parse.rows", "store.save", kind=PlugKind.ERROR)
+    route = flows.route(errors, track=Track.NONE, retry=Retry(max=int(ending == "retrying")))
+    call = flows.item(route, body=b'"hunter2"')
+    call.emitted.take(
+        emission(call.message, ("shop", "parse.rows"), "data", b'"hunter2"', flows.NOW)
+    )
+    kind = "cancelled" if ending == "cancelled" else "KeyError"
+    failure = Failure(type=kind, message="tea", details=["hunter2"])
+    if ending == "refused":
+        finished = unrun_commits((), [(call, failure)], flows.NOW)[0].finished
+    else:
+        finished = commit_of(call, flows.outcome(failure=failure, printed="hunter2")).finished
+    assert finished.record
+    assert finished.call.status == ending.replace("refused", "failed")
+    assert finished.call.failure.message == "tea"
+    assert "hunter2" not in repr((finished.call, finished.given, finished.events))
+    assert ending == "cancelled" or b"hunter2" in finished.outgoing[0].message.body

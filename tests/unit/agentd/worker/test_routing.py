@@ -175,7 +175,8 @@ def test_rejected_message_is_recorded_as_never_run() -> None:
         (Track.ALL, None, True),
         (Track.ERRORS, None, False),
         (Track.ERRORS, BOOM, True),
-        (Track.NONE, BOOM, False),
+        (Track.NONE, None, False),
+        (Track.NONE, BOOM, True),
     ],
 )
 def test_track_controls_what_is_recorded(
