@@ -229,11 +229,11 @@ _LETTERS = {"debug": "D", "info": "I", "print": ">", "warning": "W", "error": "E
 
 
 def run_label(entry: LogLine, width: int) -> str:
-    """Return the tags of a line's run that fit into a width, or else its ID, with a space after it.
+    """Return the tags of a line that fit into a width, or else its run, with a space after it.
 
     >>> now = datetime.now()
     >>> run_label(Ruler(now, "", run_id="f" * 32, tags="batch=b2 tenant=acme"), 16)
-    '[batch=b2] '
+    '[batch=b2 …] '
     >>> run_label(Ruler(now, "", run_id="f" * 32), 16), run_label(Ruler(now, ""), 16)
     ('[run ffffffffffff] ', '')
     """
@@ -241,7 +241,8 @@ def run_label(entry: LogLine, width: int) -> str:
         return ""
     tags = printable(entry.tags)
     if len(tags) > width:
-        tags = tags[: width + 1].rpartition(" ")[0] or one_line(tags, width)
+        whole = tags[: width - 1].rpartition(" ")[0]
+        tags = f"{whole} …" if whole else one_line(tags, width)
     return f"[{tags or f'run {entry.run_id[:12]}'}] "
 
 

@@ -62,7 +62,7 @@ class Line(Struct, frozen=True, kw_only=True):
     """The code of a processor printed or logged it, so it may contain payloads."""
     run_id: str = ""
     tags: str = ""
-    """Those of its run, as `order=4711 shop=ch`; `records/tagged_lines.py` adds them."""
+    """Those of its call, as `order=4711 shop=ch`; `records/tagged_lines.py` adds them."""
 
 
 def in_order(lines: Iterable[Line]) -> list[Line]:
