@@ -15,7 +15,7 @@ from flowctl.model.calls.values import Value
 from flowctl.model.ids import CallId, RunId
 from flowctl.portable.tasks.durations import to_lifetime
 from flowctl.portable.tasks.sending import PRIORITIES as PRIORITIES
-from flowctl.portable.tasks.sending import to_priority
+from flowctl.portable.tasks.sending import check_key, to_priority
 from flowctl.portable.tasks.tags import add_tags
 
 BROKER_REASONS = ("expired", "delivery_limit", "maxlen")
@@ -169,6 +169,13 @@ class SendOptions(RunAttributes, frozen=True, kw_only=True):
     lifetime: float = 0.0
     """Seconds from the sending of each message until it expires; 0 for never."""
     tags: tuple[str, ...] = ()
+
+    def __post_init__(self) -> None:
+        try:
+            if self.key:
+                check_key(self.key)
+        except ValueError as error:
+            raise InvalidInput(str(error)) from None
 
     def with_tags(self, tags: object) -> SendOptions:
         """Return these options with further tags, given as a mapping or texts `NAME=VALUE`.

@@ -136,6 +136,8 @@ class Sender(Composable[P, R]):
         """
         if not isinstance(key, (str, type(None))):
             raise TypeError(f"the key must be text, got {key!r}")
+        if key:
+            sending.check_key(key)
         given: dict[str, object] = {
             "delay": delay,
             "key": key,
