@@ -8,8 +8,9 @@ guard holds while its handler runs.
 
 from __future__ import annotations
 
-from collections.abc import Container, Iterable, Iterator, Mapping
+from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from datetime import datetime
 
 import msgspec
 from msgspec import UNSET, structs
@@ -33,12 +34,13 @@ from flowctl.model.calls.canvas import (
     name_of,
 )
 from flowctl.model.calls.inputs import as_json
-from flowctl.model.calls.messages import REMOVED, Failure
+from flowctl.model.calls.messages import DEADLINE, REMOVED, Failure
 from flowctl.model.calls.pointers import Path, Pointer
 from flowctl.model.calls.values import JSON, NULL, Value
 from flowctl.model.ids import CallId
 from flowctl.portable.formats.failure_values import FAILURE_MARK
 from flowctl.portable.formats.references import split_list, whole_reference
+from flowctl.text.formatting import duration, first_of
 
 _EMPTY = b"[]"
 
@@ -411,6 +413,24 @@ def _child(node: Node, index: int) -> Node:
     return children(node)[index]
 
 
+def missed_deadline(time: Time | None, stopped: Sequence[str]) -> Failure:
+    """Return the failure of a part whose deadline has stopped the steps with these sockets.
+
+    `time` is None if the deadline is that of an outer canvas.
+
+    >>> missed_deadline(600.0, ["a.x"]).message
+    'it has not ended before its deadline of 10m; it was stopped at a.x'
+    """
+    message = "it has not ended before its deadline"
+    if isinstance(time, datetime):
+        message += f" at {time.isoformat(' ', 'seconds')}"
+    elif time is not None:
+        message += f" of {duration(time)}"
+    if stopped:
+        message += f"; it was stopped at {first_of(stopped)}"
+    return Failure(type=DEADLINE, message=message)
+
+
 def describe_path(program: Node, path: Path) -> str:
     """Return a position in readable form.
 
@@ -422,6 +442,7 @@ def describe_path(program: Node, path: Path) -> str:
     node = program
     for index in path:
         is_final = isinstance(node, Funnel) and index == len(node.branches)
-        words.append(f"{name_of(node)}{'.final' if is_final else f'[{index}]'}")
+        if not isinstance(node, Deadline):  # the word would suggest that it has passed
+            words.append(f"{name_of(node)}{'.final' if is_final else f'[{index}]'}")
         node = _child(node, index)
     return f"{'.'.join(words)} ({name_of(node)})" if words else name_of(node)

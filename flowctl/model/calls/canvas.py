@@ -23,7 +23,6 @@ from flowctl.model.addresses import (
 )
 from flowctl.model.calls.calls import Answer
 from flowctl.model.calls.messages import (
-    DEADLINE,
     RESULT_PLUG,
     Failure,
     Gather,
@@ -48,7 +47,6 @@ result.
 """
 STEP_FAILED = Failure(type="step", message="one of its steps has no result", step="")
 """The failure of the patterns around a failed step of a composition."""
-DEADLINE_PASSED = Failure(type=DEADLINE, message="it has not ended before its deadline")
 COMPOSITION = "composition"
 """Names a sent composition whose root is a guard or a deadline: "deadline failed" would mislead."""
 DEEPEST = 200

@@ -7,12 +7,19 @@ from collections.abc import Mapping
 from msgspec import structs
 
 from flowctl.model.calls.call_events import BY_USER
-from flowctl.model.calls.canvas import DEADLINE_PASSED, place_id
-from flowctl.model.calls.messages import Failure
+from flowctl.model.calls.canvas import Deadline, Step, place_id
+from flowctl.model.calls.messages import DEADLINE, Failure
 from flowctl.model.calls.pointers import Path, path_text, read_path
 from flowctl.model.ids import CallId
 from flowctl.model.states import CallStatus
-from flowctl.planning.canvas import Break, fail_child, is_guarded_body, parts_around
+from flowctl.planning.canvas import (
+    Break,
+    at,
+    fail_child,
+    is_guarded_body,
+    missed_deadline,
+    parts_around,
+)
 from flowctl.planning.canvas_transaction import CanvasChanges
 from flowctl.state.calls.canvas_closing import REASONS
 from flowctl.state.calls.canvas_ends import CanvasEnds
@@ -28,6 +35,8 @@ from flowctl.state.db.rows import delete, select
 
 _LAST_BRANCHES = 16
 """The branches at the end of a list that are searched for an open step."""
+_MOST_STOPPED = 100
+"""The steps of a part that are searched for the tasks that its deadline has stopped."""
 
 
 class FailedParts:
@@ -109,7 +118,7 @@ class FailedParts:
         closing = canvas.closed.get(path_text(part))
         if kind and (kind == AFTER_DEADLINE or closing is None):
             cause = place_id(self._tree.id, read_path(canvas.closing_cause(part) or "") or ())
-            failure = DEADLINE_PASSED if kind == AFTER_DEADLINE else REASONS[kind]
+            failure = self._missed_deadline(part) if kind == AFTER_DEADLINE else REASONS[kind]
             return cause, structs.replace(failure, call_id=cause, run_id=self._tree.run_id)
         row = CanvasFailureRow
         where = inside(row, self._tree.id, part)
@@ -117,6 +126,21 @@ class FailedParts:
         fields = (row.call_id, row.failure)
         [(cause, failure)] = select(self._rows.database, fields, *where, order=order, limit=1)
         return cause, failure
+
+    def _missed_deadline(self, part: Path) -> Failure:
+        """Return the failure of a part that a deadline has closed."""
+        program = self._tree.program
+        cause = self._canvas.closing_cause(part)
+        path = None if cause == AFTER_DEADLINE else read_path(cause or "") or ()
+        deadline = None if path is None else at(program, path)
+        # The deadline is inside the part, or else around it.
+        where = inside(CanvasFailureRow, self._tree.id, max(part, path or (), key=len))
+        fields = (CanvasFailureRow.path, CanvasFailureRow.failure)
+        rows = select(self._rows.database, fields, *where, order=fields[:1], limit=_MOST_STOPPED)
+        dropped = (text for text, failure in rows if failure.reason in (BY_USER.type, DEADLINE))
+        steps = (at(program, read_path(text) or ()) for text in dropped)
+        sockets = sorted({step.socket for step in steps if isinstance(step, Step)})
+        return missed_deadline(deadline.at if isinstance(deadline, Deadline) else None, sockets)
 
     def _tolerate(self, part: Path, owner: CallId) -> None:
         """Omit, keep or catch the failure of a part, unless its step may still be given a task."""

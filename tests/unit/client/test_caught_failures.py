@@ -337,3 +337,14 @@ def test_only_errors_in_a_row_end_a_poll(flow: LocalFlow, errors: list[int], out
 def test_without_a_deadline_each_poll_is_a_retry(flow: LocalFlow) -> None:
     with pytest.raises(CallFailed, match="Retry"):
         poll.s().send().result()
+
+
+def test_a_missed_deadline_names_its_time_and_the_stopped_steps(flow: LocalFlow) -> None:
+    with pytest.raises(CallFailed, match=r"deadline of 2m; it was stopped at tasks\.wait$"):
+        parallel(book.s("car"), wait.s()).options(deadline="2m").send().result()
+
+
+def test_an_error_below_a_deadline_does_not_mention_the_deadline(flow: LocalFlow) -> None:
+    with pytest.raises(CallFailed) as raised:
+        shaky_poll.s([1, 2, 3]).options(deadline="1h").send().result()
+    assert "KeyError: tasks.shaky_poll: 'a short outage'" in str(raised.value)
