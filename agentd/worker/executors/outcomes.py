@@ -184,8 +184,10 @@ def _emission(item: ActiveCall, frame: Frame, clock: Clock) -> Event:
 
 
 def _from_failure_frame(item: ActiveCall, head: dict[str, Any], clock: Clock) -> CallEnd:
+    kind = _clean(head.get("type"))
     failure = Failure(
-        type=str(head.get("type")),
+        # That of a raised `Failure` is any text; other types are names of classes.
+        type=item.mask.hide(kind) if "details" in head else kind,
         message=item.mask.hide(_clean(head.get("message"))),
         traceback=item.mask.hide(_clean(head.get("traceback"))),
         details=_details(item, head["details"]) if "details" in head else None,

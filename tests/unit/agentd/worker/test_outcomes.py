@@ -5,6 +5,7 @@ import signal
 import pytest
 
 from agentd.execution.frames import Frame, Kind
+from agentd.worker.call.masking import Mask
 from agentd.worker.executors.outcomes import (
     from_cancellation,
     from_crash,
@@ -87,3 +88,11 @@ def test_timed_out_and_cancelled_calls_have_distinct_failure_kinds() -> None:
     assert ended.failure is not None
     assert (late.failure.type, ended.failure.type) == ("timeout", "cancelled")
     assert "2.5 s" in late.failure.message
+
+
+def test_the_type_of_a_raised_failure_is_masked_but_not_that_of_a_class() -> None:
+    call = item(route())
+    call.mask = Mask(["hunter2", "Error"])
+    heads = [{"type": "refused hunter2", "details": "null"}, {"type": "KeyError"}]
+    outcomes = [handle_frame(call, Frame(Kind.FAILED, head, b""), CLOCK) for head in heads]
+    assert [outcome.failure.type for outcome in outcomes] == ["refused ***", "KeyError"]
