@@ -59,7 +59,7 @@ class Failure(Exception):
 
     @property
     def message(self) -> str:
-        """The message of the exception, or the comment of a rejection."""
+        """The message of the exception; after a rejection, such as `by ann: too expensive`."""
         return str(self.description["message"])
 
     @property
@@ -85,7 +85,7 @@ class Failure(Exception):
 
     @property
     def details(self) -> Any:
-        """Further JSON values, such as the violations of a schema."""
+        """Further JSON values: the violations of a schema, or `by` and `comment` of a rejection."""
         return self.description["details"]
 
     def __str__(self) -> str:
