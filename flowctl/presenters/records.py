@@ -12,12 +12,12 @@ from flowctl.model.calls.values import Value
 from flowctl.presenters.selection import Page, Selection
 from flowctl.render.basics.table import Sheet, Table, builtin, page_footer, tables
 from flowctl.render.calls import call_tables as traffic_views
-from flowctl.render.calls.traces import trace_document
+from flowctl.render.calls.traces import separate_runs_text, trace_document
 from flowctl.render.networks import flow_tables as flow_views
 from flowctl.services.calls import calls, earlier_replays, queued, run_states, run_summaries
 from flowctl.services.control import Control
 from flowctl.services.object_names import scope
-from flowctl.services.records import call_pages, events, tags
+from flowctl.services.records import call_pages, events, separate_runs, tags
 from flowctl.services.waits import waits
 from flowctl.text.approval_links import hide_links_in_body
 from flowctl.text.formatting import first_of
@@ -73,8 +73,16 @@ def describe_run(control: Control, name: str) -> Sheet:
     replayed = earlier_replays.of_ids(control, [row.id]).get(row.id, [])
     if replayed:
         properties = (*properties, ("replayed as", first_of([id_[:12] for id_ in replayed])))
+    separate = separate_runs.started_by(control, run_calls)
+    if separate.count:
+        started = separate_runs_text(separate).removeprefix("started ")
+        properties = (*properties, ("started", started))
     document = trace_document(
-        run_calls, waits=waits.explain(control, run_calls), tags=tagged, state=state
+        run_calls,
+        waits=waits.explain(control, run_calls),
+        tags=tagged,
+        state=state,
+        separate=separate,
     )
     return Sheet(
         kind="run",

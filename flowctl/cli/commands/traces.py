@@ -35,7 +35,7 @@ from flowctl.render.calls.traces import trace_document, trace_text
 from flowctl.render.calls.waterfall import terminal_lines
 from flowctl.services.calls import queued, replays, run_states
 from flowctl.services.control import Control
-from flowctl.services.records import call_selectors, tags
+from flowctl.services.records import call_selectors, separate_runs, tags
 from flowctl.services.runs import traced_runs
 from flowctl.services.waits import waits
 
@@ -158,6 +158,7 @@ def _text(control: Control, run_calls: list[Call], *, ascii_only: bool) -> str:
         results=values,
         waits=reasons,
         tags=tags.of_run(control, run_calls[0].run_id),
+        separate=separate_runs.started_by(control, run_calls),
     )
 
 
@@ -176,6 +177,7 @@ def _show_documents(
             waits.explain(control, run_calls),
             tags.of_run(control, run_calls[0].run_id),
             run_states.of_call(control, run_calls[0]),
+            separate_runs.started_by(control, run_calls),
         )
         for run_calls in runs
     ]

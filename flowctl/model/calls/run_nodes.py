@@ -21,6 +21,7 @@ from typing import NamedTuple
 from flowctl.model.calls.call_events import Repair
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.runs import RunState, RunStatus
+from flowctl.model.calls.separate_runs import NO_SEPARATE_RUNS, SeparateRuns
 from flowctl.model.calls.tags import Tag
 from flowctl.model.calls.values import Value
 from flowctl.model.states import CallStatus
@@ -210,6 +211,8 @@ class TracedRun:
     calls: int
     """The number of all its calls."""
     tags: Sequence[Tag] = ()
+    separate: SeparateRuns = NO_SEPARATE_RUNS
+    """The runs that the calls in `tree` have started."""
     start: str = ""
     """The call by which the run was named, unless that is its first one."""
     search: str = ""

@@ -8,6 +8,7 @@ from datetime import datetime
 from flowctl.model.addresses import address_prefix
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.runs import RunState
+from flowctl.model.calls.separate_runs import NO_SEPARATE_RUNS, SeparateRuns
 from flowctl.model.calls.tags import Tag, tags_text
 from flowctl.portable.formats.references import references_in
 from flowctl.render.basics.message_bodies import describe
@@ -15,6 +16,8 @@ from flowctl.render.basics.rails import ASCII, WIDE, Branch, walk
 from flowctl.render.basics.table import Document, builtin
 from flowctl.render.calls.call_tables import LAST, began, failure_text, summarize_run
 from flowctl.text.formatting import duration, one_line, plural, printable
+
+_NAMED_RUNS = 3
 
 
 def branches(values: Sequence[Call]) -> list[Branch[Call]]:
@@ -34,6 +37,7 @@ def trace_text(
     results: Mapping[str, bytes] = {},
     waits: Mapping[str, str] = {},
     tags: Sequence[Tag] = (),
+    separate: SeparateRuns = NO_SEPARATE_RUNS,
 ) -> str:
     """Return the tree of a run as text.
 
@@ -65,7 +69,15 @@ def trace_text(
     partial = ", partial" if row.partial else ""
     head = f"run {row.id}  {printable(tags_text(tags))}".rstrip()
     totals = f"{plural(row.calls, 'call')}{failed}{caught}{partial}{took}"
-    return "\n".join([head, *lines, totals]) + "\n"
+    started = [separate_runs_text(separate)] if separate.count else []
+    return "\n".join([head, *lines, totals, *started]) + "\n"
+
+
+def separate_runs_text(separate: SeparateRuns) -> str:
+    """Return the runs that a run has started, the first of them with their statuses."""
+    named = [f"{run.id[:12]} ({run.status})" for run in separate.runs[:_NAMED_RUNS]]
+    more = f" and {others:,} more" if (others := separate.count - len(named)) else ""
+    return f"started {plural(separate.count, 'separate run')}: {', '.join(named)}{more}"
 
 
 def _large(result: bytes) -> str:
@@ -119,12 +131,14 @@ def trace_document(
     waits: Mapping[str, str] = {},
     tags: Sequence[Tag] = (),
     state: RunState | None = None,
+    separate: SeparateRuns = NO_SEPARATE_RUNS,
 ) -> Document:
     """Return a run as one document: its totals, its calls in tree order, and their replays."""
     sent = send_times(values)
     return {
         "run": builtin(summarize_run(values).with_state(state)),
         "tags": builtin(tags),
+        "separate": builtin(separate),
         "again": [{"call": call.id, "run": call.run_id, "replays": call.replays} for call in again],
         "calls": [
             {

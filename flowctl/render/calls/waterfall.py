@@ -20,7 +20,7 @@ from flowctl.model.calls.run_periods import Activity, Period, Share, deciding_pa
 from flowctl.model.calls.runs import RunStatus
 from flowctl.model.calls.tags import tags_text
 from flowctl.render.basics.boxes import fit
-from flowctl.render.basics.lines import EMPTY, Line, Span, cut_off, join_cells, line
+from flowctl.render.basics.lines import EMPTY, Line, Span, cut_off, join_cells, line, wrap_words
 from flowctl.render.basics.rails import NARROW, Branch, walk
 from flowctl.render.basics.table import Document
 from flowctl.render.basics.text_width import size
@@ -28,7 +28,7 @@ from flowctl.render.basics.tones import Tone
 from flowctl.render.calls.call_tables import failure_text
 from flowctl.render.calls.callpage import brief_lines
 from flowctl.render.calls.run_rows import RunWords
-from flowctl.render.calls.traces import wait
+from flowctl.render.calls.traces import separate_runs_text, wait
 from flowctl.text.formatting import duration, plural, printable
 
 FAILED = "✗"
@@ -311,6 +311,8 @@ def terminal_lines(run: TracedRun, unfolding: Unfolding, width: int) -> list[Lin
     drawn = timeline(run, folding, width)
     head = cut_off(line((f"run {run.state.id}", Tone.STRONG), *run_totals(run)), width)
     lines = [head, drawn.explanation, EMPTY, drawn.titles, *(row.line for row in drawn.rows)]
+    if run.separate.count:
+        lines += [EMPTY, *wrap_words(line((separate_runs_text(run.separate), Tone.NOTE)), width)]
     is_open = run.details and run.tree.root.is_open
     if folding.targets or (is_open and not run.search):
         lines += [EMPTY, *call_below(run, width)]
@@ -344,4 +346,6 @@ def run_totals(run: TracedRun) -> list[Span]:
         (state.count(RunStatus.RUNNING), "running", Tone.GOOD),
     )
     spans += [Span(f"  {number:,} {word}", tone) for number, word, tone in numbers if number]
+    if run.separate.count:
+        spans.append(Span(f"  {plural(run.separate.count, 'separate run')}", Tone.NOTE))
     return [*spans, Span("  partial", Tone.WARN)] if state.omitted else spans

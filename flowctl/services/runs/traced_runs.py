@@ -28,7 +28,7 @@ from flowctl.model.calls.values import Value
 from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.services.calls import calls, queued, run_states
 from flowctl.services.control import Control
-from flowctl.services.records import tags
+from flowctl.services.records import separate_runs, tags
 from flowctl.services.runs.queued_steps import TaskDefinitions
 from flowctl.services.runs.run_loader import Page, RunLoader, keeping_time
 from flowctl.services.waits import waits
@@ -114,6 +114,7 @@ class RunReader:
             state=state,
             calls=_count_loaded(tree) if loader.is_whole else _count_stored(control, state),
             tags=tags.of_run(control, state.id),
+            separate=separate_runs.started_by(control, tree.records.calls),
             start=self._start,
             search=search.text,
             matches=search.ids,

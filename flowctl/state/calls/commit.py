@@ -28,6 +28,7 @@ from flowctl.model.calls.commits import Committed, Finished, Known
 from flowctl.model.calls.inputs import StoredInput
 from flowctl.model.calls.messages import Outgoing
 from flowctl.model.calls.pointers import read_pointer
+from flowctl.model.calls.separate_runs import started_events
 from flowctl.model.ids import CallId
 from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.planning import canvas_links
@@ -255,6 +256,7 @@ def _write_outcomes(
     sent_earlier = count_sent_earlier(database, new)
     if senders := list(filter(_sent, (*new, *untracked))):
         record_sent_calls(database, senders)
+        write_events(database, started_events(senders, database.clock.now()))
     add_outputs(database, sent_earlier)
     _write_results(database, winners)
     write_events(database, _events(database, new, rows, find))

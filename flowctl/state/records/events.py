@@ -18,6 +18,7 @@ from peewee import SQL
 from flowctl.model.calls.call_events import (
     AFTER_LOST_START,
     AS_NEW_CALL,
+    DATA,
     INTERRUPTED,
     ORPHANED,
     OUTCOMES,
@@ -99,6 +100,23 @@ class Events(Repository):
         query = EventRow.select(EventRow.at, EventRow.note).where(*where)
         latest = self.database.rows(query.order_by(EventRow.id.desc()).limit(limit))
         return latest[::-1]
+
+    @reading
+    def without_progress(self, call_id: str, limit: int) -> Sequence[Event]:
+        """Return the newest events of a call, except its values on `data`, the newest first."""
+        where = [*within(EventRow, kind="call", object=call_id), EventRow.action != DATA]
+        order = (EventRow.id.desc(),)
+        return load(self.database, Event, EventRow, *where, order=order, limit=limit)
+
+    @reading
+    def notes(self, call_ids: Sequence[str], action: str) -> Sequence[tuple[str, str]]:
+        """Return the call and the note of these calls' events with an action, oldest first."""
+        fields = [EventRow.id, EventRow.object, EventRow.note]
+        rows = []
+        for chunk in chunks(call_ids):
+            where = EventRow.object.in_(chunk), EventRow.action == action
+            rows += select(self.database, fields, *where)
+        return [(call_id, note) for _, call_id, note in sorted(rows)]
 
     @reading
     def lost_starts(self, call_ids: Sequence[str]) -> Counter[str]:

@@ -10,11 +10,16 @@ from flowctl import App, Composition, Context, Flow
 from flowctl.client.local_flow import LocalFlow
 from flowctl.features.monitoring.jobs.send_learner import SendLearner
 from flowctl.model.calls.call_events import BATCH, unpack
+from flowctl.model.calls.run_folding import Unfolding
 from flowctl.model.calls.runs import RunStatus
+from flowctl.presenters.records import describe_run
 from flowctl.render.calls.callpage import call_lines
+from flowctl.render.calls.traces import trace_text
+from flowctl.render.calls.waterfall import terminal_lines
 from flowctl.services.calls import queued
 from flowctl.services.local import started_runs
 from flowctl.services.runs import found_runs, tagged_cancellations
+from flowctl.services.runs.traced_runs import RunReader
 
 app = App("separate")
 scheduled = App("scheduled")
@@ -180,3 +185,16 @@ def test_the_graph_learns_of_separate_sends(flow: LocalFlow) -> None:
 def test_a_step_cannot_be_separate() -> None:
     with pytest.raises(TypeError, match="separate"):
         receive.options(separate=True).s(1)
+
+
+def test_a_trace_shows_the_separate_runs_that_continue(flow: LocalFlow) -> None:
+    handle = relay.send(list(range(12)), delay=60)
+    first = handle.result()[0]
+    run = RunReader(handle.id).read(flow._control, Unfolding())
+    assert (run.separate.count, run.separate.runs[0].sender) == (12, handle.id)
+    text = trace_text(run.tree.records.calls, separate=run.separate)
+    last = text.splitlines()[-1]
+    assert last.startswith(f"started 12 separate runs: {first[:12]} (delayed), ")
+    assert last.endswith(" and 9 more")
+    assert last in [row.text for row in terminal_lines(run, Unfolding(), 200)]
+    assert describe_run(flow._control, handle.id).document["separate"]["count"] == 12
