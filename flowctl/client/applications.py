@@ -189,7 +189,9 @@ class ApplicationCluster(ABC, Generic[App]):
             return named
         if named or not networks:
             place = f'network "{named}"' if named else "this cluster"
-            remedy = f"run `flowctl apply --{self.framework} MODULE`, or check `flowctl config`"
+            remedy = (
+                f"run `flowctl apply --{self.framework} MODULE`, or check `flowctl config view`"
+            )
             message = f"no {self.framework.title()} application is applied in {place}; {remedy}"
             raise NotFound("network", named, message=message, remedy=remedy)
         home = _home(networks, title, parent)

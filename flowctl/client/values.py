@@ -156,7 +156,8 @@ def value_of(result: Value, control: Control | None = None, *, keeps_marks: bool
             return payloads.python_value(control, body, keeps_marks=keeps_marks)
         except RecursionError as error:
             raise Malformed(
-                "the result is nested too deeply for Python", remedy="read it with flowctl result"
+                "the result is nested too deeply for Python",
+                remedy="read it with flowctl result CALL",
             ) from error
     return body.decode(errors="replace") if content_type.startswith("text/") else body
 

@@ -344,7 +344,7 @@ def _has_terminal() -> bool:
 
 def _refuse_without_terminal() -> None:
     if not _has_terminal():
-        raise InvalidInput("the cockpit needs a terminal", remedy="flowctl status, flowctl ls")
+        raise InvalidInput("the cockpit needs a terminal", remedy="flowctl status, flowctl ls runs")
     if os.environ.get("TERM") == "dumb":
         raise InvalidInput("this terminal does not support the cockpit", remedy="flowctl status")
 

@@ -386,8 +386,8 @@ def _users(control: Control, management: str) -> RabbitAccounts:
         raise Refused(
             "accounts need Postgres and RabbitMQ: the only account of a SQLite file is its owner",
             remedy=(
-                "move the cluster: flowctl backup, "
-                "then flowctl recover with the URLs of both servers"
+                "move the cluster: flowctl backup FILE, "
+                "then flowctl recover FILE with the URLs of both servers"
             ),
         )
     from flowctl.broker.rabbit.management.management import RabbitAccounts

@@ -37,7 +37,9 @@ def add(
     """
     control.may_write()
     if role in DAEMONS:
-        raise InvalidInput(f"role {role} is for accounts", remedy="flowctl user add")
+        raise InvalidInput(
+            f"role {role} is for accounts", remedy=f"flowctl user add {name} --role {role}"
+        )
     if not re.fullmatch(NAME, name):
         raise InvalidInput(f'invalid name "{name}"', remedy="use letters, digits, - and _")
     for network in networks:
@@ -91,7 +93,7 @@ def check(control: Control, secret: str) -> Token:
     # The secret is random and long: a fast hash is as safe as a slow one.
     token = control.store.tokens.find(digest(secret)) if secret.startswith(PREFIX) else None
     if token is None:
-        raise Denied("the token is not valid", remedy="create one: flowctl token add")
+        raise Denied("the token is not valid", remedy="create one: flowctl token add NAME")
     refuse_expired(control, token)
     return token
 
@@ -99,7 +101,9 @@ def check(control: Control, secret: str) -> Token:
 def refuse_expired(control: Control, token: Token) -> None:
     """Raise `Denied` if a token has expired."""
     if token.expires_at is not None and token.expires_at <= control.clock.now():
-        raise Denied(f"token {token.name} has expired", remedy="create another: flowctl token add")
+        raise Denied(
+            f"token {token.name} has expired", remedy="create another: flowctl token add NAME"
+        )
 
 
 def digest(secret: str) -> str:

@@ -140,7 +140,9 @@ def with_processor(spec: ProcessorSpec) -> Edit:
 
     def change(network: NetworkSpec) -> NetworkSpec:
         if any(processor.name == spec.name for processor in network.processors):
-            raise Conflict(f'processor "{spec.name}" exists', remedy="flowctl update processor")
+            raise Conflict(
+                f'processor "{spec.name}" exists', remedy=f"flowctl update processor {spec.name}"
+            )
         return replace(network, processors=_sort_by_name([*network.processors, spec]))
 
     return change
@@ -198,7 +200,7 @@ def with_socket(processor: str, socket: SocketSpec, *, was: SocketSpec | None = 
                 raise NotFound("socket", name)
             _refuse_other(was, present)
         elif present is not None:
-            raise Conflict(f'socket "{name}" exists', remedy="flowctl update socket")
+            raise Conflict(f'socket "{name}" exists', remedy=f"flowctl update socket {name}")
         grown = replace(owner, sockets=_sort_by_name([*others, socket]))
         rest = [existing for existing in network.processors if existing.name != processor]
         return replace(network, processors=_sort_by_name([*rest, grown]))

@@ -249,7 +249,7 @@ def _shift_again(control: Control, entry: Entry, shift: Shift) -> None:
     elif is_trash(shift.target):
         raise Refused(
             f"change {entry.id} removed selected messages and cannot be redone",
-            remedy="flowctl queue rm",
+            remedy="flowctl queue rm QUEUE ID",
         )
     else:
         queues.move(control, shift.source, shift.target, shift.ids)

@@ -180,7 +180,9 @@ def store_errors(control: Control, url: str) -> Iterator[None]:
         elif not (is_full := url == DATABASE and _means_full(error.message)):
             raise
         if is_full:
-            remedy = "free space in it (flowctl gc), or choose another one (flowctl store set)"
+            remedy = (
+                "free space in it (flowctl gc), or choose another one (flowctl store set STORE)"
+            )
             raise Unavailable(f"{name} is full", remedy=remedy) from error
         reason = getattr(error, "strerror", None) or error
         raise Unavailable(f"{name} cannot be used: {reason}") from error

@@ -54,7 +54,7 @@ def explain_denial(error: Any, place: str) -> StateDenied:
     if not right:
         return StateDenied(
             f"{user} may not {verb} the table {table} of {place}",
-            remedy="use an account with another role (flowctl user update)",
+            remedy="use an account with another role (see `flowctl user update`)",
         )
     name, _, everywhere = right.partition(" ")
     if everywhere:

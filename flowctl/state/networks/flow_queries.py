@@ -173,7 +173,8 @@ def refuse_in_rollout(
         if names is None or name in names:
             raise Refused(
                 f"a rollout of {address_of(network, name)} is in progress",
-                remedy=f"wait for its verdict, or end it: flowctl rollout promote|abort {network}",
+                remedy=f"wait for its verdict, or end it: flowctl rollout promote {network}, "
+                f"or flowctl rollout abort {network}",
             )
 
 

@@ -134,7 +134,7 @@ class PasswordChange:
             raise Refused(
                 "there is no password to change: the URLs name no servers with a "
                 "user and a password",
-                remedy="flowctl config",
+                remedy="flowctl config view",
             )
         if self._account:
             self._check_account()

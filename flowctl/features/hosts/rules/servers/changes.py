@@ -160,14 +160,14 @@ def _check_kind(facts: ServersFacts, *, is_member: bool) -> None:
     if is_member and not facts.member:
         raise Refused(
             "it has servers that are not replicated, and only a recovery moves their data",
-            remedy="flowctl host recover; see docs/guides/replicated-servers.md",
+            remedy="flowctl host recover --servers HOST; see docs/guides/replicated-servers.md",
         )
 
 
 def _check_intact(facts: ServersFacts) -> None:
     """Refuse to put empty servers in the place of those that a cluster has used."""
     present = {"secrets": facts.is_begun, "data of RabbitMQ": own_node(facts) in facts.nodes}
-    remedy = f"flowctl host recover, or purge both servers and remove {FOLDER}"
+    remedy = f"flowctl host recover --servers HOST, or purge both servers and remove {FOLDER}"
     if facts.member:  # Patroni copies the data of Postgres again by itself
         present["data of etcd"] = facts.has_etcd_data
         remedy = "give the host a fresh system; this command then makes it a member again"

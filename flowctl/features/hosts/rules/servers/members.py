@@ -66,7 +66,8 @@ def check_hosts(hosts: Mapping[str, ServersFacts]) -> None:
     if complete and sum(facts.has_etcd_data for facts in hosts.values()) < MAJORITY:
         raise Refused(
             f"only {', '.join(complete)} has the data of the servers, and a new member needs two",
-            remedy="name two of the present members; if two are lost: flowctl host recover",
+            remedy="name two of the present members; if two are lost: "
+            "flowctl host recover --servers HOST",
         )
 
 

@@ -166,7 +166,8 @@ def read_secrets(shell: Shell) -> ServersSecrets:
         return decoding.decode(lines[-1], ServersSecrets)
     except msgspec.MsgspecError:
         raise Refused(
-            f"{scripts.SECRETS} is damaged", remedy="restore it, or: flowctl host recover"
+            f"{scripts.SECRETS} is damaged",
+            remedy="restore it, or: flowctl host recover --servers HOST",
         ) from None
 
 
