@@ -259,7 +259,7 @@ class Flow:
         Raises:
             NotFound: no run has them.
             Refused: all have ended; or a run also has other values of a tag, and neither
-                `only_tagged` nor `force` is set.
+                `only_tagged` nor `force` is set; or other steps would end with the tagged calls.
         """
         control = self._session.control
         return tagged_cancellations.cancel(

@@ -55,7 +55,7 @@ def cancel(
         typer.Option(
             "--only-tagged",
             help="With --tag, cancel only the calls that received the tag, "
-            "and those that they sent.",
+            "and those that they sent; refused if other steps would end with them.",
         ),
     ] = False,
     yes: Yes = False,
@@ -75,7 +75,7 @@ def cancel(
     with session.control() as control:
         if not names:
             runs = tagged_cancellations.open_runs(control, selector(tag))
-            _confirm(session, runs, only_tagged=only_tagged, yes=yes)
+            _confirm(session, control, runs, only_tagged=only_tagged, yes=yes)
             if only_tagged:
                 tagged = tagged_cancellations.request_tagged(control, runs)
                 silent = cancellations.await_workers(control, tagged)
@@ -105,14 +105,19 @@ def _cancel_named(session: Session, control: Control, names: list[str], *, whole
     for_each(names, report)
 
 
-def _confirm(session: Session, runs: Sequence[OpenRun], *, only_tagged: bool, yes: bool) -> None:
+def _confirm(
+    session: Session, control: Control, runs: Sequence[OpenRun], *, only_tagged: bool, yes: bool
+) -> None:
     """Ask before several runs are cancelled, or work that the tag does not name."""
     what = plural(len(runs), "run")
     others = "" if only_tagged else tagged_cancellations.other_work(runs)
     if others:
-        question = f"This also ends {others}, which --only-tagged spares. Cancel {what}?"
-        session.confirm(question, yes=yes)
+        if tagged_cancellations.can_spare(control, runs):
+            others += ", which --only-tagged spares"
+        session.confirm(f"This also ends {others}. Cancel {what}?", yes=yes)
     elif len(runs) > 1:
+        if only_tagged:
+            tagged_cancellations.refuse_tagged(control, runs)
         session.confirm(f"Cancel {'the tagged calls of ' if only_tagged else ''}{what}?", yes=yes)
 
 

@@ -124,9 +124,9 @@ def _describe_tagged(gone: Cancelled) -> str:
     if gone.unconfirmed:
         text = _describe_unconfirmed(what, gone.unconfirmed)
     else:
-        text = f"{what} cancelled; the rest of the run continues"
+        text = f"{what} cancelled; the rest of the run continues, except what needs their results"
     if gone.left:
-        text += f"; not cancelled: {plural(gone.left, 'output')} waiting behind a plug or in a join"
+        text += f"; not cancelled: {plural(gone.left, 'call')} to which they have passed a result"
     return text
 
 

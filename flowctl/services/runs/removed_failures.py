@@ -90,7 +90,7 @@ def refuse_other_work(control: Control, selector: Selector, calls: Sequence[Call
         tags = " ".join(f"--tag {shlex.quote(term)}" for term in selector)
         raise Refused(
             f"nothing was deleted: that would also end the failures of {first_of(others)}",
-            remedy=f"name the calls by their IDs, or: flowctl cancel {tags} --only-tagged",
+            remedy=f"name the calls by their IDs, which `flowctl errors ls {tags}` lists",
         )
 
 

@@ -12,10 +12,11 @@ from contextlib import suppress
 
 from msgspec import Struct
 
-from flowctl.errors import InvalidInput, NotFound, Refused
+from flowctl.errors import InvalidInput, NotFound, Refused, StateDenied
 from flowctl.model.calls.call_queries import CallFilter, Cancelled
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.cancellation_keys import scope_keys
+from flowctl.model.calls.pointers import read_pointer
 from flowctl.model.calls.tags import Selector, Tag
 from flowctl.model.ids import CallId, RunId
 from flowctl.model.states import TERMINAL, CallStatus
@@ -23,7 +24,7 @@ from flowctl.planning import tagged_calls
 from flowctl.services.calls import calls, cancellations
 from flowctl.services.control import Control
 from flowctl.services.records import call_descent, call_selectors
-from flowctl.services.runs import removed_failures, run_cancellations
+from flowctl.services.runs import removed_failures, run_cancellations, sibling_steps
 from flowctl.text.formatting import first_of, plural
 
 MOST_RUNS = 10_000
@@ -42,6 +43,8 @@ class OpenRun(Struct, frozen=True, kw_only=True):
     """
     others: Sequence[str]
     """Other work that ends with the run, such as `order=11` if the selector is `order=12`."""
+    has_others_in_tagged: bool = False
+    """Whether some of that work follows from a tagged call, and so counts as tagged."""
 
 
 def cancel(
@@ -54,12 +57,12 @@ def cancel(
     """
     runs = open_runs(control, selector)
     if (others := other_work(runs)) and not (only_tagged or force):
-        raise Refused(
-            f"nothing was cancelled: that would also end {others}",
-            remedy=(
+        remedy = "set `force` to cancel the whole runs"
+        if can_spare(control, runs):
+            remedy = (
                 "set `only_tagged` to cancel only the tagged calls, or `force` for the whole runs"
-            ),
-        )
+            )
+        raise Refused(f"nothing was cancelled: that would also end {others}", remedy=remedy)
     if only_tagged:
         requested = request_tagged(control, runs)
     else:
@@ -72,6 +75,46 @@ def other_work(runs: Sequence[OpenRun]) -> str:
     """Return what the selector does not name, but ends with these runs; empty if nothing."""
     others = list(dict.fromkeys(text for run in runs for text in run.others))
     return first_of(others) if others else ""
+
+
+def can_spare(control: Control, runs: Sequence[OpenRun]) -> bool:
+    """Return whether `request_tagged` would be accepted, and leave all `other_work` running."""
+    try:
+        refuse_tagged(control, runs)
+    except Refused:
+        return False
+    return not any(run.has_others_in_tagged for run in runs)
+
+
+def refuse_tagged(control: Control, runs: Sequence[OpenRun]) -> None:
+    """Refuse to cancel only the tagged calls of runs, if other calls would end with them.
+
+    Raises:
+        Refused: they would, or it is not known which calls are tagged or would end.
+    """
+    for run in runs:
+        if run.tagged is None:
+            raise Refused(
+                f"nothing was cancelled: an earlier release has tagged run {run.id}, "
+                "without its calls",
+                remedy=f"cancel them by their IDs: flowctl trace {run.id}",
+            )
+        if reason := _effect_on_steps(control, run.calls, run.tagged):
+            raise Refused(
+                f"nothing was cancelled: a tagged call is a step of a composition, and {reason}",
+                remedy=f"cancel the whole run: flowctl cancel --run {run.id}; an item ends alone "
+                'only in a map with on_failure="keep" or "omit"',
+            )
+
+
+def _effect_on_steps(control: Control, run_calls: Sequence[Call], tagged: frozenset[str]) -> str:
+    try:
+        ended = sibling_steps.ended_with(control, run_calls, tagged)
+    except StateDenied:
+        pointers = (read_pointer(call.canvas) for call in run_calls if call.id in tagged)
+        is_step = any(pointer and pointer.canvas not in tagged for pointer in pointers)
+        return "this account may not read which other steps would end with it" if is_step else ""
+    return f"{plural(len(ended), 'other step')} would end with it" if ended else ""
 
 
 def open_runs(control: Control, selector: Selector) -> list[OpenRun]:
@@ -107,7 +150,11 @@ def _combined(first: OpenRun, second: OpenRun) -> OpenRun:
     """Return a run in which two matching ones continue."""
     tagged = None if first.tagged is None or second.tagged is None else first.tagged | second.tagged
     return OpenRun(
-        id=first.id, calls=first.calls, tagged=tagged, others=[*first.others, *second.others]
+        id=first.id,
+        calls=first.calls,
+        tagged=tagged,
+        others=[*first.others, *second.others],
+        has_others_in_tagged=first.has_others_in_tagged or second.has_others_in_tagged,
     )
 
 
@@ -136,13 +183,18 @@ def _continuing(
     tagged = _tagged(
         control, traced, receivers, {term: with_key & ids for term, ids in keyed.items()}
     )
+    is_mixed = any(
+        id_ in (tagged or ()) and f"{tag.name}={tag.value}" in others for tag, id_ in receivers
+    )
     if with_key:
         others += tagged_calls.other_keys(traced, tagged or with_key)
     for id_ in sorted(left.keys() - matching):
         sent = control.store.traffic.runs.unrecorded(id_)
         others += tagged_calls.other_calls(left[id_], sent, tagged or ())
     return [
-        OpenRun(id=id_, calls=run_calls, tagged=tagged, others=others)
+        OpenRun(
+            id=id_, calls=run_calls, tagged=tagged, others=others, has_others_in_tagged=is_mixed
+        )
         for id_, run_calls in left.items()
     ]
 
@@ -178,14 +230,9 @@ def request_tagged(control: Control, runs: Sequence[OpenRun]) -> list[Cancelled]
     If the first call of a run is tagged, the whole run is cancelled.
 
     Raises:
-        Refused: all have ended, or it is not recorded which calls are tagged.
+        Refused: all have ended, or `refuse_tagged` applies.
     """
-    if unknown := [run.id for run in runs if run.tagged is None]:
-        raise Refused(
-            f"nothing was cancelled: an earlier release has tagged run {unknown[0]}, "
-            "without its calls",
-            remedy=f"cancel them by their IDs: flowctl trace {unknown[0]}",
-        )
+    refuse_tagged(control, runs)
     requested = [
         cancellations.request_run(control, run.id)
         if run.id in (run.tagged or ())

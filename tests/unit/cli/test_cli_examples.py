@@ -10,10 +10,10 @@ from typing import Any
 import pytest
 import typer
 
-from flowctl.cli.app import COMMANDS, app
-from flowctl.cli.frame.flags import hoist
+from flowctl.cli.app import COMMANDS
 from flowctl.cli.frame.lazy import load
 from flowctl.cli.frame.typer_internals import CommandLineError
+from tests import advice
 
 
 def commands(command: Any, path: str) -> Iterator[tuple[str, Any]]:
@@ -36,15 +36,7 @@ def parse_line(line: str) -> Any:
     """Return the command that a line runs, after parsing all of its arguments up to a pipe or file."""
     program, *words = takewhile(lambda word: word not in ("|", "<", ">"), shlex.split(line))
     assert program == "flowctl"
-    command, name, rest = typer.main.get_command(app), program, hoist(words)
-    context = None
-    while True:
-        context = command.make_context(name, rest, parent=context)
-        if not hasattr(command, "commands"):
-            return command
-        first = vars(context).get("_protected_args") or context.protected_args  # in click 8.1
-        rest = [*first, *context.args]
-        name, command, rest = command.resolve_command(context, rest)
+    return advice.parse(words).command
 
 
 def test_the_tree_of_commands_is_complete() -> None:
