@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
 from msgspec.structs import replace
 
 from flowctl.errors import NotFound
 from flowctl.model.calls.call_queries import MOST_COUNTED, CallFilter
+from flowctl.model.calls.calls import Call
+from flowctl.model.calls.runs import RunStatus
 from flowctl.model.calls.values import Value
+from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.presenters.selection import Page, Selection
 from flowctl.render.basics.table import Sheet, Table, builtin, page_footer, tables
 from flowctl.render.calls import call_tables as traffic_views
@@ -20,7 +23,10 @@ from flowctl.services.object_names import scope
 from flowctl.services.records import call_pages, events, separate_runs, tags
 from flowctl.services.waits import waits
 from flowctl.text.approval_links import hide_links_in_body
-from flowctl.text.formatting import first_of
+from flowctl.text.formatting import first_of, plural
+
+_CALLS_OF_RUN = 15
+"""The most calls in the details of a run, so that its summary stays on the screen."""
 
 
 def _list_calls(control: Control, selection: Selection) -> Table:
@@ -64,6 +70,7 @@ def describe_run(control: Control, name: str) -> Sheet:
     run_calls = queued.run(control, name)
     state = run_states.of_call(control, run_calls[0])
     row = traffic_views.summarize_run(run_calls).with_state(state).lasting_until(now)
+    row = replace(row, running=state.count(RunStatus.RUNNING))
     tagged = tags.of_run(control, row.id)
     reasons = first_of(traffic_views.omissions(run_calls))
     properties = flow_views.properties(traffic_views.RUNS, row, now)
@@ -90,8 +97,25 @@ def describe_run(control: Control, name: str) -> Sheet:
         properties=tuple((key, reasons if key == "partial" else text) for key, text in properties)
         + traffic_views.tags_property(tagged),
         document=document | {"parts": builtin(parts), "replayed_as": replayed},
-        tables=(("Calls", traffic_views.calls(run_calls, now)),),
+        tables=(("Calls", traffic_views.calls(_most_telling(run_calls), now)),),
+        texts=_omitted_calls(row.id, len(run_calls) - _CALLS_OF_RUN),
     )
+
+
+def _most_telling(run_calls: Sequence[Call]) -> list[Call]:
+    """Return up to `_CALLS_OF_RUN` calls in their order; failed and running ones are preferred."""
+    ranks = {CallStatus.FAILED: 0, CallStatus.RETRYING: 1, CallStatus.RUNNING: 1}
+
+    def rank(call: Call) -> int:
+        return ranks.get(call.status, 3 if call.status in TERMINAL else 2)
+
+    chosen = {call.id for call in sorted(run_calls, key=rank)[:_CALLS_OF_RUN]}
+    return [call for call in run_calls if call.id in chosen]
+
+
+def _omitted_calls(run_id: str, count: int) -> tuple[tuple[str, str], ...]:
+    text = f"{plural(count, 'more call')}: flowctl trace {run_id[:12]}"
+    return (("Not listed", text),) if count > 0 else ()
 
 
 def _list_events(control: Control, selection: Selection) -> Table:

@@ -161,7 +161,8 @@ def _find_held(control: Control, name: str) -> QueuedCall | None:
 
 def _describe_held(control: Control, held: HeldCall) -> str:
     """Return what a held call waits for, and whether its socket is paused."""
-    return held_text(held, control.clock.now(), waits.pause_of(control, held.socket))
+    pause = waits.pause_of(control, held.socket)
+    return held_text(held, control.clock.now(), pause, waits.failed_ahead(control, held))
 
 
 def _search(control: Control, name: str) -> QueuedCall:
@@ -210,7 +211,7 @@ def delay_of(control: Control, call_id: str) -> str:
     timer = stored_calls.timer_of(control, call_id)
     if timer is None or is_trash(timer.queue):
         held = waits.held_calls(control, HeldQuery(ids=[call_id]))
-        return f"the call is {_describe_held(control, held[0])}" if held else ""
+        return f"the call is held: {_describe_held(control, held[0])}" if held else ""
     return f"the call is delayed until {clock_time(timer.due_at, 'seconds')}"
 
 

@@ -159,6 +159,14 @@ def _failed_compositions(control: Control, socket: QueueName, limit_name: str) -
     return {}
 
 
+def failed_ahead(control: Control, held: HeldCall) -> str:
+    """Return the failed composition that keeps the place for which a call is held, if any."""
+    if held.reason is not HoldReason.LIMIT:
+        return ""
+    failed = _failed_compositions(control, held.socket, held.limit_name)
+    return failed.get(held.limit_partition, "")
+
+
 def _with_joins(control: Control, socket: Socket, wait: Wait, most: int) -> Wait:
     traffic = control.store.traffic
     keys = traffic.waits.oldest_joins(socket.queue, most)

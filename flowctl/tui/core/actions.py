@@ -92,6 +92,8 @@ class Effect:
     """Returns what it would change, for the confirmation; if there are lines, one is needed."""
     act_on_all: ActOnAll | None = None
     """Changes several targets faster than `act` would."""
+    amount: Callable[[Sequence[Target]], str] | None = None
+    """Counts what it changes, such as `44 calls`, if each target stands for several objects."""
 
     @property
     def label(self) -> str:

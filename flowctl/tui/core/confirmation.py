@@ -116,11 +116,12 @@ def question(
     effect = action.effect
     verb = effect.label if effect else action.description(words)
     kind = words.of(targets[0].kind)
+    amount = effect.amount(targets) if effect and effect.amount else plural(len(targets), kind)
     place = place_of(targets, cluster, words)
     lines = [
         line(
             (verb, Tone.STRONG),
-            f" {plural(len(targets), kind)}",
+            f" {amount}",
             " in " if place else "",
             (place, Tone.NOTE),
         ),

@@ -112,7 +112,12 @@ def _command_line(verb: str, dead: str) -> Callable[[Target, str], str]:
 
 
 def _number_of_calls(target: Target) -> str:
-    return plural(int(target.document.get("calls") or target.document.get("letters") or 0), "call")
+    return _all_calls([target])
+
+
+def _all_calls(targets: Sequence[Target]) -> str:
+    counts = (target.document.get("calls") or target.document.get("letters") for target in targets)
+    return plural(sum(int(count or 0) for count in counts), "call")
 
 
 CHANGES = (
@@ -127,6 +132,7 @@ CHANGES = (
             "retry",
             warning=_number_of_calls,
             preview=_retry_preview,
+            amount=_all_calls,
         ),
     ),
     change(
@@ -134,7 +140,13 @@ CHANGES = (
         "D",
         "delete these failures and their dead letters",
         Danger.SEVERE,
-        Effect(_command_line("rm", "purge"), _delete_group, "forget", warning=_number_of_calls),
+        Effect(
+            _command_line("rm", "purge"),
+            _delete_group,
+            "forget",
+            warning=_number_of_calls,
+            amount=_all_calls,
+        ),
     ),
 )
 
