@@ -37,6 +37,8 @@ It saves names (`names.dets`) half a second after the last change. If it crashes
 starts the queue again without the messages that it had confirmed, so a declaration returns only
 after this time.
 """
+MAX_SEARCHED = 10_000
+"""Messages of a queue that a search of RabbitMQ reads; consumers do not see them meanwhile."""
 
 
 class QueueSpec(Struct, frozen=True, kw_only=True):
@@ -341,7 +343,7 @@ class Broker(Protocol):
     def locate(self, message_id: str, queues: Iterable[QueueName]) -> QueuePosition | None:
         """Return where a message is; None where it is in none of these queues, and not delayed.
 
-        RabbitMQ has no search: only the first `search.MAX_SEARCHED` messages of each queue are
+        RabbitMQ has no search: only the first `MAX_SEARCHED` messages of each queue are
         read, and delivered messages are not found.
         """
         ...

@@ -315,7 +315,7 @@ class Handle(handles.Handle[T_co]):
         try:
             return self.call.status.value
         except NotFound:
-            if calls.is_dropped(self._session.control, self._pending.ids):
+            if calls.is_dropped(self._session.control, self._pending.ids, self._pending.recipient):
                 return CallStatus.CANCELLED.value
             return UNKNOWN if self._is_unknown() else QUEUED
 

@@ -85,6 +85,15 @@ def with_returning_steps(run_id: str) -> str:
     return f"returning/{run_id}"
 
 
+def is_mark(key: str) -> bool:
+    """Return whether a key is one of the two above.
+
+    >>> is_mark(with_dropped_steps("a1")), is_mark(alone("a1"))
+    (True, False)
+    """
+    return key.startswith((with_dropped_steps(""), with_returning_steps("")))
+
+
 def spared(call_id: str) -> str:
     """Return a key for a cancelled call whose running attempt may finish.
 

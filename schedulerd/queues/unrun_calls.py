@@ -28,6 +28,7 @@ from math import inf
 from flowctl.errors import NotFound
 from flowctl.model.addresses import QueueName, is_dead
 from flowctl.model.calls.messages import Message
+from flowctl.model.calls.pointers import HANDLER_MARK
 from flowctl.model.cluster.journal import Trash
 from flowctl.model.ids import CallId
 from flowctl.model.networks.flow import Socket
@@ -80,7 +81,7 @@ class UnrunCalls:
         unrun_calls.enforce_deadlines(self._control)
         model = self._flow_cache.fresh()
         is_changed = model.revision != self._revision
-        self._cancelled_calls.end_due(model, is_changed=is_changed)
+        self._cancelled_calls.end_due(model, self._orphans.names, is_changed=is_changed)
         self._join_timeouts.end_due(model)
         self._expiring_messages.end_due(model)
         if self._revision < 0:
@@ -113,7 +114,9 @@ class _CancelledCalls:
         self._search_at = inf
         """When the queues are searched; infinite while there is no new cancellation."""
 
-    def end_due(self, model: CachedFlows, *, is_changed: bool) -> None:
+    def end_due(
+        self, model: CachedFlows, orphans: Collection[QueueName], *, is_changed: bool
+    ) -> None:
         """Search the queues once, `CANCELLED_AFTER` seconds after the latest cancellation."""
         control = self._control
         now = control.clock.monotonic()
@@ -127,6 +130,11 @@ class _CancelledCalls:
         unserved = _unserved_queues(control, model, model.consumers)
         for queue in queues.count_waiting(control, unserved):
             unrun_calls.end_cancelled(control, queue, queues.browse(control, queue))
+        # The calls of removed tasks have ended already, but a canvas may wait for its handler.
+        for queue in queues.count_waiting(control, orphans):
+            pages = queues.browse(control, queue)
+            handlers = ([sent for sent in page if HANDLER_MARK in sent.canvas] for page in pages)
+            unrun_calls.end_cancelled(control, queue, handlers)
         self._search_at = inf
 
 

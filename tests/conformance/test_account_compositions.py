@@ -19,6 +19,7 @@ from flowctl.model.networks.flow import PlugKind, PlugSpec
 from flowctl.model.states import CallStatus
 from tests import stores
 from tests.accounts import OWNER, Team
+from tests.cancellation_keys import stored_keys
 from tests.canvases import (
     cancel_commit,
     failure_commit,
@@ -90,7 +91,7 @@ def statuses(team: Team) -> set[CallStatus]:
 
 def is_dropped(team: Team, inner: Outgoing) -> bool:
     keys = [steps_of("task"), steps_of(inner.message.parent)]
-    return team.owner.traffic.cancels.are_dropped(keys, network="shop") == set(keys)
+    return stored_keys(team.owner, keys, network="shop") == set(keys)
 
 
 def test_a_host_finishes_the_composition_of_another(team: Team) -> None:
@@ -213,7 +214,7 @@ def test_hidden_payloads_refuse_to_cancel_calls_that_may_clean_up(team: Team) ->
     team.owner.traffic.recorder.begin([waiting])
     with team.store("scopes_hidden") as store, pytest.raises(Refused, match="clean up"):
         store.traffic.cancels.cancel_run(RunId("run"))
-    assert not team.owner.traffic.cancels.are_dropped(["run"])
+    assert not stored_keys(team.owner, ["run"])
 
 
 def test_the_scheduler_fails_a_composition_at_its_deadline(team: Team) -> None:

@@ -32,6 +32,7 @@ from flowctl.services.records import call_changes
 from flowctl.services.runs import run_cancellations
 from tests import stores
 from tests.accounts import OWNER, Team
+from tests.cancellation_keys import stored_keys
 from tests.servers.postgres import PostgresServer
 
 DEVELOPERS = "developer admin api"
@@ -202,7 +203,7 @@ def test_a_cancellation_applies_only_to_the_networks_of_the_account(team: Team) 
     queued = CallId("queued")
     with team.store("limits_guest") as store:
         store.traffic.cancels.cancel(queued)
-        assert store.traffic.cancels.are_dropped([alone(queued)]) == {alone(queued)}
+        assert stored_keys(store, [alone(queued)]) == {alone(queued)}
     place, ids = team.owner.traffic.cancels.cancelled_after(0, "shop")
     assert ids == [alone(queued)]
     assert alone(queued) not in team.owner.traffic.cancels.cancelled_after(0, "orders")[1]

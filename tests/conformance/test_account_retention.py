@@ -16,6 +16,7 @@ from flowctl.services.control import open_control
 from flowctl.services.records import retention
 from tests import stores
 from tests.accounts import Team
+from tests.cancellation_keys import stored_keys
 from tests.servers.postgres import PostgresServer
 
 
@@ -45,7 +46,7 @@ def test_users_delete_call_records_and_only_the_scheduler_deletes_cancellations(
             (found,) = retention.collect(
                 control, old, "".join(networks), with_cancellations=is_scheduler
             )
-        return found.count, sorted(team.owner.traffic.cancels.are_dropped([alone(name)]))
+        return found.count, sorted(stored_keys(team.owner, [alone(name)]))
 
     assert delete_record(Role.SCHEDULER) == (1, [])
     for role in (Role.OPERATOR, Role.DEVELOPER, Role.ADMIN):

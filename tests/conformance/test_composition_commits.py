@@ -32,6 +32,7 @@ from flowctl.state.schema import Schema
 from flowctl.state.store import Store, open_store
 from schedulerd.queues.unrun_calls import UnrunCalls
 from tests import stores
+from tests.cancellation_keys import stored_keys
 from tests.canvases import (
     cancel_commit,
     evaluate,
@@ -69,7 +70,7 @@ def at_once(*actions: Callable[[], Any]) -> list[Any]:
 def drop_all(store: Store, steps: list[Outgoing]) -> None:
     """Play the workers, which must find a cancellation for each of these steps."""
     keys = {steps_of(read_pointer(sent.message.canvas).canvas) for sent in steps}
-    assert store.traffic.cancels.are_dropped(sorted(keys)) == keys
+    assert stored_keys(store, sorted(keys)) == keys
     for sent in steps:
         assert commit(store, cancel_commit(sent)) == []
 
@@ -100,7 +101,7 @@ def test_a_queued_step_stays_dropped_after_the_records_have_expired(store: Store
     assert traffic.cancels.cancel_canvas(CallId("task"))
     assert traffic.dropped_steps.end(CallId("task"), [(0,)]).won == {queued.message.id}
     assert traffic.calls.expire(datetime.max.replace(tzinfo=UTC), 10, with_cancellations=True) == 2
-    assert traffic.cancels.are_dropped(sorted(keys_of(queued.message)))
+    assert stored_keys(store, sorted(keys_of(queued.message)))
 
 
 def test_a_step_that_returns_a_composition_after_the_cancellation_starts_nothing(
@@ -284,7 +285,7 @@ def test_a_canvas_is_sent_before_the_migration_and_ends_after_it(
         assert store.traffic.calls.get("no list").status is CallStatus.FAILED
         (cancelled,) = commit(store, launch_commit(ONE, 5, "cancelled", run_id="cancelled"))
         assert store.traffic.cancels.cancel_canvas(CallId("cancelled"))
-        assert store.traffic.cancels.are_dropped(keys_of(cancelled.message))
+        assert stored_keys(store, keys_of(cancelled.message))
         store.migrate()
         commit(store, cancel_commit(cancelled))
         assert store.traffic.calls.get("cancelled").status is CallStatus.CANCELLED

@@ -32,6 +32,7 @@ from flowctl.services.networks import affected, networks, renamed_queues, renami
 from flowctl.services.queues import queues
 from flowctl.services.queues.letter_origins import origin_finder
 from flowctl.services.records import call_pages
+from flowctl.services.runs import run_cancellations
 from flowctl.state.calls.outbox import put
 from flowctl.state.db.drivers import Mode
 from flowctl.state.networks.name_changes import socket_names
@@ -445,7 +446,7 @@ def test_a_gather_is_not_renamed_while_its_stream_may_continue(control: Control,
     renamed = structs.replace(spec, plugs=(structs.replace(spec.plugs[0], name=""),))
     with pytest.raises(Refused, match="call stream has yielded only a part"):
         apply(control.store, renamed)
-    cancellations.request_run(control, "stream")
+    run_cancellations.cancel_run(control, "stream")
     apply(control.store, renamed)
 
 

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import pytest
+from msgspec import structs
 
+from flowctl.model.calls.cancellation_keys import ANYWHERE, Cancellable, Recipient
 from flowctl.model.calls.messages import PURGED, Failure
 from flowctl.model.cluster.placement import Create
 from flowctl.model.cluster.reports import Confirmation, WorkerBeat
-from flowctl.model.ids import CallId, alone
+from flowctl.model.ids import CallId
 from flowctl.model.states import AgentStatus, WorkerStatus
 from flowctl.planning.unrun_calls import Destination, UnrunCall
 from flowctl.state.store import Store
@@ -30,6 +32,11 @@ def report(store: Store, pid: int, status: WorkerStatus = WorkerStatus.RUNNING) 
             executors=1, busy=0, restarts=0, cpu_percent=0.0, memory=0, commit="", reason="", status=status,
         )
     )  # fmt: skip
+
+
+def is_confirmed(store: Store, call_id: str, recipient: Recipient = ANYWHERE) -> bool:
+    call = Cancellable(call_id, recipient)
+    return bool(store.traffic.cancels.find_cancelled([call], confirmed=True))
 
 
 @pytest.fixture
@@ -117,10 +124,10 @@ def test_a_silent_worker_is_awaited_until_its_agent_is_lost(store: Store, cancel
     report(store, pid=9)
     assert store.worker_reports.unconfirmed_workers(cancelled) == []
     confirm(store, cancelled, seconds=-1.0)  # it has stopped to respond
-    assert store.traffic.cancels.are_confirmed([alone("c1")]) == {alone("c1")}
+    assert is_confirmed(store, "c1")
     store.traffic.cancels.cancel(CallId("c2"))
     cancelled = store.traffic.cancels.last_cancellation()
-    assert store.traffic.cancels.are_confirmed([alone("c2")]) == set()
+    assert not is_confirmed(store, "c2")
     assert store.worker_reports.unconfirmed_workers(cancelled) == [WORKER]
     store.fleet.mark_agents(["host"], AgentStatus.LOST, term=None)
     assert store.worker_reports.unconfirmed_workers(cancelled) == []
@@ -139,3 +146,36 @@ def test_confirmations_of_lost_hosts_are_deleted_after_a_day(store: Store, cance
     assert [name for name, _ in confirmations()] == ["lost0", "lost1"]
     confirm(store, cancelled)
     assert confirmations() == [("d1", cancelled), ("lost0", 1)]
+
+
+@pytest.mark.parametrize(
+    ("recipient", "is_awaited"),
+    [
+        (ANYWHERE, True),
+        (Recipient("shop"), True),
+        (Recipient("shop", "parse.rows"), True),
+        (Recipient("shop", "store.save"), False),
+        (Recipient("shop", "store.removed"), True),  # its messages may have been moved
+        (Recipient("other"), False),
+        (Recipient("former"), True),
+    ],
+)
+@pytest.mark.usefixtures("cancelled")
+def test_a_cancellation_needs_only_the_workers_that_can_receive_its_call(
+    store: Store, recipient: Recipient, is_awaited: bool
+) -> None:
+    apply(store, structs.replace(shop(), name="other"))
+    report(store, pid=9)
+    confirm(store, 0)
+    assert is_confirmed(store, "c1", recipient) is not is_awaited
+    assert store.worker_reports.unconcerned_workers([recipient]) == (
+        set() if is_awaited else {WORKER}
+    )
+
+
+@pytest.mark.usefixtures("cancelled")
+def test_any_worker_of_the_network_may_hold_the_call_of_a_renamed_socket(store: Store) -> None:
+    report(store, pid=9)
+    confirm(store, 0)
+    store.renaming.processor("shop", "store", "depot")
+    assert not is_confirmed(store, "c1", Recipient("shop", "depot.save"))

@@ -17,6 +17,7 @@ from flowctl.model.calls.values import Value
 from flowctl.model.ids import CallId, RunId, alone
 from flowctl.model.states import CallStatus
 from flowctl.state.store import Store, open_store
+from tests.cancellation_keys import stored_keys
 from tests.inbox import TIMEOUT
 from tests.stores import NOON, call, finished_commit, ids, message, outgoing
 
@@ -490,11 +491,11 @@ def test_cancelled_run_is_visible_to_workers_until_deleted(store: Store) -> None
     place, ended = store.traffic.cancels.cancelled_after(0)
     assert ended == ["run"]
     assert store.traffic.cancels.cancelled_after(place)[1] == []
-    assert store.traffic.cancels.are_dropped(["goes on", "run"]) == {"run"}
+    assert stored_keys(store, ["goes on", "run"]) == {"run"}
     assert store.traffic.calls.get("c2").status is CallStatus.FINISHED
     assert store.traffic.cancels.forget_dropped(NOON) == 0
     assert store.traffic.cancels.forget_dropped(datetime.max.replace(tzinfo=UTC)) == 1
-    assert store.traffic.cancels.are_dropped(["run"]) == set()
+    assert stored_keys(store, ["run"]) == set()
 
 
 @pytest.mark.parametrize("release", ["one", "all", "by its agent"])

@@ -9,6 +9,7 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 import pytest
+from msgspec import structs
 
 from agentd.worker.commit.timers import TimerThread
 from flowctl.broker.base import Broker, QueueSpec
@@ -337,6 +338,29 @@ def test_later_cancellations_do_not_delay_the_confirmed_ones(control: Control) -
         store.traffic.cancels.cancel(CallId(name))
         counts.append(cancelled.run(store.revision()))
     assert counts == [0, 1, 1]
+
+
+def test_a_late_worker_delays_only_the_cancellations_of_its_network(
+    control: Control, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("flowctl.services.queues.timers._LATE_AFTER", 0.0)
+    store = control.store
+    for name in ("late", "other"):
+        stores.apply(store, structs.replace(stores.shop(), name=name))
+    worker = Confirmation(network="late", deployment="d", worker="w", pid=1, position=0)
+    store.worker_reports.confirm(worker, 600)
+    cancelled = CancelledTimers(control)
+    for run_id in ("first", "second"):
+        queues = ("late.store.save", "other.store.save")
+        store.timers.add(
+            [stores.outgoing(f"{run_id} {queue}", queue, YEAR, run_id=run_id) for queue in queues]
+        )
+        store.traffic.cancels.cancel_run(RunId(run_id))
+        assert cancelled.run(store.revision()) == 1
+        assert [timer.queue for timer in store.timers.fire(9)] == ["other.store.save"]
+    position = store.traffic.cancels.last_cancellation()
+    store.worker_reports.confirm(structs.replace(worker, position=position), 600)
+    assert cancelled.run(store.revision()) == 2
 
 
 def test_a_cancellation_by_one_team_leaves_the_timers_of_another(store: Store) -> None:

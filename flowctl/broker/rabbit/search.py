@@ -11,7 +11,7 @@ from typing import Any, TypeVar
 
 from pika.exceptions import ChannelClosedByBroker
 
-from flowctl.broker.base import QueuePosition
+from flowctl.broker.base import MAX_SEARCHED, QueuePosition
 from flowctl.broker.rabbit import admin
 from flowctl.broker.rabbit.arguments import LEAST_DELAY, LONGEST_DELAY, delay_level, delay_names
 from flowctl.broker.rabbit.channel_script import Script, fetch
@@ -21,8 +21,6 @@ from flowctl.errors import BrokerDenied
 from flowctl.model.addresses import QueueName
 
 T = TypeVar("T")
-MAX_SEARCHED = 10_000
-"""Maximum messages read per queue; consumers do not see them meanwhile."""
 
 
 def locate(message_id: str, queues: Iterable[QueueName]) -> Script[QueuePosition | None]:

@@ -30,6 +30,7 @@ from flowctl.errors import (
 from flowctl.model.addresses import SocketName, processor_of
 from flowctl.model.calls.call_queries import SORTED_AT_ONCE, SORTED_IF_FEW, CallFilter
 from flowctl.model.calls.calls import Answer, Call
+from flowctl.model.calls.cancellation_keys import ANYWHERE, Cancellable, Recipient
 from flowctl.model.calls.field_paths import text_at, unread
 from flowctl.model.calls.joining import JOIN_TIMEOUT, JOINED_BY, JOINED_WITH, needs
 from flowctl.model.calls.messages import (
@@ -40,7 +41,7 @@ from flowctl.model.calls.messages import (
     SendOptions,
 )
 from flowctl.model.calls.values import BYTES, JSON
-from flowctl.model.ids import CallId, RunId, alone, is_id
+from flowctl.model.ids import CallId, RunId, is_id
 from flowctl.model.networks.embedding import EntrySocket
 from flowctl.model.networks.flow import Socket, Track
 from flowctl.model.states import TERMINAL, CallStatus
@@ -195,15 +196,10 @@ def reuse_key(
     # Messages are accepted while the database is unavailable; workers check the key in any case.
     with suppress(StateUnavailable), within(keys.TIMEOUT):
         ended = traffic.calls.ended_calls(ids)
-        # A cancellation is stored under the ID of a run, or under `alone(ID)` for a single call.
-        cancel_keys = [key for message in made for key in (message.run_id, alone(message.id))]
-        failed = {call.id: call.run_id for call in ended if call.status is CallStatus.FAILED}
-        dropped = traffic.cancels.are_dropped(
-            [*cancel_keys, *failed.values()], network=socket.network
-        )
-        cancelled = {
-            message.id for message in made if dropped & {message.run_id, alone(message.id)}
-        }
+        recipient = Recipient(socket.network, socket.name)
+        cancelled = traffic.cancels.find_cancelled(
+            [Cancellable.of_message(message, recipient) for message in made]
+        ).keys()
         unrun = {call.id for call in ended if call.is_unrun and not _has_waited(call)}
         if to_reopen := sorted(unrun - cancelled):
             traffic.retries.restore(to_reopen, sent_at=made[0].sent_at)
@@ -212,8 +208,13 @@ def reuse_key(
         ran = {call.id: call.status for call in ended if call.id not in unrun}
         repeats = stored_calls.find_delayed(control, socket.queue, ids).union(ran if delay else ())
         # A failure in a cancelled run can no longer be retried.
-        refused = {id_ for id_ in cancelled if ran.get(id_) in (None, CallStatus.FAILED)}
-        refused |= {id_ for id_, run_id in failed.items() if id_ in ran and run_id in dropped}
+        refused: set[str] = {id_ for id_ in ids if id_ in cancelled and id_ not in ran}
+        failed = [call for call in ended if ran.get(call.id) is CallStatus.FAILED]
+        refused.update(
+            traffic.cancels.find_cancelled(
+                [Cancellable.of_record(call, recipient) for call in failed]
+            )
+        )
         refused |= {id_ for id_, status in ran.items() if status is CallStatus.CANCELLED}
         return KeyCheck(
             [message for message in made if message.id not in repeats],
@@ -442,17 +443,18 @@ def find(control: Control, name: str) -> Call:
         raise
 
 
-def is_dropped(control: Control, ids: Sequence[CallId], *, grace: float = 0.0) -> bool:
+def is_dropped(
+    control: Control, ids: Sequence[CallId], recipient: Recipient = ANYWHERE, *, grace: float = 0.0
+) -> bool:
     """Return whether unrecorded calls were cancelled, and no worker can start them any more.
 
     They stay in their queues until a worker records them as cancelled. The cancellation must be at
     least `grace` seconds old.
     """
-    cancels = control.store.traffic.cancels
-    keys = [*ids, *map(alone, ids)]
-    if grace and not cancels.are_dropped(keys, control.clock.now() - timedelta(seconds=grace)):
-        return False
-    if not cancels.are_confirmed(keys):
+    asked = [Cancellable(id_, recipient) for id_ in ids]
+    cancelled = control.store.traffic.cancels.find_cancelled(asked, confirmed=True).values()
+    latest = control.clock.now() - timedelta(seconds=grace)
+    if not any(not grace or cancellation.at < latest for cancellation in cancelled):
         return False
     # A worker confirms after it has recorded the calls that it had started.
     record = _record_of(control, ids[-1])

@@ -4,7 +4,7 @@ A cancellation has two steps, so that many of them wait only once: request all, 
 `await_workers`.
 
 A request is a row in the database, which each worker confirms when it has read it. The *silent*
-workers are those that have not confirmed in time, and so may still start the call.
+workers are those that can receive the call and have not confirmed in time (`confirmations.py`).
 """
 
 from __future__ import annotations
@@ -16,19 +16,20 @@ from typing import TypeVar
 
 from msgspec.structs import replace
 
+from flowctl.broker.base import MAX_SEARCHED
 from flowctl.clock import SystemClock
-from flowctl.errors import BrokerUnavailable, NotFound, Refused, StateDenied, TimedOut
+from flowctl.errors import BrokerUnavailable, Denied, NotFound, Refused, StateDenied
 from flowctl.model.calls.call_queries import Cancelled, CancelledCall
 from flowctl.model.calls.calls import Call
 from flowctl.model.cluster.access import Right
-from flowctl.model.ids import CallId, RunId, alone, is_id, steps_of
+from flowctl.model.ids import CallId, RunId, is_id
 from flowctl.model.states import TERMINAL, CallStatus
-from flowctl.services import change_log, waiting
+from flowctl.services import change_log
 from flowctl.services.calls import calls
+from flowctl.services.calls.confirmations import Recipients, Request, await_silent, is_over
 from flowctl.services.control import Control
-from flowctl.services.queues import stored_calls
+from flowctl.services.queues import queues, stored_calls
 from flowctl.services.records import call_changes
-from flowctl.services.waiting import ConditionState
 
 T = TypeVar("T")
 
@@ -37,6 +38,7 @@ CONFIRM_TIMEOUT = 10.0
 
 _TOO_LATE = (TERMINAL - {CallStatus.CANCELLED}) | {CallStatus.WAITING}
 """The statuses of a call that was not cancelled; a waiting one counts only if it is not held."""
+_WITH_STEPS = (CallStatus.WAITING, CallStatus.CANCELLED)
 
 
 def cancel(control: Control, name: str) -> CancelledCall:
@@ -65,18 +67,27 @@ def request(control: Control, name: str, *, interrupts: bool = True) -> CallId:
     with suppress(*_ignorable_errors(name)):
         call = calls.find(control, name)
     call_id = call.id if call else CallId(name)
-    traffic = control.store.traffic
-    # A held call or a value in a join waits too; for these, `cancel_canvas` returns False.
-    is_canvas = call is not None and call.status is CallStatus.WAITING
+    cancels = control.store.traffic.cancels
 
-    def act() -> None:
-        if not is_canvas or not traffic.cancels.cancel_canvas(call_id):
-            traffic.cancels.cancel(call_id, interrupts=interrupts)
+    def act(*, is_waiting: bool) -> None:
+        # A held call or a value in a join waits too; for these, `cancel_canvas` returns False.
+        if not (is_waiting and cancels.cancel_canvas(call_id)):
+            cancels.cancel(call_id, interrupts=interrupts)
 
-    _cancel_and_record(
-        control, f"call/{call_id}", [call] if call else _find_queued(control, name), act
-    )
+    affected = [call] if call else _find_queued(control, name)
+    record = partial(_cancel_and_record, control, f"call/{call_id}", affected)
+    is_waiting = call is not None and call.status is CallStatus.WAITING
+    try:
+        record(partial(act, is_waiting=is_waiting))
+    except Refused:
+        if is_waiting or not any(map(_awaits_steps, control.store.traffic.calls.find([call_id]))):
+            raise
+        record(partial(act, is_waiting=True))  # its function has just returned a composition
     return call_id
+
+
+def _awaits_steps(call: Call) -> bool:
+    return call.status is CallStatus.WAITING and call.started_at is not None
 
 
 def request_run(control: Control, name: str) -> Cancelled:
@@ -105,22 +116,35 @@ def _find_queued(control: Control, name: str) -> list[Call]:
     from flowctl.services.calls import queued
 
     control.may_write(Right.SEND, *control.limits())
+    unsearched: set[str] | None = None
     try:
+        unsearched = _networks_with_long_queues(control)  # first: a queue may shrink meanwhile
         return [queued.find_first(control, name).call]
     except (NotFound, BrokerUnavailable) as error:
         # The cancellation of a token applies to all networks, that of an account only to its own.
         if control.networks:
             raise
-        if isinstance(error, BrokerUnavailable) or error.remedy == queued.UNSEARCHED:
-            _check_all_locks(control, name)
+        is_blind = isinstance(error, BrokerUnavailable) or error.remedy == queued.UNSEARCHED
+        _check_locks_of(control, name, None if is_blind else unsearched)
         return []
 
 
-def _check_all_locks(control: Control, name: str) -> None:
-    """Refuse to cancel a call that may wait anywhere, if another person has locked anything."""
+def _networks_with_long_queues(control: Control) -> set[str] | None:
+    """Return the networks with a queue of which a search reads only the front; None if unknown."""
+    if control.settings.broker.startswith("embedded:"):
+        return set()
+    with suppress(Denied):
+        rows = queues.list_with_orphans(control)
+        return {row.network for row in rows if (row.ready or 0) > MAX_SEARCHED}
+    return None
+
+
+def _check_locks_of(control: Control, name: str, networks: set[str] | None) -> None:
+    """Refuse to cancel a call that may wait in these networks, or in any, if one has a lock."""
     try:
         for lock in control.store.flows.locks():
-            change_log.check_locks(control, [lock.key], lock.network)
+            if networks is None or lock.network in networks or (networks and not lock.network):
+                change_log.check_locks(control, [lock.key], lock.network)
     except Refused as error:
         message = f"cannot find out where call {name} waits, and {error.message}"
         raise Refused(message, remedy=error.remedy) from error
@@ -156,45 +180,39 @@ def _ignorable_errors(name: str) -> list[type[Exception]]:
     return [NotFound] if is_id(name) else []
 
 
-def await_workers(control: Control, requested: Sequence[CallId | Cancelled]) -> tuple[str, ...]:
+def await_workers(control: Control, requested: Sequence[Request]) -> tuple[str, ...]:
     """Wait until no worker will start what was requested to be cancelled.
 
     Returns the workers that did not confirm it.
     """
-    position = control.store.traffic.cancels.last_cancellation()
-    unended = list(requested)
-    silent: tuple[str, ...] = ()
-
-    def look() -> ConditionState:
-        nonlocal silent
-        while unended and _has_ended(control, unended[-1]):
-            unended.pop()
-        silent = (
-            tuple(control.store.worker_reports.unconfirmed_workers(position)) if unended else ()
-        )
-        return ConditionState(not silent, "")
-
-    with suppress(TimedOut):
-        waiting.until(look, SystemClock(), timeout=CONFIRM_TIMEOUT)
-    return silent
+    until = SystemClock.monotonic() + CONFIRM_TIMEOUT
+    silent = await_silent(control, requested, until)
+    ids = [id_ for request in requested for id_ in _single_calls(request)]
+    records = control.store.traffic.calls.find(ids) if ids else []
+    for call in records:
+        if call.status is CallStatus.WAITING:
+            _cancel_late_wait(control, call)
+    # These may have steps, whose keys are newer than the request.
+    if started := [call.id for call in records if call.started_at and call.status in _WITH_STEPS]:
+        silent |= await_silent(control, started, until)
+    return tuple(sorted(silent))
 
 
-def _has_ended(control: Control, requested: CallId | Cancelled) -> bool:
-    """Return whether a worker recorded the end of a call, so that no other can start it."""
-    if isinstance(requested, Cancelled):
-        return requested.was_done  # otherwise, calls of the run may be queued
-    with suppress(NotFound):
-        return _is_over(control, control.store.traffic.calls.get(requested))
-    return False
+def _single_calls(requested: Request) -> Sequence[CallId]:
+    return (requested.only or ()) if isinstance(requested, Cancelled) else [requested]
 
 
-def _is_over(control: Control, call: Call) -> bool:
-    """Return whether a worker ended the call.
+def _cancel_late_wait(control: Control, call: Call) -> None:
+    """End the composition or the wait in a join that a call has begun during its cancellation.
 
-    The record of a canvas is cancelled at once, while its steps may still be queued.
+    Its own key stops neither of them.
     """
-    has_ended = call.status in TERMINAL and bool(call.worker)
-    return has_ended and not control.store.traffic.canvases.find([call.id])
+    cancels = control.store.traffic.cancels
+    with suppress(Refused):  # `outcome` reports that
+        if _awaits_steps(call):
+            cancels.cancel_canvas(call.id)
+        elif not stored_calls.held_queue(control, call.id):
+            cancels.cancel(call.id)
 
 
 def run_outcome(control: Control, gone: Cancelled, silent: tuple[str, ...]) -> Cancelled:
@@ -206,7 +224,7 @@ def run_outcome(control: Control, gone: Cancelled, silent: tuple[str, ...]) -> C
         cleans_up = _run_cleans_up(control, gone.run_id)
     else:
         cleans_up = any(_cleans_up(control, call) for call in traffic.calls.find(gone.only))
-    return replace(gone, unconfirmed=silent, cleans_up=cleans_up)
+    return replace(gone, unconfirmed=_silent_for(control, gone, silent), cleans_up=cleans_up)
 
 
 def _run_cleans_up(control: Control, run_id: RunId) -> bool:
@@ -247,19 +265,13 @@ def outcome(control: Control, call_id: CallId, silent: tuple[str, ...] = ()) -> 
                 "with all queued calls"
             ),
         )
-    if call and _is_over(control, call):
-        silent = ()
-    elif call and not silent and _has_unconfirmed_steps(control, call_id):
-        position = control.store.traffic.cancels.last_cancellation()
-        silent = tuple(control.store.worker_reports.unconfirmed_workers(position))
+    silent = () if call and is_over(control, call) else _silent_for(control, call_id, silent)
     return CancelledCall(id=call_id, call=call, unconfirmed=silent, cleans_up=cleans_up)
 
 
-def _has_unconfirmed_steps(control: Control, call_id: CallId) -> bool:
-    """Return whether only a second request has stopped its composition, and is unconfirmed."""
-    cancels = control.store.traffic.cancels
-    keys = [alone(call_id), steps_of(call_id, "")]
-    return cancels.are_dropped(keys) == set(keys) and cancels.are_confirmed(keys) != set(keys)
+def _silent_for(control: Control, requested: Request, silent: Sequence[str]) -> tuple[str, ...]:
+    """Return the silent workers without those that were awaited only for other requests."""
+    return tuple(sorted(Recipients(control).concerned(silent, [requested])))
 
 
 def _cleans_up(control: Control, call: Call) -> bool:

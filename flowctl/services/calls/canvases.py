@@ -22,6 +22,7 @@ from flowctl.errors import (
 )
 from flowctl.model.addresses import SocketName, address_of, has_network, queue_prefix
 from flowctl.model.calls.calls import Call, workerless_call
+from flowctl.model.calls.cancellation_keys import Cancellable
 from flowctl.model.calls.canvas import (
     COMPOSITION,
     DEEPEST,
@@ -116,7 +117,7 @@ def send(
 def _is_cancelled(control: Control, call: Call) -> bool:
     """Return whether a canvas was cancelled, also after it had failed."""
     if call.status is CallStatus.FAILED:
-        return bool(control.store.traffic.cancels.are_dropped([call.run_id], network=call.network))
+        return bool(control.store.traffic.cancels.find_cancelled([Cancellable.of_record(call)]))
     return call.status is CallStatus.CANCELLED
 
 

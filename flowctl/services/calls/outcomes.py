@@ -14,8 +14,9 @@ from math import inf
 from msgspec.structs import replace
 
 from flowctl.errors import NotFound, Unavailable
-from flowctl.model.addresses import NO_QUEUE, QueueName, SocketName
+from flowctl.model.addresses import NO_QUEUE, QueueName, SocketName, split_queue
 from flowctl.model.calls.calls import Answer, Call
+from flowctl.model.calls.cancellation_keys import ANYWHERE, Recipient
 from flowctl.model.calls.messages import Failure
 from flowctl.model.ids import CallId, is_id
 from flowctl.model.states import AgentStatus, CallStatus, WorkerStatus
@@ -119,6 +120,7 @@ class MissingCall:
         self._ids = ids
         self._socket = socket or "the call"
         self._queue = queue
+        self.recipient = Recipient(*split_queue(queue)) if queue else ANYWHERE
         self._search_at: float | None = None
         self._was_missing = False
         self._times_found = 0
@@ -131,7 +133,8 @@ class MissingCall:
         Unless `at_once` is set, that must be so long ago that they would be recorded if they had
         run. An account that may only call cannot read whether the workers have confirmed it.
         """
-        if not calls.is_dropped(control, self._ids, grace=0.0 if at_once else CANCELLED_WITHIN):
+        grace = 0.0 if at_once else CANCELLED_WITHIN
+        if not calls.is_dropped(control, self._ids, self.recipient, grace=grace):
             return None
         return Answer(
             id=self._ids[-1],
@@ -214,7 +217,8 @@ class MissingCall:
         if not call.is_unrun:
             self._times_found += 1
             return None
-        if call.status is CallStatus.CANCELLED and calls.is_dropped(control, self._ids):
+        is_cancelled = call.status is CallStatus.CANCELLED
+        if is_cancelled and calls.is_dropped(control, self._ids, self.recipient):
             return None  # it may have run; `cancelled_outcome` allows time for its record
         return Answer(id=call.id, socket=call.socket, status=call.status, failure=call.failure)
 

@@ -15,7 +15,6 @@ tickets, for which no gather or join waits.
 
 from __future__ import annotations
 
-from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Sequence, Set
 from dataclasses import replace
 from itertools import islice
@@ -35,7 +34,7 @@ from flowctl.model.calls.call_columns import call_of
 from flowctl.model.calls.call_events import AS_NEW_CALL
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call, Event
-from flowctl.model.calls.cancellation_keys import keys_of
+from flowctl.model.calls.cancellation_keys import Cancellable, Recipient
 from flowctl.model.calls.canvas import HANDLER, Step
 from flowctl.model.calls.joining import JOIN_TIMEOUT
 from flowctl.model.calls.messages import (
@@ -52,7 +51,7 @@ from flowctl.model.calls.runs import replayed_text
 from flowctl.model.calls.tickets import late_ticket
 from flowctl.model.calls.values import Value
 from flowctl.model.cluster.access import Right
-from flowctl.model.ids import CallId, RunId, alone, derived_id, new_id
+from flowctl.model.ids import CallId, RunId, derived_id, new_id
 from flowctl.model.networks.collectors import Collector
 from flowctl.model.networks.flow import Socket
 from flowctl.model.states import TERMINAL, CallStatus
@@ -430,6 +429,7 @@ def _send_from_records(
     broken = control.store.traffic.retries.breakages(causes=[call.id for call in calls])
     pointers = {breakage.cause: breakage.pointer for breakage in broken}
     passed = control.store.traffic.streams.passed([call.id for call in calls])
+    cleaning_up = control.store.traffic.cancels.find_cleaning_up(calls)
     for call in calls:
         value = _input_of(control, call, edited)
         due = schedules.due_of(control, call)
@@ -437,6 +437,7 @@ def _send_from_records(
         # A value that timed out returns to its join; other records have the whole input.
         argument = call.argument if call.failure and call.failure.reason == JOIN_TIMEOUT else ""
         message = structs.replace(message, parent=call.parent, plug=call.plug, argument=argument)
+        message = structs.replace(message, cleans_up=call.id in cleaning_up)
         if pointer := pointers.get(call.id):
             message = _in_canvas(control, call, message, pointer)
         elif call.is_handler:  # its canvas has ended without it
@@ -544,31 +545,32 @@ def _describe_skipped_reports(control: Control, reports: Sequence[Call]) -> Iter
 def by_cancelled_run(control: Control, calls: Sequence[Call]) -> tuple[list[Call], list[Call]]:
     """Split calls into those that can be retried and those cancelled alone or with their run."""
     places = renamed_queues.present_sockets(control, calls)
-    keys = defaultdict[str, set[str]](set)
-    for call in calls:
-        # A call may fail just before its worker learns that it was cancelled.
-        keys[places[call.id][0]] |= keys_of(call)
-    # An account that is limited to networks cancels a run only there.
-    ended = {
-        network: control.store.traffic.cancels.are_dropped(sorted(ids), network=network)
-        for network, ids in keys.items()
-    }
-    return _split(calls, lambda call: not ended[places[call.id][0]].isdisjoint(keys_of(call)))
+    # A call may fail just before its worker learns that it was cancelled.
+    cancelled = control.store.traffic.cancels.find_cancelled(
+        [Cancellable.of_record(call, Recipient(*places[call.id])) for call in calls]
+    )
+    return _split(calls, lambda call: call.id in cancelled)
 
 
 def by_dropped_retry(control: Control, calls: Sequence[Call]) -> tuple[list[Call], list[Call]]:
-    """Split calls likewise, but keep those that a handler has sent: they outlast their run.
+    """Split calls likewise, by their dead letters where they have some.
 
-    Only their dead letters show that.
+    If the calls before one have no records, only its message shows that it follows from a handler.
     """
     _, cancelled = by_cancelled_run(control, calls)
     if not cancelled:
         return list(calls), []
     letters = _letters_of(control, [call for call in cancelled if not call.canvas])
-    sent_by_handlers = [id_ for id_, letter in letters.items() if letter.cleans_up]
-    own_keys = control.store.traffic.cancels.are_dropped([alone(id_) for id_ in sent_by_handlers])
-    kept = {id_ for id_ in sent_by_handlers if alone(id_) not in own_keys}
-    dropped = {call.id for call in cancelled} - kept
+    places = renamed_queues.present_sockets(control, cancelled)
+    dropped: set[str] = {call.id for call in cancelled if call.id not in letters}
+    dropped.update(
+        control.store.traffic.cancels.find_cancelled(
+            [
+                Cancellable.of_message(letter, Recipient(*places[letter.id]))
+                for letter in letters.values()
+            ]
+        )
+    )
     return _split(calls, lambda call: call.id in dropped)
 
 

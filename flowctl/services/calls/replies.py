@@ -22,6 +22,7 @@ from flowctl.clock import until_deadline, within
 from flowctl.errors import NotFound, TimedOut, Unavailable
 from flowctl.forking import ProcessBound
 from flowctl.model.calls.calls import Answer
+from flowctl.model.calls.cancellation_keys import Recipient
 from flowctl.model.calls.canvas import Composed, Node
 from flowctl.model.calls.messages import DEFAULT_OPTIONS, Message, Payload, SendOptions
 from flowctl.model.calls.timing import CallTimes
@@ -135,6 +136,11 @@ class PendingCall:
             if (call.status, call.failure) != (answer.status, answer.failure):
                 self.answer = None
                 self.expects_reply = False
+
+    @property
+    def recipient(self) -> Recipient:
+        """Where the calls run, as far as that is known."""
+        return self._missing.recipient
 
     @cached_property
     def _missing(self) -> MissingCall:

@@ -24,12 +24,13 @@ from flowctl.model.addresses import (
 )
 from flowctl.model.calls.call_events import BY_USER
 from flowctl.model.calls.calls import Call
+from flowctl.model.calls.cancellation_keys import Cancellable
 from flowctl.model.calls.canvas import COMPLETE, START, Breakage, Canvas, result_id
 from flowctl.model.calls.messages import DEADLINE, INCOMPLETE, PURGED, REMOVED, RESULT_PLUG, Message
 from flowctl.model.calls.pointers import Pointer
 from flowctl.model.calls.runs import replayed_text
 from flowctl.model.calls.values import NULL
-from flowctl.model.ids import CallId, alone
+from flowctl.model.ids import CallId
 from flowctl.model.states import CallStatus
 from flowctl.portable.tasks.approvals import PROCESSOR as APPROVALS
 from flowctl.services import object_names
@@ -211,8 +212,8 @@ def left_steps(control: Control, calls: Sequence[Call]) -> list[Call]:
         unrun = [call for call in causes if call.status is CallStatus.CANCELLED and call.is_unrun]
         steps |= {call.id: call for call in unrun if _has_type(call, REMOVED, PURGED)}
         calls = [call for call in causes if call.status is CallStatus.FAILED]
-    dropped = traffic.cancels.are_dropped([alone(id_) for id_ in steps]) if steps else set()
-    return [call for call in steps.values() if alone(call.id) not in dropped]
+    cancelled = traffic.cancels.find_cancelled(list(map(Cancellable.of_record, steps.values())))
+    return [call for call in steps.values() if call.id not in cancelled]
 
 
 def _has_type(call: Call, *types: str) -> bool:

@@ -8,7 +8,7 @@ from itertools import chain
 
 from flowctl.errors import NotFound, Refused
 from flowctl.model.addresses import NO_QUEUE, QueueName, is_dead, network_of
-from flowctl.model.calls.cancellation_keys import keys_of
+from flowctl.model.calls.cancellation_keys import Cancellable, Recipient
 from flowctl.model.calls.messages import Message
 from flowctl.services.control import Control
 from flowctl.text.formatting import plural
@@ -70,7 +70,5 @@ def describe_left_out(
 
 def cancelled_ids(control: Control, network: str, messages: Sequence[Message]) -> set[str]:
     """Return the IDs of the messages that workers of a network would drop."""
-    keys = {message.id: keys_of(message) for message in messages}
-    every = sorted(set().union(*keys.values()))
-    dropped = control.store.traffic.cancels.are_dropped(every, network=network) if every else set()
-    return {message_id for message_id, message_keys in keys.items() if dropped & message_keys}
+    calls = [Cancellable.of_message(message, Recipient(network)) for message in messages]
+    return set(control.store.traffic.cancels.find_cancelled(calls)) if calls else set()

@@ -18,6 +18,7 @@ from msgspec import structs
 from flowctl.errors import FULL, BrokerUnavailable, PublishFailed
 from flowctl.failpoints import reach
 from flowctl.model.addresses import QueueName
+from flowctl.model.calls.cancellation_keys import Recipient, for_network
 from flowctl.model.calls.messages import Timer
 from flowctl.services.control import Control
 from flowctl.services.queues import backlog, unrun_calls
@@ -32,6 +33,8 @@ RECHECK = 600.0
 
 A call may fail just as it is cancelled.
 """
+_LATE_AFTER = 1.0
+"""Seconds for which all workers are awaited."""
 
 
 class Dispatcher:
@@ -98,14 +101,20 @@ class CancelledTimers:
 
     There they end like any queued call. It also ends the values that cancelled runs left in joins,
     and the steps for which closed parts of compositions wait.
+
+    While a worker is late with its confirmation, each network proceeds separately.
     """
 
-    def __init__(self, control: Control) -> None:
+    def __init__(self, control: Control, network: str = "", position: int = 0) -> None:
+        """With a `network`, only its workers are awaited, and only its calls are changed."""
         self._control = control
-        self._position = 0
+        self._network = network
+        self._by_network: dict[str, CancelledTimers] = {}
+        self._late_at = inf
+        self._position = position
         """The last cancellation that was applied."""
         self._revision: int | None = None
-        self._recheck_at = 0.0
+        self._recheck_at = inf if network else 0.0
         self._unapplied: tuple[int, int, list[str]] | None = None
         """The revision, position and keys that workers have yet to confirm.
 
@@ -125,14 +134,31 @@ class CancelledTimers:
         while revision != self._revision:
             if self._unapplied is None:
                 self._unapplied = revision, *store.traffic.cancels.cancelled_after(self._position)
+                self._late_at = inf if self._network else now + _LATE_AFTER
             read_revision, position, keys = self._unapplied
-            if keys and store.worker_reports.unconfirmed_workers(position):
-                break  # such a worker would run the call, and even before its time
-            count += self._apply(keys) if keys else 0
+            if keys and not self._is_confirmed(position):
+                # Such a worker would run the call, and even before its time.
+                return count + (self._run_networks(revision) if now >= self._late_at else 0)
+            count += self._apply(self._own(keys)) if keys else 0
+            self._by_network.clear()
             self._position = position
             self._revision = read_revision
             self._unapplied = None
         return count
+
+    def _is_confirmed(self, position: int) -> bool:
+        recipient = Recipient(self._network)
+        confirmed = self._control.store.worker_reports.confirmed_positions([recipient])
+        return confirmed[recipient] >= position
+
+    def _run_networks(self, revision: int) -> int:
+        for name in {network.name for network in self._control.store.flows.networks()}:
+            if name not in self._by_network:
+                self._by_network[name] = CancelledTimers(self._control, name, self._position)
+        return sum(timers.run(revision) for timers in self._by_network.values())
+
+    def _own(self, keys: Sequence[str]) -> Sequence[str]:
+        return for_network(keys, self._network) if self._network else keys
 
     def _apply(self, keys: Sequence[str]) -> int:
         store = self._control.store

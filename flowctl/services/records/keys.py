@@ -12,6 +12,7 @@ from contextlib import suppress
 
 from flowctl.clock import within
 from flowctl.errors import StateDenied, StateUnavailable
+from flowctl.model.calls.cancellation_keys import Recipient
 from flowctl.model.calls.messages import SendOptions
 from flowctl.model.ids import CallId, call_ids
 from flowctl.model.networks.flow import Socket
@@ -60,18 +61,9 @@ def ids_of_send(
     # Messages are accepted while the database is unavailable. Callers cannot use a key again.
     with suppress(StateUnavailable, StateDenied), within(TIMEOUT):
         present = keys.present(network, ids)
-        cancelled = keys.cancelled_unstarted(network, list(present.values()))
         # A worker that has not confirmed the cancellation may have started the call.
-        unconfirmed = control.store.worker_reports.unconfirmed_workers
-        # `position` is that of a cancellation among all; 0 if its call has ended.
-        open_ = {
-            position for position in {*cancelled.values()} if position and unconfirmed(position)
-        }
-        free = {
-            first: last
-            for first, last in present.items()
-            if last in cancelled and cancelled[last] not in open_
-        }
-        if free:
+        recipient = Recipient(network, "" if scope else socket.name)
+        cancelled = keys.cancelled_unstarted(recipient, list(present.values()), confirmed=True)
+        if free := {first: last for first, last in present.items() if last in cancelled}:
             present |= keys.renew(network, free, options.delay)
     return [present[id_] for id_ in ids]

@@ -28,6 +28,7 @@ from flowctl.model.addresses import (
 from flowctl.model.calls.call_columns import call_of
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call, own_failures
+from flowctl.model.calls.cancellation_keys import Cancellable, Recipient
 from flowctl.model.calls.held_calls import HeldQuery, HoldReason
 from flowctl.model.calls.messages import Message, SendOptions
 from flowctl.model.calls.plug_messages import SKIPPED
@@ -152,7 +153,11 @@ def _sent_calls(control: Control, run_id: RunId) -> tuple[list[Call], list[Call]
     with suppress(StateDenied):  # an account that may only call
         unrecorded = traffic.runs.unrecorded(run_id, _MOST_SENT)
     target = cache(partial(target_of, control))
-    is_cancelled = cache(partial(_is_cancelled, control, run_id))
+    asked = [
+        Cancellable(sent.id, Recipient(*target(sent.queue)), run_id, cleans_up=bool(sent.cleans_up))
+        for sent in unrecorded
+    ]
+    cancelled = traffic.cancels.find_cancelled(asked, confirmed=True)
     live: list[Call] = []
     dropped: list[Call] = []
     for sent in unrecorded:
@@ -167,12 +172,8 @@ def _sent_calls(control: Control, run_id: RunId) -> tuple[list[Call], list[Call]
             agent="",
             outputs=0,
         )
-        (dropped if is_cancelled(network) and not sent.cleans_up else live).append(call)
+        (dropped if sent.id in cancelled and not cancelled[sent.id].is_alone else live).append(call)
     return live, dropped
-
-
-def _is_cancelled(control: Control, run_id: RunId, network: str) -> bool:
-    return bool(control.store.traffic.cancels.are_confirmed([run_id], network=network))
 
 
 def target_of(control: Control, queue: QueueName) -> tuple[str, SocketName]:
@@ -313,7 +314,8 @@ def place_without_record(control: Control, match: Match) -> RunPlace:
     if timer and not is_trash(timer.queue):  # its `at` is its due time, and the timer has followed
         queue = timer.queue
     network, socket = split_queue(queue)
-    if calls.is_dropped(control, [run]) or (timer and is_trash(timer.queue)):
+    is_purged = timer and is_trash(timer.queue)
+    if is_purged or calls.is_dropped(control, [run], Recipient(network, socket)):
         return RunPlace(RunStatus.CANCELLED, network, socket, run, "before it started")
     if timer or match.at > control.clock.now():  # the calls of a broadcast have other IDs
         until = f"until {clock_time(timer.due_at if timer else match.at, 'seconds')}"

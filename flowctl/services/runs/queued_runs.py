@@ -17,9 +17,10 @@ from flowctl.broker.base import Envelope
 from flowctl.clock import within
 from flowctl.errors import Denied, NotFound, Unavailable
 from flowctl.model.addresses import QueueName
+from flowctl.model.calls.cancellation_keys import Cancellable, Recipient
 from flowctl.model.calls.run_queries import RunFilter, WaitKind
 from flowctl.model.calls.runs import OpenCalls, RunState, RunStatus
-from flowctl.model.ids import CallId, RunId, alone
+from flowctl.model.ids import CallId, RunId
 from flowctl.model.networks.flow import Socket
 from flowctl.services.calls import calls
 from flowctl.services.control import Control
@@ -126,7 +127,7 @@ class QueuedRuns:
     def _name(self, socket: Socket, messages: Sequence[Envelope]) -> None:
         sent = [message for message in messages if self._which.includes_start(message.sent_at)]
         call_ids = [CallId(message.run_id) for message in sent]
-        cancelled = _find_cancelled(self._control, socket.network, call_ids)
+        cancelled = _find_cancelled(self._control, socket, call_ids)
         for call_id, message in zip(call_ids, sent, strict=True):
             first = OpenCalls(status=RunStatus.QUEUED, queue=socket.queue, count=1, call=call_id)
             state = RunState(id=message.run_id, waits=(first,))
@@ -136,8 +137,8 @@ class QueuedRuns:
                 self.named[state.id] = UnstartedRun(socket.queue, message.sent_at, state)
 
 
-def _find_cancelled(control: Control, network: str, call_ids: Sequence[CallId]) -> set[CallId]:
+def _find_cancelled(control: Control, socket: Socket, call_ids: Sequence[CallId]) -> set[str]:
     """Return the first calls that were cancelled, and that no worker will start."""
-    cancels = control.store.traffic.cancels
-    keys = cancels.are_confirmed([*call_ids, *map(alone, call_ids)], network=network)
-    return {call_id for call_id in call_ids if call_id in keys or alone(call_id) in keys}
+    recipient = Recipient(socket.network, socket.name)
+    first = [Cancellable(id_, recipient, run_id=id_) for id_ in call_ids]
+    return set(control.store.traffic.cancels.find_cancelled(first, confirmed=True))

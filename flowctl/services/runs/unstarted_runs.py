@@ -8,7 +8,8 @@ from datetime import datetime
 from typing import NamedTuple
 
 from flowctl.errors import StateDenied
-from flowctl.model.addresses import QueueName, queue_of
+from flowctl.model.addresses import QueueName, network_of, queue_of
+from flowctl.model.calls.cancellation_keys import Cancellable, Recipient
 from flowctl.model.calls.runs import OpenCalls, RunState, RunStatus
 from flowctl.model.calls.tags import Match
 from flowctl.model.ids import CallId, RunId
@@ -34,8 +35,10 @@ def read(
     traffic = control.store.traffic
     runs: dict[RunId, UnstartedRun] = {}
     with suppress(StateDenied):  # an account that may only call
-        cancelled = traffic.cancels.are_confirmed(run_ids)
-        for first, since in traffic.run_search.first_calls(run_ids):
+        firsts = traffic.run_search.first_calls(run_ids)
+        asked = [Cancellable(first.call, Recipient(network_of(first.queue))) for first, _ in firsts]
+        cancelled = traffic.cancels.find_cancelled(asked, confirmed=True)
+        for first, since in firsts:
             run_id = RunId(first.call)
             state = RunState(id=run_id, waits=(first,))
             if run_id in cancelled:

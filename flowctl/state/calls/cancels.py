@@ -14,6 +14,8 @@ A cancellation is a *key* in the table `dropped`, and its *position* is the numb
 - `spared/ID` lets its running attempt finish, unless `not-spared/ID` exists too.
 - With a prefix such as `shop:` (`in_network`), a key applies only to that network.
 
+`find_cancelled` alone decides what these keys mean for a call (`dropped.py`).
+
 The *aftermath* of a call is what it sends to the gathers and joins that wait for it
 (`model/calls/failed_tickets.py`).
 """
@@ -27,41 +29,41 @@ from typing import Any
 from msgspec.structs import replace
 from peewee import SQL
 
-from flowctl.errors import Refused, StateDenied
+from flowctl.errors import Refused
 from flowctl.model.addresses import QueueName, network_of, split_queue
 from flowctl.model.calls.call_columns import call_of
 from flowctl.model.calls.call_events import BY_USER
 from flowctl.model.calls.call_queries import Cancelled
-from flowctl.model.calls.calls import Event
+from flowctl.model.calls.calls import Call, Event
+from flowctl.model.calls.cancellation_keys import Cancellable
 from flowctl.model.calls.failed_tickets import Aftermath, after_cancellation
 from flowctl.model.calls.joining import FIELD_KEY
 from flowctl.model.calls.messages import Message
 from flowctl.model.calls.pointers import HANDLER_MARK
 from flowctl.model.calls.tickets import Tickets
-from flowctl.model.ids import CallId, RunId, alone, in_network, not_spared, spared
+from flowctl.model.ids import CallId, RunId, alone, in_network
 from flowctl.model.networks.collectors import Collectors
 from flowctl.model.states import ACTIVE, TERMINAL, CallStatus
+from flowctl.state.calls import dropped
 from flowctl.state.calls.approvals import released_ids
 from flowctl.state.calls.call_rows import write_omissions
 from flowctl.state.calls.canvas_closing import Closing, close_for_handlers, has_succeeded
 from flowctl.state.calls.canvas_rows import CANCELLED, CanvasRows, patterns_of
-from flowctl.state.calls.dropped import cancelled_names, confirmed_keys, drop, find_keys
+from flowctl.state.calls.dropped import Cancellation, cancelled_names, drop, keys_to_cancel
 from flowctl.state.calls.gathers import forget_progress
 from flowctl.state.calls.join_values import load_values, take
 from flowctl.state.calls.outbox import put
 from flowctl.state.calls.waits import Waits
-from flowctl.state.db.bulk_sql import chunks, delete_keys, look_up
+from flowctl.state.db.bulk_sql import chunks, look_up
 from flowctl.state.db.canvas_tables import CanvasRow
 from flowctl.state.db.database import Database, Repository, reading, writing
-from flowctl.state.db.fields import micros
 from flowctl.state.db.place_locks import lock_places
-from flowctl.state.db.rows import bump_revision, delete, select, update, write_events
+from flowctl.state.db.rows import bump_revision, select, update, write_events
 from flowctl.state.db.traffic_tables import (
     IS_OPEN_CALL,
     IS_UNRUN,
     WAITS_UNSTARTED,
     CallRow,
-    DroppedRow,
     HeldCallRow,
     SlotRow,
 )
@@ -105,7 +107,7 @@ class Cancels(Repository):
                 remedy=f"use `flowctl cancel --run {call_id}` to cancel its whole run with all "
                 "queued calls",
             )
-        drop(self.database, self._keys(call_id, interrupts))
+        drop(self.database, keys_to_cancel(self.database, call_id, interrupts=interrupts))
 
     @writing
     def revoke(self, call_id: CallId, interrupts: bool, network: str) -> None:
@@ -113,17 +115,8 @@ class Cancels(Repository):
         bump_revision(self.database)
         has_ended = CallRow.id == call_id, CallRow.status.in_(sorted(TERMINAL))
         if not select(self.database, [CallRow.id], *has_ended):
-            keys = [in_network(network, key) for key in self._keys(call_id, interrupts)]
-            drop(self.database, keys)
-
-    def _keys(self, call_id: CallId, interrupts: bool) -> list[str]:
-        """Return the keys that cancel a call; one that interrupts it prevails."""
-        present = self.are_dropped([alone(call_id), spared(call_id)])
-        if interrupts and spared(call_id) in present:
-            return [alone(call_id), not_spared(call_id)]
-        if interrupts or present:
-            return [alone(call_id)]
-        return [spared(call_id), alone(call_id)]
+            keys = keys_to_cancel(self.database, call_id, interrupts=interrupts)
+            drop(self.database, [in_network(network, key) for key in keys])
 
     def _end_wait(self, call_id: CallId, now: datetime) -> bool:
         """Let a call no longer wait for a decision or for an answer; return whether it did."""
@@ -324,8 +317,7 @@ class Cancels(Repository):
     @reading
     def last_cancellation(self) -> int:
         """Return the position of the newest cancellation; 0 if there is none."""
-        rows = select(self.database, [DroppedRow.seq], order=[DroppedRow.seq.desc()], limit=1)
-        return rows[0][0] if rows else 0
+        return dropped.last_position(self.database)
 
     @reading
     def cancelled_after(self, after: int, network: str = "") -> tuple[int, list[str]]:
@@ -333,41 +325,26 @@ class Cancels(Repository):
 
         Those that apply only to another network than `network` still begin with its name.
         """
-        fields = (DroppedRow.seq, DroppedRow.id)
-        order = (DroppedRow.seq,)
-        rows = select(self.database, fields, DroppedRow.seq > after, order=order)
+        rows = dropped.keys_after(self.database, after)
         ids = [key.removeprefix(in_network(network, "")) for _, key in rows]
         return max([after, *(seq for seq, _ in rows)]), ids
 
     @reading
-    def are_dropped(
-        self, ids: Sequence[str], before: datetime | None = None, *, network: str = ""
-    ) -> set[str]:
-        """Return those of these ids that were cancelled in a network, or in any.
-
-        If `before` is given, only earlier cancellations count.
-        """
-        rows = find_keys(self.database, ids, network)
-        return {row.key for row in rows if before is None or row.at < micros(before)}
-
-    def are_confirmed(self, ids: Sequence[str], *, network: str = "") -> set[str]:
-        """Return those of these ids that were cancelled, and whose calls no worker can start.
-
-        Only these may be reported as cancelled without a record.
-        """
-        try:
-            return self._confirmed(ids, network)
-        except StateDenied:  # an account that may only call reads no confirmations
-            return self.are_dropped(ids, network=network)
+    def find_cancelled(
+        self, calls: Sequence[Cancellable], *, confirmed: bool = False
+    ) -> dict[str, Cancellation]:
+        """Return the calls that will not run again; see `dropped.find_cancelled`."""
+        return dropped.find_cancelled(self.database, calls, confirmed=confirmed)
 
     @reading
-    def _confirmed(self, ids: Sequence[str], network: str) -> set[str]:
-        return confirmed_keys(self.database, ids, network)
+    def find_cleaning_up(self, calls: Sequence[Call]) -> set[str]:
+        """Return those of these calls that are handlers, or follow from one."""
+        return dropped.find_cleaning_up(self.database, map(Cancellable.of_record, calls))
 
     @writing
     def forget_dropped(self, before: datetime) -> int:
         """Delete older cancellations, and return their number."""
-        return delete(self.database, DroppedRow, DroppedRow.at < before)
+        return dropped.forget_before(self.database, before)
 
 
 def _succeeded(rows: CanvasRows, ids: Collection[CallId]) -> set[CallId]:
@@ -395,7 +372,7 @@ def forget_cancelled(database: Database, calls: Iterable[tuple[str, str, str]]) 
     for id_, network, status in calls:
         if status != CallStatus.FAILED:
             keys += [alone(id_), in_network(network, alone(id_))]
-    delete_keys(database, "dropped", "id", keys)
+    dropped.forget_keys(database, keys)
 
 
 def _aftermath(

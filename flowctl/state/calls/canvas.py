@@ -57,6 +57,7 @@ from flowctl.state.calls.canvas_lists import fit_results, list_value
 from flowctl.state.calls.canvas_parts import FailedParts
 from flowctl.state.calls.canvas_rows import (
     CANCELLED,
+    FROM_OUTSIDE,
     WITH_OUTER,
     CanvasCache,
     CanvasRows,
@@ -289,6 +290,9 @@ class Canvases:
         part = part_of(canvas.tree.program, pointer.path)
         if part and self.rows.has_ended(pointer.canvas, part):
             return False
+        is_cancelled = canvas.closed.get("") in FROM_OUTSIDE
+        if _has_type(step, REMOVED) and pointer.is_handler and is_cancelled:
+            return False  # the canvas would end as cancelled, as if its handler had run
         if _has_type(step, REMOVED) and _is_in_caught_part(canvas, step):
             # Its message stays, and may be given to another task.
             return canvas.is_closed_at(pointer.path)

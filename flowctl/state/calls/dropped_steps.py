@@ -6,6 +6,7 @@ messages stay in their queues until a worker drops them.
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Sequence
 from datetime import datetime
 
@@ -20,7 +21,7 @@ from flowctl.model.calls.commits import Committed
 from flowctl.model.calls.messages import REMOVED, Failure
 from flowctl.model.calls.pointers import Path, Pointer, read_path
 from flowctl.model.calls.values import NULL
-from flowctl.model.ids import CallId, canvas_of_key, steps_of
+from flowctl.model.ids import CallId, steps_of
 from flowctl.model.states import CallStatus
 from flowctl.planning.canvas import pointer_of
 from flowctl.planning.canvas_transaction import StepEnd
@@ -28,6 +29,7 @@ from flowctl.state.calls.call_rows import write_calls
 from flowctl.state.calls.canvas import KEEP_ROW, Canvases
 from flowctl.state.calls.canvas_closing import REASONS
 from flowctl.state.calls.canvas_rows import CanvasRows
+from flowctl.state.calls.dropped import cancelled_names
 from flowctl.state.calls.run_rows import close_recorded, count_finished
 from flowctl.state.db.bulk_sql import chunks, look_up
 from flowctl.state.db.canvas_tables import CanvasRow
@@ -50,19 +52,19 @@ class DroppedSteps(Repository):
     @reading
     def find(self, keys: Sequence[str]) -> dict[CallId, list[Path]]:
         """Return the positions that these keys of `dropped` close, by their canvases."""
-        names = {key.rpartition(":")[2] for key in keys}
-        ids = {canvas_of_key(name) for name in names} - {""}
         rows = CanvasRows(self.database)
-        positions = {}
-        for some in chunks(sorted(ids)):
-            fields = (CanvasRow.canvas, CanvasRow.closed)
-            for tree, closed in select(self.database, fields, CanvasRow.id.in_(some)):
-                # Workers may not know yet of a part that was closed after these keys.
-                texts = [text for text in closed if steps_of(tree.id, text) in names]
-                parts = [read_path(text) or () for text in texts]
-                steps = {path for part in parts for path in rows.steps(tree, part)}
-                positions[tree.id] = sorted(steps)
-        return positions
+        fields = (CanvasRow.canvas, CanvasRow.closed)
+        steps = defaultdict[CallId, set[Path]](set)
+        for names in cancelled_names(keys):
+            for some in chunks(names.canvases):
+                for tree, closed in select(self.database, fields, CanvasRow.id.in_(some)):
+                    if names.network not in ("", tree.network):
+                        continue
+                    # Workers may not know yet of a part that was closed after these keys.
+                    texts = [text for text in closed if steps_of(tree.id, text) in names.keys]
+                    for text in texts:
+                        steps[tree.id].update(rows.steps(tree, read_path(text) or ()))
+        return {id_: sorted(paths) for id_, paths in steps.items()}
 
     @writing
     def end(self, id_: CallId, paths: Sequence[Path]) -> Committed:

@@ -21,20 +21,22 @@ from peewee import SQL
 
 from flowctl.model.addresses import QueueName
 from flowctl.model.calls.call_events import BY_USER
+from flowctl.model.calls.cancellation_keys import Cancellable, Recipient
 from flowctl.model.calls.canvas import Canvas, Guard
 from flowctl.model.calls.held_calls import HeldCall, HoldReason, Place
 from flowctl.model.calls.messages import REJECTED
 from flowctl.model.calls.pointers import read_path, read_pointer
-from flowctl.model.ids import CallId, alone
+from flowctl.model.ids import CallId
 from flowctl.model.states import CallStatus
 from flowctl.planning.canvas import at
 from flowctl.planning.partitions import inner_partition, outer_partition
 from flowctl.state.calls.canvas_rows import CanvasRows, LockedCanvas
+from flowctl.state.calls.dropped import find_cancelled
 from flowctl.state.db.bulk_sql import chunks, look_up
 from flowctl.state.db.canvas_tables import CanvasFailureRow, CanvasRow
 from flowctl.state.db.database import Database
 from flowctl.state.db.rows import select
-from flowctl.state.db.traffic_tables import CallRow, DroppedRow, HeldCallRow
+from flowctl.state.db.traffic_tables import CallRow, HeldCallRow
 from flowctl.state.networks.canvas_deletion import IS_KEPT, free_places
 
 _FINAL = (f"{REJECTED}:", f"{BY_USER.type}:")
@@ -201,17 +203,22 @@ def _can_be_retried(rows: CanvasRows, failed: LockedCanvas) -> bool:
                 continue
             if inner := rows.lock([cause]).get(cause):
                 canvases.append(inner)
-            elif not _is_over(database, cause):
+            elif not (_is_over(database, cause) or _is_cancelled(database, canvas.tree, cause)):
                 return True
     return False
 
 
 def _is_over(database: Database, call_id: CallId) -> bool:
-    """Return whether a call has finished, or was rejected, cancelled or given up."""
-    for status, error in select(database, [CallRow.status, CallRow.error], CallRow.id == call_id):
-        if status is CallStatus.FINISHED or error.startswith(_FINAL):
-            return True
-    return bool(select(database, [DroppedRow.id], DroppedRow.id == alone(call_id)))
+    """Return whether a call has finished, or is recorded as rejected, cancelled or given up."""
+    records = select(database, [CallRow.status, CallRow.error], CallRow.id == call_id)
+    return any(
+        status is CallStatus.FINISHED or error.startswith(_FINAL) for status, error in records
+    )
+
+
+def _is_cancelled(database: Database, canvas: Canvas, step: CallId) -> bool:
+    """Return whether workers would drop the retry of a failed step."""
+    return bool(find_cancelled(database, [Cancellable(step, Recipient(canvas.network))]))
 
 
 # The calls behind it

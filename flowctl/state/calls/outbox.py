@@ -161,11 +161,13 @@ def put(
     """Write messages with their owners, leaving existing ones; delayed ones become timers.
 
     New calls become open work of their runs, except those that this transaction has `recorded`.
+    Only that row shows that a call cleans up, so such a call gets one in any case.
     """
     new_calls = (
         sent
         for owner, sent in messages
-        if sent.message.id != owner and sent.message.id not in recorded and not is_dead(sent.queue)
+        if sent.message.id != owner and not is_dead(sent.queue)
+        if sent.message.id not in recorded or sent.message.cleans_up
     )
     run_rows.open_calls(database, new_calls)
     if delayed := [outgoing for _, outgoing in messages if outgoing.delay]:

@@ -17,15 +17,16 @@ from peewee import SQL
 from flowctl.errors import StateDenied
 from flowctl.model.calls.call_events import AS_NEW_CALL, AWAITED, BY_USER
 from flowctl.model.calls.calls import Call, Event
+from flowctl.model.calls.cancellation_keys import Cancellable
 from flowctl.model.calls.canvas import Breakage, Canvas
 from flowctl.model.calls.pointers import read_pointer
 from flowctl.model.ids import CallId
 from flowctl.model.states import CallStatus
 from flowctl.state.calls import previous_release
 from flowctl.state.calls.call_starts import clear_starts
-from flowctl.state.calls.cancels import Cancels
 from flowctl.state.calls.canvas_failures import CanvasFailures
 from flowctl.state.calls.canvas_rows import CanvasRows
+from flowctl.state.calls.dropped import find_cancelled_scopes
 from flowctl.state.calls.kept_places import free_unless_needed, keeping_canvases
 from flowctl.state.db.bulk_sql import chunks, look_up
 from flowctl.state.db.database import Repository, reading, writing
@@ -147,9 +148,8 @@ class RetriedCalls(Repository):
             for call in calls
             if call.finished_at and (call.id, micros(call.finished_at)) in ends
         ]
-        runs = sorted({call.run_id for call in awaited})
-        cancelled = Cancels(self.database).are_dropped(runs) if runs else set()
-        return [call for call in awaited if call.run_id not in cancelled]
+        cancelled = find_cancelled_scopes(self.database, map(Cancellable.of_record, awaited))
+        return [call for call in awaited if call.id not in cancelled]
 
     @reading
     def breakages(

@@ -14,7 +14,7 @@ from flowctl.model.calls.cancellation_keys import keys_of_parts
 from flowctl.model.calls.canvas import Canvas
 from flowctl.model.calls.pointers import Path, Pointer, path_text, read_pointer
 from flowctl.model.ids import CallId, steps_of, with_dropped_steps, with_returning_steps
-from flowctl.state.calls.dropped import drop, find_keys
+from flowctl.state.calls.dropped import drop, find_marks
 from flowctl.state.db.bulk_sql import look_up
 from flowctl.state.db.database import Database
 from flowctl.state.db.rows import bump_revision, select
@@ -42,7 +42,7 @@ def drop_within(database: Database, parts: Sequence[tuple[Canvas, Path]]) -> Non
 
 
 def _has_any(database: Database, run_id: str) -> bool:
-    return bool(find_keys(database, [with_returning_steps(run_id)]))
+    return bool(find_marks(database, [with_returning_steps(run_id)]))
 
 
 def _canvases_of(database: Database, run_id: str) -> list[CallId]:

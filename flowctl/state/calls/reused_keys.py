@@ -22,12 +22,14 @@ from uuid import UUID
 from peewee import SQL, fn
 
 from flowctl.model.calls.calls import Call
+from flowctl.model.calls.cancellation_keys import Cancellable, Recipient
 from flowctl.model.calls.keyed_inputs import Fingerprints
 from flowctl.model.calls.messages import Message
-from flowctl.model.ids import CallId, alone, derived_id, in_network, is_id, with_dropped_steps
+from flowctl.model.ids import CallId, derived_id, is_id, with_dropped_steps
 from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.portable.formats.fingerprints import Fingerprint
 from flowctl.portable.tasks.derived_ids import is_keyed_id
+from flowctl.state.calls.dropped import find_cancelled, find_marks
 from flowctl.state.db.bulk_sql import Row, chunks, insert_rows, look_up, upsert
 from flowctl.state.db.database import (
     Database,
@@ -43,10 +45,8 @@ from flowctl.state.db.traffic_tables import CallRow, ReusedKeyRow, TaskEntryRow
 _KEPT = timedelta(days=90)
 """After the due time of a call without a record; a cancellation is kept as long."""
 _PRESENT = "SELECT first_id, call_id FROM reused_key WHERE first_id = {0} AND network = {1}"
-_RECORD = 'SELECT id, run_id, status, started_at, duration, attempt FROM "call" WHERE id = {0}'
-_DROPPED = "SELECT id, seq FROM dropped WHERE id = {0}"
+_RECORD = 'SELECT id, status, started_at, duration, attempt FROM "call" WHERE id = {0}'
 _END = 'SELECT id, status, finished_at FROM "call" WHERE id = {0}'
-_CANCELLED_AT = "SELECT id, at FROM dropped WHERE id = {0}"
 _REPLACE = (
     "ON CONFLICT (first_id, network) DO UPDATE SET call_id = excluded.call_id, at = excluded.at"
 )
@@ -66,53 +66,51 @@ class ReusedKeys(Repository):
         return {id_: id_ for id_ in first_ids} | {row[0]: row[1] for row in rows}
 
     @reading
-    def cancelled_unstarted(self, network: str, ids: Sequence[CallId]) -> dict[CallId, int]:
+    def cancelled_unstarted(
+        self, recipient: Recipient, ids: Sequence[CallId], *, confirmed: bool = False
+    ) -> set[str]:
         """Return the calls that were cancelled and have no start on record.
 
-        Each has the position of its cancellation, which workers may still have to confirm; 0 if it
-        has ended. The result includes `deleted_with_dropped_steps`.
+        With `confirmed`, no worker can start them any more. The result includes
+        `deleted_with_dropped_steps`.
         """
-        runs: dict[CallId, str] = {id_: id_ for id_ in ids}
+        database = self.database
+        unstarted = set(ids)
         ended = set()
-        for id_, run_id, status, started_at, duration, attempt in look_up(
-            self.database, _RECORD, [(id_,) for id_ in runs]
+        for id_, status, started_at, duration, attempt in look_up(
+            database, _RECORD, [(id_,) for id_ in unstarted]
         ):
-            runs[id_] = run_id
             is_canvas = started_at is not None and duration is None  # its steps may have run
             if is_canvas or duration or attempt > 1 or status not in _NOT_RUN:
-                del runs[id_]
+                unstarted.remove(id_)
             elif status == CallStatus.CANCELLED:
                 ended.add(id_)
-        keys = {id_: _cancellation_keys(network, id_, run_id) for id_, run_id in runs.items()}
-        looks = sorted({(key,) for call_keys in keys.values() for key in call_keys})
-        positions = {row[0]: row[1] for row in look_up(self.database, _DROPPED, looks)}
-        cancelled = dict.fromkeys(self.deleted_with_dropped_steps(network, ids), 0)
-        for id_, call_keys in keys.items():
-            if cancellations := [positions[key] for key in call_keys if key in positions]:
-                cancelled[id_] = 0 if id_ in ended else min(cancellations)
-        return cancelled
+        open_calls = (Cancellable(id_, recipient) for id_ in unstarted - ended)
+        return {
+            *find_cancelled(database, open_calls, confirmed=confirmed),
+            *find_cancelled(database, (Cancellable(id_, recipient) for id_ in ended)),
+            *self.deleted_with_dropped_steps(recipient.network, ids),
+        }
 
     @reading
     def deleted_with_dropped_steps(self, network: str, ids: Sequence[CallId]) -> set[CallId]:
         """Return the deleted calls whose steps were dropped; the same ID would make those again."""
-        keys: dict[str, CallId] = {with_dropped_steps(id_): id_ for id_ in ids}
-        keys |= {in_network(network, key): id_ for key, id_ in keys.items()}
-        rows = look_up(self.database, _DROPPED, [(key,) for key in keys])
-        closed = {keys[row[0]] for row in rows}
+        marks = {with_dropped_steps(id_): id_ for id_ in ids}
+        closed = {marks[mark] for mark in find_marks(self.database, marks, network)}
         recorded = look_up(self.database, _END, [(id_,) for id_ in closed])
         return closed - {row[0] for row in recorded}
 
     @reading
     def sent_after_cancellation(self, network: str, messages: Sequence[Message]) -> list[Message]:
         """Return the messages that were sent when their calls had been cancelled, or given up."""
-        keys = {sent.id: _cancellation_keys(network, sent.id, sent.run_id) for sent in messages}
-        looks = sorted({(key,) for call_keys in keys.values() for key in call_keys})
-        cancelled_at = dict[str, int](look_up(self.database, _CANCELLED_AT, looks))
-        ends = {
-            id_: [cancelled_at[key] for key in keys[id_] if key in cancelled_at] for id_ in keys
+        calls = (Cancellable.of_message(sent, Recipient(network)) for sent in messages)
+        cancelled = find_cancelled(self.database, calls)
+        ends: dict[CallId, list[int]] = {
+            sent.id: [micros(cancelled[sent.id].at)] if sent.id in cancelled else []
+            for sent in messages
         }
-        present = self.present(network, list(keys))
-        for id_, status, finished_at in look_up(self.database, _END, [(id_,) for id_ in keys]):
+        present = self.present(network, list(ends))
+        for id_, status, finished_at in look_up(self.database, _END, [(id_,) for id_ in ends]):
             is_released = present[id_] != id_
             if (status == CallStatus.CANCELLED or is_released) and finished_at:
                 ends[id_].append(finished_at)
@@ -232,12 +230,6 @@ def _entries(database: Database, network: str, inputs: Fingerprints, delay: floa
     """Return rows that expire as if written at the due time; sorted, for the order of locks."""
     due = micros(database.clock.now() + timedelta(seconds=delay))
     return [(network, _INPUT + id_, "", "", inputs[id_].text, 0, due) for id_ in sorted(inputs)]
-
-
-def _cancellation_keys(network: str, call_id: CallId, run_id: str) -> list[str]:
-    """Return the IDs in `dropped` of which each cancels a call."""
-    keys = [run_id, alone(call_id)]
-    return [*keys, *(in_network(network, key) for key in keys)]
 
 
 def _may_have_key(call: Call) -> bool:

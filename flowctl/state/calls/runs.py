@@ -8,7 +8,7 @@ then read all of it (`db/network_scope.py`).
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from datetime import datetime
 from typing import NamedTuple
@@ -19,6 +19,7 @@ from flowctl.errors import StateDenied
 from flowctl.model.addresses import NO_QUEUE, QueueName, has_socket, network_of, queue_of
 from flowctl.model.calls.call_events import AS_NEW_CALL, AWAITED
 from flowctl.model.calls.calls import Call
+from flowctl.model.calls.cancellation_keys import Cancellable, Recipient
 from flowctl.model.calls.canvas import place_id
 from flowctl.model.calls.held_calls import HoldReason
 from flowctl.model.calls.messages import OMITTED, REMOVED, Outgoing
@@ -28,18 +29,16 @@ from flowctl.model.calls.runs import OF_OPEN_RECORD, OpenCalls, RunState, RunSta
 from flowctl.model.ids import CallId, RunId
 from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.state.calls import run_rows
-from flowctl.state.calls.dropped import confirmed_keys
+from flowctl.state.calls.dropped import find_cancelled_scopes, runs_before
 from flowctl.state.calls.kept_places import failed_before
 from flowctl.state.calls.previous_release import PreviousRuns
 from flowctl.state.db.bulk_sql import Row, delete_keys, look_up
 from flowctl.state.db.database import Database, Repository, idempotent_writing, reading, snapshot
-from flowctl.state.db.rows import select
 from flowctl.state.db.traffic_tables import (
     FAILS_WITH_STEP,
     IS_OPEN_CALL,
     IS_UNFINISHED,
     STEP_MARK,
-    DroppedRow,
 )
 
 _Looks = Sequence[tuple[str]]
@@ -244,9 +243,7 @@ class Runs(Repository):
     @idempotent_writing
     def forget_cancelled(self, before: datetime) -> None:
         """Close the rows of the runs that were cancelled earlier, before that is forgotten."""
-        keys = select(self.database, [DroppedRow.id], DroppedRow.at < before)
-        run_ids = sorted({key.rpartition(":")[2] for (key,) in keys})
-        delete_keys(self.database, "queued_call", "run_id", run_ids)
+        delete_keys(self.database, "queued_call", "run_id", runs_before(self.database, before))
 
 
 class _StateReader:
@@ -314,10 +311,13 @@ class _StateReader:
 
     def _add_sent(self, rows: Sequence[Row]) -> None:
         """Add calls without a record, given as rows of `_UNRECORDED`."""
-        cancelled = self._find_cancelled({(row[2], network_of(row[3])) for row in rows})
-        for count, call_id, run_id, queue, cleans_up, held_for, has_timer in rows:
+        cancelled = self._find_cancelled(
+            Cancellable(call_id, Recipient(network_of(queue)), run_id, cleans_up=bool(cleans_up))
+            for _, call_id, run_id, queue, cleans_up, *_ in rows
+        )
+        for count, call_id, run_id, queue, _, held_for, has_timer in rows:
             numbers = self.numbers[run_id]
-            if (run_id, network_of(queue)) in cancelled and not cleans_up:  # workers drop them
+            if call_id in cancelled:  # as are all calls for which it stands
                 numbers["cancelled"] += count
                 continue
             status = refine(RunStatus.QUEUED, held_for, has_timer=has_timer)
@@ -336,9 +336,9 @@ class _StateReader:
         # The event has the time at which its call ended, so that of an earlier failure is ignored.
         awaited_ends = {(call_id, at) for call_id, action, at in events if action == AWAITED}
         awaited = [call for call in lost if (call.id, call.finished_at) in awaited_ends]
-        cancelled = self._find_cancelled({(call.run_id, call.network) for call in awaited})
+        cancelled = self._find_cancelled(Cancellable(call.id) for call in awaited)
         for call in awaited:
-            if (call.run_id, call.network) not in cancelled:
+            if call.id not in cancelled:
                 self._awaited[call.run_id].append(call.id)
         for call in lost:
             if call.id not in sent_again and (call.id, call.run_id) not in retries:
@@ -358,16 +358,8 @@ class _StateReader:
         elif call.error or has_socket(call.socket):  # else it is a pattern around such a call
             numbers["cancelled"] += 1
 
-    def _find_cancelled(self, places: Collection[tuple[str, str]]) -> set[tuple[str, str]]:
-        """Return those pairs of a run and a network whose workers drop the calls of the run."""
-        runs = defaultdict[str, list[str]](list)
-        for run_id, network in places:
-            runs[network].append(run_id)
-        return {
-            (run_id, network)
-            for network, run_ids in runs.items()
-            for run_id in confirmed_keys(self._database, run_ids, network)
-        }
+    def _find_cancelled(self, calls: Iterable[Cancellable]) -> set[str]:
+        return find_cancelled_scopes(self._database, calls, confirmed=True)
 
     def state_of(self, run_id: RunId) -> RunState:
         numbers = self.numbers[run_id]

@@ -19,6 +19,7 @@ from msgspec import structs
 
 from flowctl.model.calls import dropped_sends, keyed_inputs
 from flowctl.model.calls.calls import Call, Event
+from flowctl.model.calls.cancellation_keys import Recipient
 from flowctl.model.calls.commits import Finished
 from flowctl.model.calls.messages import Message
 from flowctl.model.ids import CallId, descendant_id
@@ -183,7 +184,7 @@ def _reuse_keys(database: Database, sender: Finished) -> None:
     keys = reused_keys.ReusedKeys(database)
     network = sender.call.network
     ids = keys.present(network, list(keyed))
-    cancelled = keys.cancelled_unstarted(network, list(ids.values()))
+    cancelled = keys.cancelled_unstarted(Recipient(network), list(ids.values()))
     if free := {first: last for first, last in ids.items() if last in cancelled}:
         ids |= keys.renew(network, free, max(keyed[first] for first in free))
     _replace_ids(sender, {first: last for first, last in ids.items() if first != last})

@@ -18,6 +18,7 @@ from flowctl.model.calls.commits import Committed, Finished
 from flowctl.model.calls.failed_tickets import Aftermath
 from flowctl.model.calls.joining import ExpiredValue
 from flowctl.model.calls.messages import BROKER_REASONS, PURGED, Message, Outgoing
+from flowctl.model.calls.pointers import read_pointer
 from flowctl.model.ids import CallId
 from flowctl.model.networks.collectors import Collectors
 from flowctl.model.networks.flow import Plug
@@ -28,6 +29,7 @@ from flowctl.state.calls.approvals import released_ids
 from flowctl.state.calls.call_owners import attended_ids
 from flowctl.state.calls.call_rows import write_omissions
 from flowctl.state.calls.canvas import Canvases
+from flowctl.state.calls.canvas_rows import CanvasRows
 from flowctl.state.calls.commit import write_commit
 from flowctl.state.calls.join_values import find_answered
 from flowctl.state.calls.joins import Joins, take_expired
@@ -186,7 +188,16 @@ class UnrunCalls(Repository):
         records = self._with_decided_as_queued(records)
         ended = [id_ for id_ in calls if id_ not in recorded]
         ended += [record.id for record in records if calls[record.id].ends(record)]
-        return ended, [record.id for record in records if calls[record.id].corrects(record)]
+        corrected = [record for record in records if calls[record.id].corrects(record)]
+        awaited = {record.id for record in corrected if self._is_awaited_handler(record)}
+        return [*ended, *sorted(awaited)], [call.id for call in corrected if call.id not in awaited]
+
+    def _is_awaited_handler(self, record: Call) -> bool:
+        """Return whether a cancelled canvas still waits for a handler whose task was removed."""
+        step = read_pointer(record.canvas)
+        if step is None or not step.is_handler:
+            return False
+        return not CanvasRows(self.database).has_failure(step.canvas, step.path)
 
     def _with_decided_as_queued(self, records: Sequence[Call]) -> list[Call]:
         """Return records; that of an approval stays `waiting` until a worker has its decision."""

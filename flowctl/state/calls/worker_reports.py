@@ -12,11 +12,13 @@ import zlib
 from collections import defaultdict
 from collections.abc import Collection, Iterable
 from datetime import timedelta
-from functools import cache
+from functools import cache, cached_property
 from math import inf
+from operator import itemgetter
 from typing import Any
 
-from flowctl.model.addresses import processor_of
+from flowctl.model.addresses import SocketName, processor_of, queue_of
+from flowctl.model.calls.cancellation_keys import Recipient
 from flowctl.model.cluster.reports import Confirmation, process_name
 from flowctl.model.ids import in_network
 from flowctl.model.networks.flow import Plug
@@ -24,9 +26,9 @@ from flowctl.model.states import ALIVE, WorkerStatus
 from flowctl.state.db.bulk_sql import insert_new
 from flowctl.state.db.database import Database, Repository, reading, snapshot, telemetry_writing
 from flowctl.state.db.rows import count, delete, exactly, select, server_time, update
-from flowctl.state.db.tables import AgentRow, NetworkRow, PlugRow, WorkerRow
+from flowctl.state.db.tables import AgentRow, NetworkRow, PlugRow, SocketRow, WorkerRow
 from flowctl.state.db.traffic_tables import DroppedRow, WorkerReportRow
-from flowctl.state.networks import flow_queries, network_links, socket_pauses
+from flowctl.state.networks import flow_queries, name_changes, network_links, socket_pauses
 
 _KEPT = timedelta(days=1)
 """Time for which expired confirmations are kept."""
@@ -86,15 +88,40 @@ class WorkerReports(Repository):
     @reading
     def unconfirmed_workers(self, position: int) -> list[str]:
         """Return the workers that have not confirmed the cancellations up to a position."""
-        return sorted(worker for worker, confirmed in self._positions() if confirmed < position)
+        return sorted(worker for worker, _, confirmed in self._positions() if confirmed < position)
 
     @reading
-    def confirmed_position(self) -> float:
-        """Return the last cancellation that all workers have confirmed; infinite without any."""
-        return min((confirmed for _, confirmed in self._positions()), default=inf)
+    def unconcerned_workers(self, recipients: Collection[Recipient]) -> set[str]:
+        """Return the workers that cannot receive the calls of any of these recipients."""
+        places = _WorkerPlaces(self.database)
+        return {
+            worker
+            for worker, network, _ in self._positions()
+            if not any(places.can_receive(worker, network, recipient) for recipient in recipients)
+        }
 
-    def _positions(self) -> list[tuple[str, int]]:
-        """Return the workers that may start calls, with their last confirmed cancellations.
+    @reading
+    def confirmed_positions(self, recipients: Iterable[Recipient]) -> dict[Recipient, float]:
+        """Return the last cancellation that all workers of each recipient have confirmed.
+
+        It is infinite for a recipient without workers.
+        """
+        places = _WorkerPlaces(self.database)
+        workers = sorted(self._positions(), key=itemgetter(2))
+        return {
+            recipient: next(
+                (
+                    confirmed
+                    for worker, network, confirmed in workers
+                    if places.can_receive(worker, network, recipient)
+                ),
+                inf,
+            )
+            for recipient in recipients
+        }
+
+    def _positions(self) -> list[tuple[str, str, int]]:
+        """Return the workers that may start calls, with their networks and confirmed positions.
 
         One that has never confirmed any is left out: it reads all of them before its first message.
         """
@@ -114,7 +141,7 @@ class WorkerReports(Repository):
         ]
         advance = cache(self._after_foreign_keys)
         return [
-            (worker, advance(network, confirmed))
+            (worker, network, advance(network, confirmed))
             for worker, network, confirmed in (*responding, *silent)
         ]
 
@@ -204,6 +231,41 @@ class WorkerReports(Repository):
         where = [WorkerRow.pid != 0, WorkerRow.status.in_(_START_CALLS), _has_living_agent()]
         fields = (WorkerRow.name, WorkerRow.pid, WorkerRow.network, WorkerRow.deployment)
         return select(self.database, fields, *where)
+
+
+class _WorkerPlaces:
+    """Decides which workers can receive a call; in doubt, one can."""
+
+    def __init__(self, database: Database) -> None:
+        self._database = database
+        self._sole_processor = cache(self._find_sole_processor)
+
+    def can_receive(self, worker: str, network: str, recipient: Recipient) -> bool:
+        # Workers and records keep the former name of a renamed network.
+        if not (recipient.network and {network, recipient.network} <= self._networks):
+            return True
+        if network != recipient.network:
+            return False
+        processor = self._sole_processor(recipient) if recipient.socket else ""
+        return not processor or self._processors.get((network, worker), processor) == processor
+
+    def _find_sole_processor(self, recipient: Recipient) -> str:
+        """Return the processor of a socket; empty if the socket was removed, renamed or moved."""
+        socket = SocketName(recipient.socket)
+        queue = queue_of(recipient.network, socket)
+        if not count(self._database, SocketRow, SocketRow.queue == queue):
+            return ""
+        has_kept_name = len(name_changes.history(self._database).spans(queue)) == 1
+        return processor_of(socket) if has_kept_name else ""
+
+    @cached_property
+    def _networks(self) -> set[str]:
+        return {name for (name,) in select(self._database, [NetworkRow.name])}
+
+    @cached_property
+    def _processors(self) -> dict[tuple[str, str], str]:
+        rows = select(self._database, (WorkerRow.network, WorkerRow.name, WorkerRow.processor))
+        return {(network, worker): processor for network, worker, processor in rows}
 
 
 def forget_reports(database: Database, worker: str, pid: int | None = None) -> None:

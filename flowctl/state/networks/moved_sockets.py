@@ -29,7 +29,7 @@ from flowctl.recipe.changes.renames import meeting_plugs, moves, renamed_gathers
 from flowctl.state.db.database import Database
 from flowctl.state.db.rows import count, delete, exactly, insert_many, select, update
 from flowctl.state.db.tables import SocketIdentityRow, SocketRow
-from flowctl.state.db.traffic_tables import CallRow, DroppedRow, FireRow, SlotRow, StreamValueRow
+from flowctl.state.db.traffic_tables import CallRow, FireRow, SlotRow, StreamValueRow
 from flowctl.state.networks import (
     deleted_networks,
     flow_queries,
@@ -180,7 +180,6 @@ def _protect_streams(database: Database, changes: Changes) -> None:
             database,
             [CallRow.id],
             is_own,
-            CallRow.run_id.not_in(DroppedRow.select(DroppedRow.id)),
             CallRow.status.in_([*ACTIVE, CallStatus.FAILED]),
             CallRow.id.in_(StreamValueRow.select(StreamValueRow.call_id)),
             limit=1,

@@ -15,6 +15,7 @@ from flowctl.services.calls import cancellations, replays, run_states
 from flowctl.services.cluster import locks
 from flowctl.services.queues import queues
 from flowctl.services.runs import run_cancellations, tagged_cancellations
+from tests.cancellation_keys import stored_keys
 from tests.scoped_app import (
     BROKEN,
     PLANS,
@@ -190,4 +191,4 @@ def test_a_run_that_is_done_has_nothing_to_cancel(flow: LocalFlow) -> None:
     gone = run_cancellations.cancel_run(flow._control, handle.id)
     assert describe_cancellation(gone) == f"nothing to cancel: run {handle.id} is done"
     assert handle.cancel(run=True), "a program may clean up without looking first"
-    assert not flow._control.store.traffic.cancels.are_dropped([handle.id])
+    assert not stored_keys(flow._control.store, [handle.id])

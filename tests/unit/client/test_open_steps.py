@@ -35,15 +35,15 @@ def step_warnings(flow, socket):
     return [text for text in removal(flow, socket).warnings if "open run" in text]
 
 
-def request(flow, socket, state):
+def request(flow, socket, state, network="shop"):
     control = flow._control
-    socket_pauses.request(control, control.store.flows.socket(socket, "shop"), state)
+    socket_pauses.request(control, control.store.flows.socket(socket, network), state)
     shared, former = flow._flow, flow._queue
     if shared._runners:  # a local flow reads pauses only when it loads its code
         own = LocalControl(control, former._broker, shared.clock)
         flow._queue = shared.queue = LocalQueue(own, (), former._order, None)
         shared.queue.sent = []
-        shared.load("shop")
+        shared.load(network)
 
 
 def places(flow):

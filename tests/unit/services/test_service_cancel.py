@@ -5,7 +5,9 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
+from msgspec import structs
 
+from flowctl.broker.base import QueueSpec
 from flowctl.config.settings import load
 from flowctl.errors import Denied, NotFound, Refused
 from flowctl.model.calls.call_queries import CancelledCall
@@ -14,10 +16,11 @@ from flowctl.model.cluster.reports import Confirmation
 from flowctl.model.ids import CallId, RunId, new_id
 from flowctl.model.states import CallStatus
 from flowctl.render.calls.call_tables import cancelled_call, describe_cancellation
-from flowctl.services.calls import calls, cancellations, replays
+from flowctl.services.calls import calls, cancellations, confirmations, replays
 from flowctl.services.control import Control, open_control
 from flowctl.services.runs import run_cancellations
-from tests.stores import apply, call, finished_commit, shop
+from tests.cancellation_keys import stored_keys
+from tests.stores import apply, call, finished_commit, outgoing, shop
 
 
 @pytest.fixture
@@ -40,7 +43,7 @@ def test_a_run_is_found_by_its_id_and_by_those_of_its_calls(control: Control) ->
 def test_unknown_call_may_still_be_queued(control: Control) -> None:
     sent = CallId(new_id())
     assert run_cancellations.cancel_run(control, sent).run_id == sent
-    assert control.store.traffic.cancels.are_dropped([sent]) == {sent}
+    assert stored_keys(control.store, [sent]) == {sent}
     with pytest.raises(NotFound):
         run_cancellations.cancel_run(control, "nonsense")
 
@@ -108,6 +111,40 @@ def test_a_running_call_that_has_ended_does_not_wait_for_other_workers(
     assert cancellations.await_workers(control, [sent]) == ()
     run = cancellations.request_run(control, "c1")
     assert cancellations.await_workers(control, [sent, run]) == ("w1",)
+
+
+@pytest.mark.parametrize("whole", [False, True])
+@pytest.mark.parametrize("is_recorded", [False, True])
+@pytest.mark.parametrize(("network", "expected"), [("other", ()), ("shop", ("w1",))])
+def test_only_a_worker_that_can_receive_the_call_is_awaited(
+    control: Control, monkeypatch, whole: bool, is_recorded: bool, network: str, expected: tuple
+) -> None:
+    monkeypatch.setattr(confirmations, "_LATE_AFTER", 0.0)
+    monkeypatch.setattr(cancellations, "CONFIRM_TIMEOUT", 0.05 if expected else 60.0)
+    apply(control.store, structs.replace(shop(), name="other"))
+    confirm(control, 0)
+    sent = CallId(new_id())
+    if is_recorded:
+        queued = call(sent, run_id=sent, network=network, status=CallStatus.QUEUED, worker="")
+        control.store.traffic.recorder.begin([queued])
+    else:
+        queue = f"{network}.parse.rows"
+        control.broker.declare([QueueSpec(name=queue)])
+        control.broker.publish([outgoing(sent, queue, run_id=sent)])
+    cancel = run_cancellations.cancel_run if whole else cancellations.cancel
+    assert cancel(control, sent).unconfirmed == expected
+
+
+def test_a_run_awaits_the_workers_of_each_network_with_one_of_its_calls(
+    control: Control, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(cancellations, "CONFIRM_TIMEOUT", 0.05)
+    apply(control.store, structs.replace(shop(), name="other"))
+    confirm(control, 0)
+    output = outgoing("next", "shop.store.save", run_id="run")
+    first = finished_commit("run", output, run_id="run", network="other")
+    control.store.traffic.recorder.commit([first])
+    assert run_cancellations.cancel_run(control, "run").unconfirmed == ("w1",)
 
 
 def test_a_cancelled_canvas_names_workers_that_may_start_its_steps(control: Control) -> None:

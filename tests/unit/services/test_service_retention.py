@@ -14,6 +14,7 @@ from flowctl.services import change_log
 from flowctl.services.control import Control
 from flowctl.services.records import retention
 from flowctl.services.runs import run_cancellations
+from tests.cancellation_keys import stored_keys
 from tests.stores import call, finished_commit
 
 SOON = datetime.now(UTC)
@@ -80,4 +81,4 @@ def test_cancellation_outlives_its_records_since_the_call_may_be_queued(control:
     run_cancellations.cancel_run(control, queued)
     retention.keep(control, "calls", 0.000001)
     retention.collect(control, retention.ages(control), with_cancellations=True)
-    assert control.store.traffic.cancels.are_dropped([queued]) == {queued}
+    assert stored_keys(control.store, [queued]) == {queued}

@@ -21,6 +21,7 @@ from flowctl.services.calls.run_progress import RunProgress
 from flowctl.services.control import Control
 from flowctl.services.runs import found_runs, removed_failures, tagged_cancellations
 from tests import stores
+from tests.cancellation_keys import stored_keys
 from tests.stores import NOON
 
 QUEUES = {"store.save": "shop.store.save"}
@@ -51,7 +52,7 @@ def reminder(order: int, key: str = "") -> Send:
 
 
 def dropped(me: Control, run: str, ids: list[str]) -> set[str]:
-    return me.store.traffic.cancels.are_dropped([run, *map(alone, ids)])
+    return stored_keys(me.store, [run, *map(alone, ids)])
 
 
 def test_other_orders_end_only_by_force(me: Control) -> None:

@@ -23,6 +23,7 @@ from agentd.worker.cancellation_watch import RECALL_INTERVAL
 from agentd.worker.intake.cancellations import Cancellations
 from flowctl.clock import SystemClock
 from flowctl.errors import StateUnavailable
+from flowctl.model.calls.cancellation_keys import Cancellable
 from flowctl.model.cluster.placement import Create
 from flowctl.model.ids import CallId, RunId
 from flowctl.model.networks.flow import Task
@@ -229,7 +230,8 @@ def test_a_worker_that_starts_does_not_reopen_earlier_cancellations(
     cancels.cancel_run("earlier")
     AssignmentWatcher(control, identity, print, print, print).tick()
     cancels.cancel_run("later")
-    assert cancels.are_confirmed(["earlier", "later"]) == {"earlier"}
+    first_calls = [Cancellable("earlier"), Cancellable("later")]
+    assert list(cancels.find_cancelled(first_calls, confirmed=True)) == ["earlier"]
 
 
 def test_a_worker_forgets_cancellations_that_were_deleted(control: Control, tmp_path: Path) -> None:
