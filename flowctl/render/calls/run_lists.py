@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
-from datetime import datetime
+from datetime import datetime, timedelta
 from typing import Any
 
 from msgspec.structs import replace
@@ -113,6 +113,9 @@ def _number(value: Any, _now: datetime) -> str:
 
 def runs(values: Sequence[ListedRun], now: datetime, *, footer: str = "", width: int = 0) -> Table:
     """Return the table of runs; with a `width`, for a screen on which the last column must fit."""
+    # A slow search finds runs that have begun or lasted after `now` was read.
+    ends = (run.began_at + timedelta(seconds=run.seconds or 0) for run in values if run.began_at)
+    now = max([now, *ends])
     known = {field.key: field for field in RUNS}
     is_narrow = 0 < width < _NARROW
     bar = _SHORT_BAR if width >= _NARROW else 0

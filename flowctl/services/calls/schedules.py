@@ -20,6 +20,7 @@ from flowctl.planning import socket_state
 from flowctl.planning.schedule import due_text, next_due
 from flowctl.portable.celery.names import BEAT_PROCESSOR
 from flowctl.services.calls import calls
+from flowctl.services.cluster import fleet
 from flowctl.services.control import Control
 from flowctl.services.networks import sockets
 from flowctl.services.object_names import scope
@@ -49,6 +50,9 @@ def _row(control: Control, processor: Processor, socket: Socket, schedule: Sched
     due = next_due(schedule, anchor, since=max(anchor, now)) if fires else None
     if fires and due is None:
         due = next_due(schedule, anchor)  # its last time has passed, but was not processed
+    missed = next_due(schedule, anchor) if fires else None
+    if missed and missed <= now and not fleet.leader(control):
+        due = missed
     is_overdue = due is not None and due <= now
     ran = control.store.scheduling.last_fire(socket.queue, called=True)
     return ScheduleRow(socket.name, socket.network, schedule, ran, due, suspension, is_overdue)

@@ -106,3 +106,13 @@ def test_a_single_time_is_done_only_when_it_was_called(control, clock, declare, 
     assert status() == "overdue"
     lead().fire(clock.now())
     assert status() == end
+
+
+@pytest.mark.parametrize("times", [{"every": 60}, {"cron": "* * * * *"}])
+def test_a_repeating_schedule_is_overdue_without_a_scheduler(control, clock, declare, times):
+    declare(parse={"sockets": tick(**times)})
+    clock.pass_(150)
+    (row,) = schedules.list_schedules(control)
+    assert (row.status, row.next < clock.now()) == ("overdue", True)
+    control.store.scheduling.acquire("main", 60)
+    assert schedules.list_schedules(control)[0].status == "running"

@@ -23,6 +23,7 @@ from flowctl.render.basics.table import to_document
 from flowctl.render.cluster import fleet as fleet_views
 from flowctl.render.cluster.health import findings, reasons
 from flowctl.render.networks import flow_tables as flow_views
+from flowctl.services.cluster import reserved
 from flowctl.services.control import Control, open_control
 from flowctl.services.object_names import refuse_unknown
 from flowctl.text.formatting import age, harmless, plural
@@ -61,7 +62,7 @@ def _page(session: Session, control: Control, summary: Status) -> str:
     failed = f"more than {summary.failed:,}" if summary.has_more_failed else f"{summary.failed:,}"
     lines = [
         f"scheduler  {leader}",
-        f"agents     {_agents(summary)}",
+        f"agents     {_agents(control, summary)}",
         f"workers    {summary.workers:,}",
         f"queues     {_count(summary.waiting)} waiting{delayed}, {_dead(summary.dead)}",
         f"calls      {failed} failed on record",
@@ -95,14 +96,12 @@ def _verdict(summary: Status) -> str:
     return "no problems\n"
 
 
-def _agents(summary: Status) -> str:
-    running = sum(agent.status == "running" for agent in summary.agents)
-    slots = sum(agent.slots for agent in summary.agents if agent.status == "running")
-    used = sum(
-        processor.spec.executors_for(processor.deployed_concurrency)
-        for processor in summary.processors
-    )
-    return f"{running} of {len(summary.agents)} running, {used} of {plural(slots, 'slot')} in use"
+def _agents(control: Control, summary: Status) -> str:
+    running = [agent for agent in summary.agents if agent.status == "running"]
+    slots = plural(sum(agent.slots for agent in running), "slot")
+    by_agent = reserved.used_slots(control)
+    used = sum(by_agent[agent.name] for agent in running)
+    return f"{len(running)} of {len(summary.agents)} running, {used} of {slots} in use"
 
 
 def _dead(number: int | None) -> str:

@@ -297,11 +297,13 @@ class FlowMeter:
         change = self._change(queue)
         counts = self._counts(queue)
         taken = counts.unacked
+        # Calls that have started since the last sample are no backlog.
+        growth = change if counts.waiting else min(0.0, change)
         return PlugLive(
             depth=depth,
             in_rate=None if leaving is None else rates.arrival_rate(leaving, change),
             out_rate=leaving,
-            trend=rates.trend(leaving or 0.0, change),
+            trend=rates.trend(leaving or 0.0, growth),
             limit=limit,
             in_progress=min(taken, self._concurrency.get(processor_of(socket), taken)),
             waiting=counts.waiting,

@@ -97,11 +97,13 @@ def _level(row: QueueRow, live: PlugLive | None) -> QueueRates:
     is_filled = live is not None and bool(live.depth or live.held)
     if live is None or not (live.in_rate or live.out_rate or is_filled):
         return idle
+    # The row was read at another moment than the rates.
+    has_trend = live.in_rate is not None and is_filled and bool(row.waiting)
     return structs.replace(
         idle,
         in_rate=live.in_rate,
         out_rate=live.out_rate,
-        trend=str(live.trend if live.in_rate is not None and is_filled else Trend.STEADY),
+        trend=str(live.trend if has_trend else Trend.STEADY),
         seconds=(live.fills_in or live.drains_in) if is_filled else None,
         limit=live.limit,
     )

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from dataclasses import replace
 from datetime import timedelta
 from pathlib import Path
 
 import pytest
 from msgspec import structs
 
+from flowctl.broker.base import Depth
 from flowctl.config.settings import load
 from flowctl.errors import InvalidInput, NotFound
 from flowctl.features.graph.drawing import cards
@@ -142,6 +144,14 @@ def test_unknown_focus_suggests_the_nearest_name(control: Control) -> None:
     assert caught.value.near == "parse"
     with pytest.raises(InvalidInput):
         flow_graphs.graph(whole, GraphSelection(focus="parse", hops=-1))
+
+
+def test_a_queue_whose_calls_all_run_does_not_grow(control: Control) -> None:
+    begin(control)
+    before = {QUEUE: (NOON - timedelta(seconds=10), 0.0)}
+    meter = flow_graphs.read_meter(control, control.store.flows.topology("shop"), before)
+    plug = replace(meter, depths={QUEUE: Depth(unacked=2)}).read().overlay.plugs[PLUG]
+    assert (plug.depth, plug.waiting, plug.trend) == (2, 0, Trend.STEADY)
 
 
 def test_an_empty_queue_does_not_drain(control: Control) -> None:
