@@ -232,6 +232,13 @@ class TaskLoad(Struct, frozen=True, kw_only=True):
     """Its part of the time of its processor's executors, 0 to 1."""
     paused: bool = False
     """Whether the task itself is paused, whatever its processor is."""
+    is_failing: bool = False
+    """See `TaskFailures`; the verdict may name another trouble."""
+    failed_attempts: int = 0
+    """In the last minute, as are `failed_runs`."""
+    failed_runs: int = 0
+    retrying: int = 0
+    """Calls that wait for another attempt."""
 
 
 class JoinRow(Struct, frozen=True):

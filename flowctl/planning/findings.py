@@ -8,7 +8,7 @@ checks.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping
 from datetime import datetime, timedelta
 
 from msgspec.structs import replace
@@ -18,13 +18,16 @@ from flowctl.model.addresses import (
     SocketName,
     address_of,
     address_prefix,
+    live_queue,
     network_of,
     processor_of,
     short_name_of,
+    socket_of,
     split_queue,
 )
 from flowctl.model.calls.call_queries import MOST_COUNTED
 from flowctl.model.calls.calls import Call
+from flowctl.model.calls.failing_tasks import TaskFailures
 from flowctl.model.calls.joining import IncompleteJoins
 from flowctl.model.cluster.alerts import Alert
 from flowctl.model.cluster.findings import Finding, Severity
@@ -277,7 +280,8 @@ def dead_letters(queue: QueueName, processor: str, count: int) -> Finding:
     """Return the finding about a queue of dead letters that is not empty."""
     text = f"{plural(count, 'dead letter')} in {queue}"
     notice = about_queue(queue, processor, text, "flowctl errors lists the failed calls")
-    return replace(notice, check=DEAD_LETTERS, severity=Severity.WARNING)
+    task = socket_of(live_queue(queue))
+    return replace(notice, check=DEAD_LETTERS, severity=Severity.WARNING, failing_task=task)
 
 
 def incomplete_joins(joins: IncompleteJoins, now: datetime, runs: str, noun: str) -> Finding:
@@ -319,15 +323,20 @@ def failed_runs(last: Call, count: int, to_replay: str) -> Finding:
         name=last.id,
         network=last.network,
         processor=processor_of(last.socket),
+        failing_task=last.socket,
     )
 
 
 def failed_calls(
-    last: Call, count: int, period: str = "", sockets: Sequence[SocketName] = ()
+    last: Call,
+    count: int,
+    period: str = "",
+    sockets: Mapping[SocketName, int] | None = None,
+    runs: int = 0,
 ) -> Finding:
     """Return the finding about `count` failed calls of one processor; `last` is the newest.
 
-    `sockets` has the socket of each of them, if the processor has several.
+    `sockets` has their number by socket, if the processor has several. `runs` is 0 if unknown.
     """
     processor = processor_of(last.socket)
     tasks = Counter(sockets).most_common()
@@ -337,6 +346,8 @@ def failed_calls(
     if len(tasks) > 1:
         parts = [f"{short_name_of(socket)}: {calls:,}" for socket, calls in tasks]
         text += f" ({first_of(parts)})"
+    if 0 < runs < count:
+        text += f", in {plural(runs, 'run')}"
     if last.failure:
         text += f", the last with {last.failure.type}"
     return Finding(
@@ -349,4 +360,33 @@ def failed_calls(
         name=last.id,
         network=last.network,
         processor=processor,
+        failing_task="" if len(tasks) > 1 else last.socket,
+    )
+
+
+def failing_attempts(network: str, socket: SocketName, failures: TaskFailures) -> Finding:
+    """Return the finding about a task whose attempts fail, and are retried or caught."""
+    facts = []
+    if failures.attempts:
+        total = failures.attempts + (failures.successes or 0)
+        share = "" if failures.successes is None else f" of {total:,}"
+        facts.append(f"{failures.attempts:,}{share} in the last minute")
+    if failures.retrying:
+        facts.append(f"{plural(failures.retrying, 'call')} waiting for a retry")
+    last = failures.last
+    if failure := last and last.failure:
+        facts.append(f"the last with {failure.type}")
+    processor = processor_of(socket)
+    logs = f"flowctl logs {address_of(network, processor)}"
+    return Finding(
+        "calls",
+        Severity.WARNING,
+        f"attempts of {address_of(network, socket)} fail: {', '.join(facts)}",
+        f"flowctl show call {last.id[:12]}" if last else logs,
+        f": {failure.message}" if failure else "",
+        kind="socket",
+        name=socket,
+        network=network,
+        processor=processor,
+        failing_task=socket,
     )

@@ -44,6 +44,7 @@ if TYPE_CHECKING:
     from flowctl.state.calls.part_counts import PartCounts
     from flowctl.state.calls.partitions import Partitions
     from flowctl.state.calls.previous_release import PreviousQueues
+    from flowctl.state.calls.recent_failures import RecentFailures
     from flowctl.state.calls.retried_calls import RetriedCalls
     from flowctl.state.calls.reused_keys import ReusedKeys
     from flowctl.state.calls.run_branches import RunBranches
@@ -169,6 +170,7 @@ class Traffic:
     """Keys that are used again after a cancellation."""
     retries: RetriedCalls = _repository("state.calls.retried_calls", "RetriedCalls")
     """Reopens calls whose messages are sent again."""
+    recent_failures: RecentFailures = _repository("state.calls.recent_failures", "RecentFailures")
     silent_failures: SilentFailures = _repository("state.calls.silent_failures", "SilentFailures")
     """Finds failed calls without a dead letter."""
     deadlines: Deadlines = _repository("state.calls.canvas_deadlines", "Deadlines")

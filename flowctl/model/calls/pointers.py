@@ -14,7 +14,8 @@ Path = tuple[int, ...]
 
 CAUGHT_MARK = "+"
 HANDLER_MARK = "^"
-_MARKS = f"?!{CAUGHT_MARK}{HANDLER_MARK}*@"
+DEADLINE_MARK = "@"
+_MARKS = f"?!{CAUGHT_MARK}{HANDLER_MARK}*{DEADLINE_MARK}"
 """The marks in the text of a pointer, in the order of its flags."""
 MARKS_AFTER_CAUGHT = _MARKS.partition(CAUGHT_MARK)[2]
 

@@ -20,6 +20,7 @@ METRICS: dict[str, dict[str, str]] = {
         "failures": "calls that failed in the last minute",
         "stalled": "seconds for which its work has not moved, once that is unusually long",
     },
+    "task": {"failing_attempts": "failed attempts while most fail, and are retried or caught"},
     "network": {"unhandled": "runs that failed without a dead letter or an error plug"},
     "agent": {
         "cpu": "percent",
@@ -193,4 +194,4 @@ def subject(kind: str, name: str, alert: str) -> tuple[str, str]:
         "server",
     ):  # no objects: show the alert
         return "alert", alert
-    return ("socket" if kind == "schedule" else kind), name
+    return ("socket" if kind in ("schedule", "task") else kind), name

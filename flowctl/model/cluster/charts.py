@@ -89,6 +89,9 @@ class Traffic(Struct, array_like=True):
     """The number of ended calls by `bucket_of` their duration."""
     unstarted: int = 0
     """Calls that ended before their function started, and so have no duration."""
+    attempts: int = 0
+    """Attempts with an outcome, also those that are repeated; see `calls/failing_tasks.py`."""
+    failed_attempts: int = 0
 
     @property
     def calls(self) -> int:
@@ -113,6 +116,8 @@ class Traffic(Struct, array_like=True):
         self.bytes_in += other.bytes_in
         self.bytes_out += other.bytes_out
         self.unstarted += other.unstarted
+        self.attempts += other.attempts
+        self.failed_attempts += other.failed_attempts
         for bucket, number in other.durations.items():
             self.durations[bucket] = self.durations.get(bucket, 0) + number
 

@@ -37,6 +37,8 @@ class Finding(Struct, frozen=True):
     network: str = ""
     processor: str = ""
     """The processor that the object is, or belongs to."""
+    failing_task: str = ""
+    """The `processor.socket` whose failures it reports, if those of one."""
 
     @property
     def sentence(self) -> str:

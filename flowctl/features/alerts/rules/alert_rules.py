@@ -43,6 +43,7 @@ DEFAULTS = (
         name="no-worker", kind="processor", metric="running", below=1, hold=30, severity="critical"
     ),
     Rule(name="failing", kind="processor", metric="failures", above=10),
+    Rule(name="attempts-failing", kind="task", metric="failing_attempts", above=2, hold=60),
     Rule(name="failed-runs", kind="network", metric="unhandled", above=0),
     Rule(
         name=NO_PROGRESS, kind="processor", metric="stalled", above=0, quiet=0, severity="critical"
@@ -209,7 +210,7 @@ MEASUREMENTS = {
 """The text for the value and the object of each metric that only the scheduler measures."""
 CHECKED_RULES = frozenset(
     {"dead-letters", "no-worker", "failing", "host-silent", "broker-blocked", "canary-undecided"}
-    | {"host-unhealthy", "extension-faulty", "failed-runs", "backup-old"}
+    | {"host-unhealthy", "extension-faulty", "failed-runs", "backup-old", "attempts-failing"}
 )
 """The default rules whose conditions `flowctl status` checks itself, without a delay."""
 MEMBER_RULES = frozenset({"server-missing", "standby-lagging", "standby-asynchronous"})

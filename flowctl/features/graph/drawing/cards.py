@@ -130,6 +130,9 @@ def troubles(numbers: ProcessorLive) -> Iterator[Fact]:
     yield from _count("✗", numbers.dead_letters, Role.BAD, letters, "dead")
     if not numbers.dead_letters:
         yield from _count("✗", numbers.failures, Role.BAD, "just failed", "failed")
+    if numbers.is_failing and not (numbers.dead_letters or numbers.failures):
+        wordings = ("attempts fail", "failing") if numbers.do_attempts_fail else ("failing",)
+        yield Fact("✗", wordings, Role.BAD)
     yield from _count("‖", numbers.paused_sockets, Role.WARN, "paused")
     if numbers.sides:
         yield _canary(numbers.sides)

@@ -93,7 +93,7 @@ class GraphSnapshot:
 
 def _failures(numbers: ProcessorLive | None) -> dict[str, int]:
     numbers = numbers or ProcessorLive()
-    return {"failures": numbers.failures, "dead": numbers.dead_letters}
+    return {"failures": numbers.failures or numbers.failed_runs, "dead": numbers.dead_letters}
 
 
 class GraphView(View):
@@ -233,7 +233,8 @@ class GraphView(View):
     def _urgency(self, card: str) -> tuple[bool, int, int]:
         """Return how much a card needs attention, for comparisons."""
         numbers = (self.seen.reading.overlay.of(card) if self.seen else None) or ProcessorLive()
-        return bool(numbers.limiting), numbers.dead_letters + numbers.failures, numbers.waiting
+        failures = numbers.dead_letters + numbers.failures or numbers.is_failing
+        return bool(numbers.limiting), failures, numbers.waiting
 
     def on_graph_widget_sized(self) -> None:
         """Adapt the drawing to the new size."""

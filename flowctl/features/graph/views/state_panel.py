@@ -189,7 +189,12 @@ class Selected:
             text = plural(numbers.dead_letters, "dead letter")
         elif numbers.failures:
             text = f"{plural(numbers.failures, 'call')} failed in the last {duration(SPAN)}"
+        elif numbers.failed_runs:
+            text = f"{plural(numbers.failed_runs, 'run')} failed here in the last minute"
         else:
+            if numbers.do_attempts_fail:
+                advice = "They are retried or caught, so their calls have not failed."
+                yield Note("✗", "Most attempts fail", Tone.BAD, advice, [])
             return
         keys = self._keys(("look.failures", "traceback and input"))
         yield Note("✗", text, Tone.BAD, "", [*keys, *retry_hint(self.target, self.key)])

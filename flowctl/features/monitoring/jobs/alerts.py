@@ -31,7 +31,7 @@ from flowctl.features.monitoring.jobs.server_members import MemberMeter
 from flowctl.features.monitoring.jobs.stalls import StallMeter
 from flowctl.features.monitoring.jobs.stats import agent_values
 from flowctl.features.monitoring.rules import backup_findings
-from flowctl.features.monitoring.services import certificates, checks
+from flowctl.features.monitoring.services import certificates, checks, task_failures
 from flowctl.features.monitoring.services.certificates import Certificate
 from flowctl.model.addresses import QueueName, is_dead, network_of
 from flowctl.model.cluster.alerts import METRICS, Alert, Rule
@@ -87,6 +87,7 @@ class AlertMonitor:
         self._began = inf
         self._stalls = StallMeter(control)
         self._failed_runs = FailedRunMeter(control)
+        self._failures = task_failures.FailureMeter()
         self._members = MemberMeter(control)
         self._reminders = Reminders()
         self._without_work: tuple[object, Readings] = None, {}
@@ -98,12 +99,14 @@ class AlertMonitor:
         active = {_key(alert): alert for alert in self._control.store.alerts.list()}
         moment = self._control.clock.monotonic()
         snapshot = self._snapshots.current()
-        failures = checks.recent_failures(self._control)
+        tasks = self._failures.read(self._control)
+        failures = checks.recent_failures(self._control, tasks)
         report = self._control.store.scheduling.extensions()
         described = {
             **dict(self._canaries(snapshot, now)),
             **extension_readings(report, snapshot.fleet.agents),
             **self._failed_runs.read(),
+            **task_readings(tasks, active.values()),
             **backup_readings(self._control.store.backups.records(), now),
             **self._members.read(snapshot.fleet.agents),
         }
@@ -363,6 +366,23 @@ def processor_readings(
             )
         failures = float(failed.get((processor.network, processor.name), 0))
         readings["processor", processor.network, processor.name, "failures"] = failures
+    return readings
+
+
+def task_readings(
+    tasks: task_failures.Failures, active: Iterable[Alert]
+) -> dict[Subject, tuple[float, str]]:
+    """Return the failed attempts and the text of each task whose attempts fail."""
+    readings: dict[Subject, tuple[float, str]] = {
+        ("task", alert.network, alert.object, "failing_attempts"): (0.0, "")
+        for alert in active
+        if alert.kind == "task"
+    }
+    for task, failures in tasks.items():
+        if failures.do_attempts_fail:
+            text = findings.failing_attempts(*task, failures).text
+            count = max(failures.attempts, failures.retried)
+            readings["task", *task, "failing_attempts"] = count, text
     return readings
 
 

@@ -31,9 +31,9 @@ from flowctl.features.monitoring.rules.stalls import (
     find_stall,
     is_excused,
     long_calls,
-    socket_of,
 )
-from flowctl.model.addresses import QueueName, queue_of, split_queue
+from flowctl.features.monitoring.services import usual_durations
+from flowctl.model.addresses import QueueName, queue_of
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.held_calls import HoldReason
@@ -172,24 +172,10 @@ class StallMeter:
         if moment - self._longest_at >= _KEPT:
             self._longest.clear()
             self._longest_at = moment
-        socket = socket_of(processor, call)
-        batch_size = call.batch_size or (socket.batch.size if socket and socket.batch else 0)
-        key = queue_of(network, call.socket), batch_size
+        key = queue_of(network, call.socket), call.batch_size
         if key not in self._longest:
-            self._longest[key] = self._read_longest(*key)
+            self._longest[key] = usual_durations.longest(self._control, processor, call, network)
         return self._longest[key]
-
-    def _read_longest(self, name: QueueName, batch_size: int) -> float | None:
-        """Return the seconds of the longest successful call or batch of a socket.
-
-        Calls under its former names count too.
-        """
-        store = self._control.store
-        samples = store.call_samples
-        read = partial(samples.longest_batch, size=batch_size) if batch_size else samples.longest
-        names = {span.name for span in store.renaming.history().spans(name)}
-        durations = (read(*split_queue(queue)) for queue in names)
-        return max((seconds for seconds in durations if seconds is not None), default=None)
 
 
 def _key(processor: Processor) -> Key:

@@ -18,6 +18,7 @@ from flowctl.broker.base import Depth
 from flowctl.model.addresses import QueueName, SocketName, address_of, network_of, processor_of
 from flowctl.model.calls.call_events import Attempt
 from flowctl.model.calls.call_totals import OUTCOMES
+from flowctl.model.calls.failing_tasks import has_failed, is_judged
 from flowctl.model.cluster.charts import BY_VERSION, Traffic, bucket_of
 from flowctl.model.cluster.reports import Sample
 from flowctl.model.states import CallStatus
@@ -41,10 +42,14 @@ class TrafficMeter:
         """By network, socket and plug, and by the version that ran the calls (0: none is known)."""
 
     def count(self, network: str, attempts: Iterable[Attempt]) -> None:
-        """Add the calls of a commit that have ended."""
+        """Add the attempts of a commit, and its calls that have ended."""
         for attempt in attempts:
-            if attempt.status in OUTCOMES and attempt.finished >= self._first:
-                traffic = self._inputs[network, attempt.socket, attempt.plug, attempt.version]
+            if attempt.finished < self._first:
+                continue
+            traffic = self._inputs[network, attempt.socket, attempt.plug, attempt.version]
+            traffic.attempts += is_judged(attempt)
+            traffic.failed_attempts += has_failed(attempt)
+            if attempt.status in OUTCOMES:
                 traffic.taken += 1
                 traffic.failed += attempt.status == CallStatus.FAILED and not attempt.is_caught
                 traffic.bytes_in += attempt.input_size
@@ -77,7 +82,7 @@ class TrafficMeter:
         ]
         by_version = self._version_samples(now, empty)
         for queue, traffic in [*self._of_queues(since, now, model), *grown]:
-            if traffic.taken or traffic.growth:
+            if traffic.taken or traffic.growth or traffic.attempts:
                 by_object["queue", queue].add(traffic)
                 by_object["network", network_of(QueueName(queue))].add(traffic)
         return [
@@ -96,7 +101,7 @@ class TrafficMeter:
         """Return the traffic of each version of each processor."""
         versions: dict[tuple[str, int], Traffic] = defaultdict(empty)
         for (network, socket, _, version), traffic in self._inputs.items():
-            if version:
+            if version and traffic.taken:
                 processor = address_of(network, processor_of(SocketName(socket)))
                 versions[processor, version].add(traffic)
         return [

@@ -76,6 +76,12 @@ class ProcessorLive(Struct, frozen=True, kw_only=True):
     utilisation: float | None = None
     """The busy part of its present concurrency, 0 to 1."""
     failures: int = 0
+    """Calls that failed in the time range of the rates."""
+    is_failing: bool = False
+    """See `TaskFailures`, also for the next three; only the cards of a live graph have them."""
+    do_attempts_fail: bool = False
+    failed_attempts: int = 0
+    failed_runs: int = 0
     status: str = ""
     limiting: str = ""
     """Why it limits its flow; empty if it does not."""
@@ -162,11 +168,22 @@ def with_sum(whole: ProcessorLive, parts: Sequence[ProcessorLive]) -> ProcessorL
         waits=tuple(sorted((w for part in parts for w in part.waits), key=lambda w: -w.count)),
         measured_at=next(filter(None, (part.measured_at for part in parts)), None),
         gathers=all(part.gathers for part in parts if part.incomplete),
+        is_failing=any(part.is_failing for part in parts),
+        do_attempts_fail=any(part.do_attempts_fail for part in parts),
         **{name: sum(getattr(part, name) for part in parts) for name in _COUNTS},
     )
 
 
-_COUNTS = ("failures", "waiting", "dead_letters", "incomplete", "delayed", "retrying")
+_COUNTS = (
+    "failures",
+    "failed_attempts",
+    "failed_runs",
+    "waiting",
+    "dead_letters",
+    "incomplete",
+    "delayed",
+    "retrying",
+)
 
 
 class Overlay(Struct, frozen=True, kw_only=True):

@@ -5,22 +5,22 @@ That is so if it is due, and does not complete in its usual time.
 A *long call* is one that a worker reports as running for some seconds. For example, a task without
 a timeout has taken 40 s at most. Its call stalls after 120 s (`FACTOR`) if it blocks others, and
 otherwise after `ALONE`. Without a long call, a processor stalls if calls wait and none ends for
-`NO_CALL`.
+`NO_CALL`. Before that, a long call may be *unusual*, which is only a notice.
 
 The text of a stall is stored in its alert, and `named_call` reads the ID of the call from there.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from datetime import datetime
 from math import inf
 
 from msgspec import Struct
 
-from flowctl.model.addresses import short_name_of
+from flowctl.model.addresses import address_prefix, short_name_of
 from flowctl.model.cluster.fleet import LongCall, Worker
-from flowctl.model.networks.flow import Processor, SocketSpec
+from flowctl.model.networks.flow import Processor, SocketSpec, Track
 from flowctl.model.states import AgentStatus
 from flowctl.text.formatting import age, duration, plural
 
@@ -37,6 +37,8 @@ This applies if its task has neither a successful call on record nor a timeout.
 """
 NO_CALL = 300.0
 """Seconds for which calls may wait while none runs."""
+UNUSUAL, NEVER_ENDED = 30.0, 60.0
+"""Least seconds for the notice about a long call, with and without a successful one on record."""
 SHORT_ID = 12
 REPORTING = frozenset({AgentStatus.STARTING, AgentStatus.RUNNING, AgentStatus.DRAINING})
 """The states of agents whose reports about workers are up to date."""
@@ -104,6 +106,28 @@ def find_stall(work: DueWork, longest: Longest, now: datetime) -> Stall | None:
     )
     reason = next((worker.reason for worker in work.workers if worker.reason), "")
     return Stall(work.still, f"{text}: {reason.splitlines()[0]}" if reason else text)
+
+
+def find_unusual(
+    processor: Processor, workers: Sequence[Worker], longest: Longest, now: datetime
+) -> Iterator[tuple[LongCall, str]]:
+    """Yield the oldest call of each task with a text, if no successful call took nearly as long.
+
+    Such a call is worth a notice long before it has stalled, whatever its timeout is.
+    """
+    has_ended_any = any(worker.call_report and worker.call_report.ended for worker in workers)
+    for call in {call.socket: call for call in reversed(long_calls(workers))}.values():
+        seconds = (now - call.since).total_seconds()
+        if seconds < UNUSUAL:
+            continue
+        usual = longest(call)
+        text = f"{address_prefix(processor.network)}{call.socket}"
+        if usual is not None and seconds >= FACTOR * usual:
+            yield call, f"{text} takes unusually long ({_usual_text(usual)}): {describe(call, now)}"
+        # Without records of successes, only the workers know whether calls end.
+        is_known = processor.spec.track is Track.ALL or not has_ended_any
+        if usual is None and is_known and seconds >= NEVER_ENDED:
+            yield call, f"{text} has no successful call on record: {describe(call, now)}"
 
 
 def describe(call: LongCall, now: datetime) -> str:

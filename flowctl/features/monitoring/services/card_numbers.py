@@ -27,7 +27,9 @@ from flowctl.features.monitoring.rules.live import (
 )
 from flowctl.features.monitoring.services import flow_graphs, send_rates
 from flowctl.features.monitoring.services.flow_graphs import FlowMeter, Reading, group_by
+from flowctl.features.monitoring.services.task_failures import FailureMeter, Failures
 from flowctl.model.addresses import QueueName, SocketName, dead_queue, queue_of
+from flowctl.model.calls.failing_tasks import NO_FAILURES, TaskFailures
 from flowctl.model.calls.held_calls import HoldReason
 from flowctl.model.calls.waits import DELAY, JOIN, Wait
 from flowctl.model.cluster.evidence import Sides
@@ -80,6 +82,7 @@ class CardMeter:
 
     def __init__(self) -> None:
         self._stored: _Stored | None = None
+        self._failures = FailureMeter()
 
     def measure(self, control: Control, topology: Topology) -> Reading:
         """Return the current numbers of plugs, processors and sockets."""
@@ -90,7 +93,8 @@ class CardMeter:
         dead = [dead_queue(socket.queue) for socket in topology.sockets]
         meter = flow_graphs.read_meter(control, topology, stored.depths, dead)
         reading = meter.read()
-        overlay = _overlay(meter, reading, stored, _sides(control, topology))
+        failures = self._failures.read(control, topology.network.name)
+        overlay = _overlay(meter, reading, stored, _sides(control, topology), failures)
         return replace(reading, overlay=_with_held_sockets(overlay, topology))
 
 
@@ -177,7 +181,9 @@ def _history(
     return rates
 
 
-def _overlay(meter: FlowMeter, reading: Reading, stored: _Stored, canaries: list[Sides]) -> Overlay:
+def _overlay(
+    meter: FlowMeter, reading: Reading, stored: _Stored, canaries: list[Sides], failures: Failures
+) -> Overlay:
     topology = meter.topology
     known = reading.overlay
     sides = {both.processor: both for both in canaries}
@@ -205,6 +211,7 @@ def _overlay(meter: FlowMeter, reading: Reading, stored: _Stored, canaries: list
         own_sides = sides.get(name) if len(processor_sockets) == 1 else None
         for socket in processor_sockets:
             task = with_state(sockets[socket.name], processors[name])
+            task = _with_failures(task, failures.get((socket.network, socket.name), NO_FAILURES))
             sockets[socket.name] = structs.replace(task, sides=own_sides)
         processors[name] = with_sum(
             processors[name], [sockets[socket.name] for socket in processor_sockets]
@@ -214,6 +221,16 @@ def _overlay(meter: FlowMeter, reading: Reading, stored: _Stored, canaries: list
         | send_rates.of_edges(topology, stored.sent, reading),
         processors=processors | totals(topology, processors),
         sockets=sockets,
+    )
+
+
+def _with_failures(task: ProcessorLive, failures: TaskFailures) -> ProcessorLive:
+    return structs.replace(
+        task,
+        is_failing=failures.is_failing(task.dead_letters),
+        do_attempts_fail=failures.do_attempts_fail,
+        failed_attempts=failures.attempts,
+        failed_runs=failures.runs,
     )
 
 

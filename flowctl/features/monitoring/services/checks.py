@@ -10,6 +10,9 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from datetime import timedelta
+from functools import partial
+
+from msgspec.structs import replace
 
 from flowctl.clock import host_offset
 from flowctl.errors import BrokerUnavailable, Denied
@@ -22,6 +25,9 @@ from flowctl.features.monitoring.rules import (
     server_findings,
     stalls,
 )
+from flowctl.features.monitoring.services import task_failures, usual_durations
+from flowctl.features.monitoring.services.flow_graphs import group_by
+from flowctl.features.monitoring.services.task_failures import Failures, Task
 from flowctl.model.addresses import (
     QueueName,
     SocketName,
@@ -30,8 +36,8 @@ from flowctl.model.addresses import (
     socket_queue,
     split_queue,
 )
-from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call
+from flowctl.model.calls.failing_tasks import TaskFailures
 from flowctl.model.calls.joining import IncompleteJoins
 from flowctl.model.calls.runs import RunState, RunStatus
 from flowctl.model.cluster.alerts import subject
@@ -41,7 +47,7 @@ from flowctl.model.cluster.servers import Member
 from flowctl.model.networks.flow import Processor
 from flowctl.model.networks.schedule import Catchup, Overlap
 from flowctl.model.networks.webhooks import REFUSED
-from flowctl.model.states import CallStatus, DeploymentStatus
+from flowctl.model.states import DeploymentStatus
 from flowctl.model.summaries import QueueRow
 from flowctl.planning import findings, rollout_reports, socket_state
 from flowctl.services.access import accounts
@@ -60,8 +66,6 @@ _RECENT_REFUSAL = timedelta(minutes=10)
 _RECENT_SKIP = timedelta(hours=1)
 _LONG_OVERLAP = timedelta(hours=1)
 _MOST_SKIPS = 1000
-_MOST_FAILURES = 1000
-"""Maximum failures of one minute that are read."""
 
 
 @dataclass(frozen=True)
@@ -199,9 +203,24 @@ def _executors(observation: Observation) -> Iterator[Finding]:
 
 
 def _progress(observation: Observation) -> Iterator[Finding]:
-    """Yield the stalled processors; only the scheduler watches them for long enough."""
+    """Yield the stalled processors, which only the scheduler knows, and other long calls."""
+    named = set()
     for alert in alerts.list_stalls(observation.control, observation.network):
-        yield findings.stalled(alert, stalls.named_call(alert.sentence))
+        named.add(call_id := stalls.named_call(alert.sentence))
+        yield findings.stalled(alert, call_id)
+    agents = {agent.name for agent in observation.agents if agent.status in stalls.REPORTING}
+    workers = group_by(
+        (worker for worker in observation.workers if worker.agent in agents),
+        lambda worker: (worker.network, worker.processor),
+    )
+    now = observation.control.clock.now()
+    for processor in observation.processors:
+        own = workers.get((processor.network, processor.name), ())
+        longest = partial(usual_durations.longest, observation.control, processor)
+        for call, text in stalls.find_unusual(processor, own, longest, now):
+            if (call_id := call.id[: stalls.SHORT_ID]) not in named:
+                notice = findings.about(processor, text, f"flowctl cancel {call_id} ends it")
+                yield replace(notice, check=findings.PROGRESS)
 
 
 def _deployments(observation: Observation) -> Iterator[Finding]:
@@ -371,41 +390,40 @@ def _find_holding_run(control: Control, queue: QueueName) -> RunState | None:
 
 
 def _failures(observation: Observation) -> Iterator[Finding]:
-    """Report failed calls and runs; a single call only once, with the remedy for its run."""
+    """Report failing tasks and failed runs; a single call only once, with its run's remedy."""
+    control = observation.control
     of_runs = []
     with suppress(Denied):
-        of_runs = [finding for finding, _ in failed_runs(observation.control, observation.network)]
+        of_runs = [finding for finding, _ in failed_runs(control, observation.network)]
     named = {finding.name for finding in of_runs}
-    for finding, count in recent_failures(observation.control, observation.network):
-        if count > 1 or finding.name not in named:
-            yield finding
+    for task, failures in task_failures.read(control, observation.network).items():
+        for finding, count in _failed_calls(control, {task: failures}):
+            if count > 1 or finding.name not in named:
+                yield finding
+        if failures.do_attempts_fail:
+            yield findings.failing_attempts(*task, failures)
     yield from of_runs
 
 
-def recent_failures(control: Control, network: str = "") -> list[tuple[Finding, int]]:
+def recent_failures(control: Control, tasks: Failures | None = None) -> list[tuple[Finding, int]]:
     """Return a finding and a count for each processor whose calls failed in the last minute."""
-    recent = CallFilter(
-        network=network,
-        status=(CallStatus.FAILED,),
-        limit=_MOST_FAILURES,
-        most=1,
-        since=control.clock.now() - timedelta(minutes=1),
-    )
-    records = control.store.traffic.calls
-    if not records.count(recent):
-        return []
-    failed: dict[tuple[str, str], list[Call]] = {}
-    for call in records.page(recent)[0]:
-        failed.setdefault((call.network, processor_of(call.socket)), []).append(call)
-    return [(_failed_calls(control, calls), len(calls)) for _, calls in sorted(failed.items())]
+    by_processor: dict[tuple[str, str], dict[Task, TaskFailures]] = {}
+    for task, failures in (task_failures.read(control) if tasks is None else tasks).items():
+        by_processor.setdefault((task[0], processor_of(task[1])), {})[task] = failures
+    return [pair for group in by_processor.values() for pair in _failed_calls(control, group)]
 
 
-def _failed_calls(control: Control, calls: Sequence[Call]) -> Finding:
-    """Return the finding about a processor's failed calls; with several tasks, it names them."""
-    last = calls[0]
-    has_several = len(control.store.flows.sockets(last.network, processor_of(last.socket))) > 1
-    sockets = [call.socket for call in calls] if has_several else []
-    return findings.failed_calls(last, len(calls), "in the last minute", sockets)
+def _failed_calls(control: Control, tasks: Failures) -> Iterator[tuple[Finding, int]]:
+    """Yield the finding about the failed calls of some tasks of one processor, if they have any."""
+    failed = {socket: failures for (_, socket), failures in tasks.items() if failures.calls}
+    if calls := [failures.last for failures in failed.values() if failures.last]:
+        last = max(calls, key=lambda call: call.finished_at or control.clock.now())
+        has_several = len(control.store.flows.sockets(last.network, processor_of(last.socket))) > 1
+        counts = {socket: failures.calls for socket, failures in failed.items()}
+        count = sum(counts.values())
+        runs = failed[last.socket].runs if len(failed) == 1 else 0
+        named = counts if has_several else None
+        yield findings.failed_calls(last, count, "in the last minute", named, runs), count
 
 
 def failed_runs(control: Control, network: str = "") -> list[tuple[Finding, int]]:

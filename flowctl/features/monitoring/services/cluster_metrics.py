@@ -21,8 +21,17 @@ from prometheus_client.registry import Collector
 
 from flowctl.broker.base import Depth
 from flowctl.errors import BrokerUnavailable
+from flowctl.features.monitoring.services import task_failures
 from flowctl.model.addresses import QueueName, SocketName, processor_of, short_name_of, socket_name
-from flowctl.model.calls.call_totals import CAUGHT, MICROSECONDS, OUTCOMES, RANGES, Totals
+from flowctl.model.calls.call_totals import (
+    CAUGHT,
+    FAILED_ATTEMPTS,
+    MICROSECONDS,
+    OUTCOMES,
+    RANGES,
+    Totals,
+)
+from flowctl.model.calls.failing_tasks import NO_FAILURES
 from flowctl.model.cluster.fleet import Agent, Worker
 from flowctl.model.networks.flow import Processor, Track
 from flowctl.model.states import GONE, AgentStatus, CallStatus
@@ -39,6 +48,7 @@ _PROCESSOR = ("network", "processor")
 _QUEUE = (*_PROCESSOR, "queue")
 _TASK = (*_PROCESSOR, "task")
 _AGENT = ("agent",)
+_ByTask = Counter[tuple[str, ...]]
 _Rows = Iterable[tuple[Sequence[str], float]]
 
 
@@ -58,7 +68,7 @@ class ClusterMetrics(Collector):
         processors = control.store.flows.processors()
         yield from _all_calls(processors, control.store.call_totals.read())
         yield from _processors(processors, control.store.fleet.workers())
-        yield from _queues(control)
+        yield from _queues(control, processors)
         yield from _waits(control)
         yield _gauge(
             "alert_active",
@@ -115,6 +125,11 @@ def _all_calls(processors: Sequence[Processor], totals: Totals) -> Iterator[Metr
             tasks.append(_Counted((*place, socket.name), track, task_totals))
     yield from _calls("flowctl", _PROCESSOR, wholes)
     yield from _calls("flowctl_task", _TASK, tasks)
+    text = "Attempts that failed, whether they were the last, repeated or caught"
+    attempts = CounterMetricFamily("flowctl_task_failed_attempts", text, labels=_TASK)
+    for task in tasks:
+        attempts.add_metric(task.labels, task.totals[FAILED_ATTEMPTS])
+    yield attempts
 
 
 def _calls(prefix: str, labels: Sequence[str], counted: Iterable[_Counted]) -> Iterator[Metric]:
@@ -167,7 +182,7 @@ def _place(processor: Processor) -> tuple[str, str]:
     return processor.network, processor.name
 
 
-def _queues(control: Control) -> Iterator[Metric]:
+def _queues(control: Control, processors: Sequence[Processor]) -> Iterator[Metric]:
     rows = queues.rows_of(control)
     try:
         depths = backlog.depths(control, [row.name for row in rows])
@@ -192,20 +207,42 @@ def _queues(control: Control) -> Iterator[Metric]:
         yield _gauge("queue_unacknowledged_messages", text, _QUEUE, unacked)
     letters = ((values, depth.ready) for values, depth, is_dead in known if is_dead)
     yield _gauge("queue_dead_letters", "Messages of failed calls", _QUEUE, letters)
-    yield from _task_queues(rows, depths or {})
+    task_messages, task_letters = _task_depths(rows, depths or {})
+    text = "Messages that wait in the queues of a task"
+    yield _gauge("task_messages", text, _TASK, task_messages.items())
+    yield _gauge("task_dead_letters", "Messages of failed calls", _TASK, task_letters.items())
+    yield from _failing_tasks(control, processors, task_letters)
 
 
-def _task_queues(rows: Iterable[QueueRow], depths: Mapping[QueueName, Depth]) -> Iterator[Metric]:
-    waiting: Counter[tuple[str, ...]] = Counter()
-    dead: Counter[tuple[str, ...]] = Counter()
+def _task_depths(
+    rows: Iterable[QueueRow], depths: Mapping[QueueName, Depth]
+) -> tuple[_ByTask, _ByTask]:
+    """Return the waiting messages and the dead letters of each task."""
+    waiting: _ByTask = Counter()
+    dead: _ByTask = Counter()
     for row in rows:
         if row.name in depths and row.role in ("socket", "plug", "dead"):
             task = (row.network, row.reader, short_name_of(SocketName(row.target or row.owner)))
             (dead if row.role == "dead" else waiting)[task] += depths[row.name].ready
-    yield _gauge(
-        "task_messages", "Messages that wait in the queues of a task", _TASK, waiting.items()
-    )
-    yield _gauge("task_dead_letters", "Messages of failed calls", _TASK, dead.items())
+    return waiting, dead
+
+
+def _failing_tasks(
+    control: Control, processors: Sequence[Processor], dead: _ByTask
+) -> Iterator[Metric]:
+    known = task_failures.read(control)
+    tasks = {
+        (*_place(processor), socket.name): known.get(
+            (processor.network, socket_name(processor.name, socket.name)), NO_FAILURES
+        )
+        for processor in processors
+        for socket in processor.spec.sockets
+    }
+    failing = ((task, int(failures.is_failing(dead[task]))) for task, failures in tasks.items())
+    text = "Whether it has dead letters or recently failed calls, or most of its attempts fail"
+    yield _gauge("task_failing", text, _TASK, failing)
+    runs = ((task, failures.runs) for task, failures in tasks.items())
+    yield _gauge("task_failed_runs", "Runs that failed by it in the last minute", _TASK, runs)
 
 
 def _waits(control: Control) -> Iterator[Metric]:

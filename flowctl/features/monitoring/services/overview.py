@@ -2,7 +2,12 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+
+from msgspec.structs import replace
+
 from flowctl.features.monitoring.services import checks, flows, metrics, queue_rates
+from flowctl.model.cluster.findings import Finding
 from flowctl.model.networks.nodes import ProcessorType
 from flowctl.model.summaries import Overview, urgency
 from flowctl.services.control import Control
@@ -21,7 +26,7 @@ def read(control: Control, network: str = "") -> Overview:
     return Overview(
         at=control.clock.now(),
         leader=observation.leader,
-        findings=(*checks.run(observation), *queue_rates.bottlenecks(numbers)),
+        findings=(*_by_task(checks.run(observation)), *queue_rates.bottlenecks(numbers)),
         flows=tuple(flows.with_queues(control, observation.network, observation.queues)),
         agents=tuple(observation.agents),
         processors=tuple(observation.processors),
@@ -33,6 +38,19 @@ def read(control: Control, network: str = "") -> Overview:
         broker=observation.queues is not None,
         approvals=_count_approvals(control, observation),
     )
+
+
+def _by_task(findings: Iterable[Finding]) -> list[Finding]:
+    """Return the findings with one for each failing task: the first, continued by the others."""
+    folded: dict[object, Finding] = {}
+    for number, finding in enumerate(findings):
+        key = (finding.network, finding.failing_task) if finding.failing_task else number
+        if first := folded.get(key):
+            details = first.details.partition("\n")[0]
+            folded[key] = replace(first, details=f"{details}; {finding.text}{finding.details}")
+        else:
+            folded[key] = finding
+    return list(folded.values())
 
 
 def _count_approvals(control: Control, observation: checks.Observation) -> int:

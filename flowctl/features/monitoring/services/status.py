@@ -18,6 +18,7 @@ from flowctl.model.cluster.servers import Member
 from flowctl.model.networks.flow import Processor
 from flowctl.model.states import CallStatus
 from flowctl.model.summaries import count_backlog
+from flowctl.planning.findings import PROGRESS
 from flowctl.services.cluster import locks
 from flowctl.services.control import Control
 from flowctl.services.queues import broker_policies
@@ -59,7 +60,7 @@ class Status(Struct, frozen=True, kw_only=True):
     has_stuck_joins: bool = False
     """Whether values wait in joins that their runs cannot complete."""
     needs_attention: bool = False
-    """Whether a note reports a failure, a critical alert or an incomplete join."""
+    """Whether a note reports a failure, a critical alert, a long call or an incomplete join."""
 
 
 def read(control: Control, network: str = "", management: str | None = None) -> Status:
@@ -97,7 +98,9 @@ def read(control: Control, network: str = "", management: str | None = None) -> 
         has_stuck_joins=any(
             finding.check == "joins" and finding.is_failure for finding in all_findings
         ),
-        needs_attention=any(finding.is_failure or finding.check == "joins" for finding in notes),
+        needs_attention=any(
+            finding.is_failure or finding.check in ("joins", PROGRESS) for finding in notes
+        ),
     )
 
 

@@ -16,13 +16,11 @@ from flowctl.features.monitoring.services.card_numbers import CardMeter
 from flowctl.features.monitoring.services.flow_graphs import Reading, group_by
 from flowctl.features.monitoring.services.metrics import SampleCache
 from flowctl.model.addresses import QueueName
-from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.cluster import queue_ages
 from flowctl.model.cluster.charts import Traffic, percentiles
 from flowctl.model.cluster.queue_ages import Arrival, oldest_arrival
-from flowctl.model.networks.flow import Socket, Topology
+from flowctl.model.networks.flow import Topology
 from flowctl.model.networks.naming import with_queue
-from flowctl.model.states import CallStatus
 from flowctl.model.summaries import TaskLoad
 from flowctl.portable.celery.names import is_for_other_tasks
 from flowctl.services.control import Control
@@ -40,6 +38,7 @@ The others have a lower bound of their age.
 _BOTTLENECK = "bottleneck"
 _TROUBLES: tuple[Callable[[TaskLoad], float | None], ...] = (
     lambda task: task.failures,
+    lambda task: task.is_failing and (task.failed_attempts or task.retrying),
     lambda task: task.waiting,
     lambda task: task.oldest_seconds,
     lambda task: task.dead,
@@ -88,12 +87,11 @@ class TaskMeter:
             queued = [by_queue[queue] for queue in arrivals.get(socket.name, ())]
             held = [Arrival(wait.oldest_at) for wait in numbers.waits if wait.oldest_at]
             oldest = min([*queued, *held], default=None)
-            is_failing = _is_failing(control, socket, numbers, recent)
             p50, p95 = percentiles(recent.durations, (50, 95))
             yield TaskLoad(
                 network=network,
                 name=socket.name,
-                verdict=_verdict(numbers, is_failing),
+                verdict=_verdict(numbers),
                 concurrency=concurrency[socket.processor],
                 rate=numbers.rate,
                 failures=recent.failed,
@@ -105,13 +103,17 @@ class TaskMeter:
                 is_older=bool(oldest and oldest.is_earlier),
                 share=numbers.utilisation,
                 paused=socket.paused,
+                is_failing=numbers.is_failing,
+                failed_attempts=numbers.failed_attempts,
+                failed_runs=numbers.failed_runs,
+                retrying=numbers.retrying,
             )
 
 
 def _is_unused_default(task: TaskLoad) -> bool:
     """Return whether a socket is the unused default for an application's undeclared tasks."""
     is_used = task.rate or task.waiting or task.failures or task.dead or task.p50 or task.paused
-    return is_for_other_tasks(task.name) and not is_used
+    return is_for_other_tasks(task.name) and not (is_used or task.is_failing)
 
 
 def _age(arrival: Arrival | None, now: datetime) -> float | None:
@@ -145,30 +147,17 @@ def _read_arrivals(
     return arrivals
 
 
-def _is_failing(control: Control, socket: Socket, numbers: ProcessorLive, recent: Traffic) -> bool:
-    """Return whether a task has failures that `status` reports; a retried call is none any more."""
-    if numbers.failures or numbers.dead_letters:
-        return True
-    failed = CallFilter(
-        network=socket.network,
-        socket=socket.name,
-        status=(CallStatus.FAILED,),
-        most=1,
-        since=control.clock.now() - timedelta(minutes=1),
-    )
-    return bool(recent.failed and control.store.traffic.calls.count(failed))
-
-
-def _verdict(numbers: ProcessorLive, is_failing: bool) -> str:
+def _verdict(numbers: ProcessorLive) -> str:
     """Return the verdict on a task, or the status of its processor if that does not run."""
     if numbers.hold_labels:
         return numbers.hold_labels[-1]
     is_halted = not numbers.running or numbers.status in (SILENT, STALLED, "error", "paused")
     verdicts = (
         (numbers.status, is_halted),
+        ("failing", numbers.do_attempts_fail),  # such attempts also use up the rate and the time
         ("limited", numbers.is_rate_limited),
         (_BOTTLENECK, numbers.limiting),
-        ("failing", is_failing),
+        ("failing", numbers.is_failing),
         ("waiting", numbers.waiting or numbers.waits),
         ("active", numbers.rate or numbers.utilisation),
         ("ready", numbers.rate is None),

@@ -6,6 +6,8 @@ from collections.abc import Iterable
 from datetime import datetime
 from typing import Any
 
+from msgspec.structs import replace
+
 from flowctl.model.summaries import ProcessorLoad, TaskLoad
 from flowctl.render.basics.table import Field, Table, build, number
 from flowctl.text.formatting import NOTHING, count, duration, size
@@ -70,6 +72,7 @@ def _share_percent(task: TaskLoad) -> float | None:
     return None if task.share is None else round(100 * task.share, 1)
 
 
+_RETRYING = Field("retrying", show=number, right=True, wide=True, title="RETRY")
 TASKS = (
     Field("name", title="TASK"),
     Field("rate", right=True, text=_calls_per_second),
@@ -85,13 +88,22 @@ TASKS = (
     Field("concurrency", right=True, wide=True),
     Field("is_older", wide=True),
     Field("paused", wide=True),
+    Field("is_failing", wide=True),
+    Field("failed_attempts", show=number, right=True, wide=True),
+    Field("failed_runs", show=number, right=True, wide=True),
+    _RETRYING,
 )
 """Narrow screens lose the last columns, so the figures come first."""
 
 
 def task_loads(values: Iterable[TaskLoad], now: datetime) -> Table:
-    """Return the table of tasks, in the given order."""
-    return build("tasks", TASKS, values, now)
+    """Return the table of tasks, in the given order; with retries if a failing task has any."""
+    tasks = list(values)
+    fields = list(TASKS)
+    if any(task.is_failing and task.retrying for task in tasks):
+        fields.remove(_RETRYING)
+        fields.insert(3, replace(_RETRYING, wide=False))  # beside the failures
+    return build("tasks", fields, tasks, now)
 
 
 def _address(load: ProcessorLoad) -> str:

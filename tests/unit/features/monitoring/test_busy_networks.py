@@ -9,7 +9,6 @@ from types import SimpleNamespace
 import pytest
 
 from flowctl.features.monitoring.services import (
-    checks,
     flow_graphs,
     overview,
     recent_paces,
@@ -23,6 +22,7 @@ from flowctl.model.cluster.reports import Sample
 from flowctl.model.states import CallStatus
 from flowctl.services.calls import activity
 from flowctl.services.queues import queues
+from flowctl.state.calls import recent_failures
 from tests.database_work import work_of
 from tests.stores import NOON, apply, finished_commit, shop
 
@@ -41,7 +41,7 @@ SCREENS = {
 def control(control, monkeypatch):
     monkeypatch.setattr(recent_paces, "MOST_READ", 100)
     monkeypatch.setattr(result_values, "_CALLS", 10)
-    monkeypatch.setattr(checks, "_MOST_FAILURES", 10)
+    monkeypatch.setattr(recent_failures, "MOST_READ", 10)
     monkeypatch.setattr(status, "MOST_COUNTED", 15)
     apply(control.store, shop())
     whole = control.store.flows.topology("shop")
@@ -86,6 +86,20 @@ def test_screens_read_no_more_at_a_higher_rate(control):
     run(control, 10, "more failed", **FAILED)
     grown = {name: (low[name], steps) for name, steps in work().items() if steps > 1.1 * low[name]}
     assert grown == {}
+
+
+def test_a_flood_of_failures_hides_no_other_failing_task(control):
+    early = finished_commit("early", finished_at=NOON - timedelta(seconds=50), **FAILED)
+    control.store.traffic.recorder.commit([early])
+    run(control, 1, **FAILED)
+    for kind, name, failed in (
+        ("queue", "shop.parse.rows", 1), ("queue", "shop.store.save", 20), ("network", "shop", 21),
+    ):  # fmt: skip
+        traffic = Traffic(5.0, failed, failed=failed, attempts=failed, failed_attempts=failed)
+        fields = {"kind": kind, "object": name, "metric": "traffic", "value": failed}
+        control.store.scheduling.sample([Sample(at=NOON, traffic=traffic, **fields)])
+    notes = [note.partition(" failed in")[0] for note in status.read(control).notes]
+    assert {"1 call of shop/parse.rows", "20 calls of shop/store"} <= set(notes)
 
 
 def test_status_says_when_it_has_not_counted_all_failures(control, monkeypatch):

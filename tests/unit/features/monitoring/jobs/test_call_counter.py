@@ -44,7 +44,7 @@ def test_totals_contain_ended_calls_and_retries_without_running_calls() -> None:
         ]
     )
     assert found == {
-        "finished": 2, "failed": 1, "retrying": 1,
+        "finished": 2, "failed": 1, "retrying": 1, "failed_attempts": 2,
         "0.005": 1, "2.5": 1, "+Inf": 1, "microseconds": 100_002_005_000,
     }  # fmt: skip
 
@@ -110,7 +110,7 @@ def test_a_new_leader_continues_the_totals(
     second.run()
     totals = control.store.call_totals.read()
     assert totals[PLACE] == Counter(
-        {"finished": 6, "failed": 1, "0.5": 7, "microseconds": 1_750_000}
+        {"finished": 6, "failed": 1, "failed_attempts": 1, "0.5": 7, "microseconds": 1_750_000}
     )
     assert totals["shop", "store"]["finished"] == 1
     declare(parse={})

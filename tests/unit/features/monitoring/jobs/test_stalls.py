@@ -19,7 +19,7 @@ from flowctl.model.calls.held_calls import HeldCall, HoldReason
 from flowctl.model.cluster.fleet import CallReport, LongCall, QueueWait
 from flowctl.model.cluster.placement import Create
 from flowctl.model.cluster.reports import WorkerBeat
-from flowctl.model.networks.flow import SocketSpec
+from flowctl.model.networks.flow import SocketSpec, Track
 from flowctl.model.networks.limits import Batch, PartitionLimit, Rate
 from flowctl.model.states import CallStatus, DeploymentStatus, Desired, WorkerStatus
 from flowctl.services.control import Control
@@ -110,6 +110,42 @@ def open_site(control: Control, declare: Callable[..., None], term: int) -> Open
         return Site(control, term)
 
     return make
+
+
+@pytest.mark.parametrize(
+    ("usual", "spec", "seconds", "words"),
+    [
+        (0.2, {}, 30, "takes unusually long (usually seconds at most)"),
+        (0.2, {"timeout": HOUR}, 30, "takes unusually long"),
+        (40.0, {}, 120, "takes unusually long (usually up to 40s)"),
+        (None, {}, 60, "has no successful call on record"),
+        (None, {"track": Track.ERRORS}, 60, "has no successful call on record"),
+    ],
+)
+def test_a_long_call_is_a_notice_before_it_stalls(
+    open_site: Open, usual: float | None, spec: dict[str, Any], seconds: int, words: str
+) -> None:
+    site = open_site(**spec)
+    if usual:
+        site.has_run(usual)
+
+    def notes(age: int) -> list[str]:
+        site.run_call(site.control.clock.now() - timedelta(seconds=age))
+        summary = status.read(site.control)
+        found = [note for note in summary.notes if CALL[:12] in note]
+        assert summary.needs_attention == bool(found)
+        return found
+
+    assert notes(seconds - 1) == []
+    (note,) = notes(seconds)
+    assert note.startswith(f"shop/parse.rows {words}")
+    assert f"at {LINE}; flowctl cancel {CALL[:12]}" in note
+
+
+def test_calls_that_end_without_a_record_are_no_notice(open_site: Open) -> None:
+    site = open_site(track=Track.ERRORS)
+    site.run_call(site.control.clock.now() - timedelta(minutes=5), ended=3)
+    assert not status.read(site.control).needs_attention
 
 
 def test_a_hung_call_is_named_in_the_same_words_everywhere(open_site: Open) -> None:

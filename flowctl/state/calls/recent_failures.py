@@ -1,0 +1,70 @@
+"""Counts the calls of each task that have recently failed, or that wait for a retry."""
+
+from __future__ import annotations
+
+from datetime import datetime
+from typing import Any, NamedTuple
+
+from peewee import SQL, fn
+
+from flowctl.model.addresses import SocketName
+from flowctl.model.calls.pointers import DEADLINE_MARK
+from flowctl.model.ids import CallId
+from flowctl.state.calls.call_conditions import HAS_OWN_FAILURE
+from flowctl.state.db.database import Repository, reading
+from flowctl.state.db.rows import select
+from flowctl.state.db.traffic_tables import IS_UNFINISHED, CallRow
+
+MOST_READ = 5000
+"""Records that one reading examines."""
+_IS_RETRYING = f"status = 'retrying' AND {IS_UNFINISHED}"
+_IS_POLL = f"(substr(error, 1, 6) = 'Retry:' AND canvas <> rtrim(canvas, '{DEADLINE_MARK}'))"
+_IS_INTERRUPTED = "substr(error, 1, 12) = 'interrupted:'"
+
+
+class TaskCalls(NamedTuple):
+    """Some calls of one socket."""
+
+    network: str
+    socket: SocketName
+    calls: int
+    runs: int
+    attempts: int
+    last: CallId
+    """The call whose attempt has ended last."""
+
+
+class RecentFailures(Repository):
+    """Failures by socket, among the newest `MOST_READ` of a network, or of all."""
+
+    @reading
+    def failed(self, network: str, since: datetime) -> list[TaskCalls]:
+        """Return the calls that have failed since a time, without those that are caught."""
+        # Monitors read this every second, and the full query is slow to generate.
+        is_recent = SQL("status = 'failed'"), CallRow.finished_at >= since
+        if not select(self.database, [CallRow.id], *is_recent, limit=1):
+            return []
+        return self._by_socket(network, [*is_recent, HAS_OWN_FAILURE], CallRow.finished_at)
+
+    @reading
+    def retrying(self, network: str) -> list[TaskCalls]:
+        """Return the calls that wait for a retry after a failed attempt, which a poll is not."""
+        if not select(self.database, [CallRow.id], SQL(_IS_RETRYING), limit=1):
+            return []
+        where = [SQL(f"{_IS_RETRYING} AND NOT {_IS_POLL} AND NOT {_IS_INTERRUPTED}")]
+        return self._by_socket(network, where, CallRow.at)
+
+    def _by_socket(self, network: str, where: list[Any], indexed_time: Any) -> list[TaskCalls]:
+        if network:  # by its index, SQLite would read all calls of the network
+            where = [*where, CallRow.network.concat("") == network]
+        names = ("network", "socket", "run_id", "attempt", "finished_at", "id")
+        newest = CallRow.select(*map(SQL, names)).where(*where).order_by(indexed_time.desc())
+        # Times have the same number of digits, so the largest text ends with the newest ID.
+        last = SQL("MAX(CAST(COALESCE(finished_at, 0) AS TEXT) || ' ' || id)")
+        counts = fn.COUNT(SQL("*")), SQL("COUNT(DISTINCT run_id)"), SQL("SUM(attempt)")
+        keys = SQL("network"), SQL("socket")
+        query = newest.limit(MOST_READ).select_from(*keys, *counts, last).group_by(*keys)
+        return [
+            TaskCalls(name, socket, calls, runs, int(attempts), text.partition(" ")[2])
+            for name, socket, calls, runs, attempts, text in self.database.rows(query)
+        ]
