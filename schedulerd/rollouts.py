@@ -19,6 +19,7 @@ from flowctl.model.addresses import processor_of
 from flowctl.model.calls.call_events import Attempt, parse_mark, unpack
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call, Event
+from flowctl.model.calls.runs import RunStatus
 from flowctl.model.cluster.evidence import Evidence, evidence_of
 from flowctl.model.cluster.rollouts import Rollout, RolloutState
 from flowctl.model.states import CallStatus
@@ -26,6 +27,7 @@ from flowctl.planning.verdict import (
     Action,
     Decision,
     RunningCall,
+    compare_runs,
     decide,
     observe,
     observe_new_socket,
@@ -40,6 +42,7 @@ INTERVAL = 1.0
 """Seconds between looks while a rollout is active."""
 _MOST_RUNNING = 200
 """The oldest running calls that are read of each version."""
+_TIMED = (RunStatus.DELAYED, RunStatus.RETRYING)
 _NOT_LOADED = "its hosts have not loaded it yet"
 
 
@@ -87,6 +90,7 @@ def _compare(control: Control, rollout: Rollout, evidence: Evidence) -> Decision
     # First, so that a call which ends meanwhile is among the running or the ended ones.
     now = control.clock.now()
     running = list(_running(control, rollout, now))
+    ended = _ended_runs(control, rollout, evidence)
     is_complete = False
     begin = parse_mark(evidence.mark) if evidence.mark else control.store.events.mark()
     for mark, event in batches_after(control, begin, rollout.network):
@@ -96,9 +100,27 @@ def _compare(control: Control, rollout: Rollout, evidence: Evidence) -> Decision
             for attempt in unpack(event.note).attempts:
                 if _counts(attempt, rollout):
                     _observe(evidence, attempt, rollout)
+    compare_runs(evidence, ended if is_complete else (), now.timestamp())
     processors = sorted(rollout.previous)
     decision = decide(evidence, processors, running, now.timestamp(), rollout.new_sockets)
     return decision if is_complete or decision.action is Action.WITHDRAW else None
+
+
+def _ended_runs(control: Control, rollout: Rollout, evidence: Evidence) -> set[str]:
+    """Return the open runs from which no further call is expected within the time limit.
+
+    They have ended, or wait for a person, or for a delay or a retry that ends after that limit.
+    """
+    unknown = {id_ for id_, run in evidence.open_runs.items() if not run.has_ended}
+    states = control.store.traffic.runs.states(unknown) if unknown else {}
+    busy = [state for state in states.values() if not state.is_at_rest]
+    timed = [calls.call for state in busy for calls in state.waits if calls.status in _TIMED]
+    due_times = control.store.timers.due_times(timed) if timed else {}
+    limit = max(rollout.deadline, control.clock.now())
+    late = {call for call, due_at in due_times.items() if due_at > limit}
+    return unknown - {
+        state.id for state in busy if not state.waits or {c.call for c in state.waits} - late
+    }
 
 
 def _observe(evidence: Evidence, attempt: Attempt, rollout: Rollout) -> None:
@@ -116,7 +138,7 @@ def _counts(attempt: Attempt, rollout: Rollout) -> bool:
     assert rollout.serving_at is not None
     is_own = attempt.has_run or attempt.version in (rollout.version, *rollout.previous.values())
     is_in_time = attempt.started >= rollout.serving_at.timestamp() * 1e6
-    return is_own and is_in_time and not attempt.error.startswith(("interrupted:", "expired:"))
+    return is_own and is_in_time
 
 
 def _running(control: Control, rollout: Rollout, now: datetime) -> Iterator[RunningCall]:
@@ -158,6 +180,7 @@ def _carry_out(
     if action is not Action.WAIT:  # the row is kept, and read for alerts
         for socket in evidence.sockets.values():
             socket.runs.clear()
+        evidence.open_runs.clear()
     columns = {"evidence": evidence.text(), "reason": reason, "state": state}
     if any(getattr(rollout, name) != value for name, value in columns.items()):
         rollouts.note(rollout, term=term, **columns)

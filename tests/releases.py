@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 from flowctl.model.calls.call_events import Attempt
 from flowctl.model.cluster.evidence import Evidence
-from flowctl.planning.verdict import Action, Decision, decide, observe
+from flowctl.planning.verdict import Action, Decision, compare_runs, decide, observe
 
 START = 1_800_000_000
 LOOK = 2.0
@@ -63,6 +63,7 @@ def release(
     evidence, look = Evidence(), LOOK
     for at, is_new, attempts in runs:
         while at >= look:
+            compare_runs(evidence, (), START + look)
             decision = decide(evidence, processors, (), START + look)
             if decision.action is not Action.WAIT or look >= limit:
                 return decision, look

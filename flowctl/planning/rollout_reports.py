@@ -25,7 +25,7 @@ def sides(rollout: Rollout) -> list[Sides]:
         sockets = evidence.of_processor(name).values()
         old = _side(previous, 100 - rollout.share, sum_of(socket.old for socket in sockets))
         new = _side(rollout.version, rollout.share, sum_of(socket.new for socket in sockets))
-        both_sides.append(Sides(name, rollout.state, old, new, round(progress(sockets), 2)))
+        both_sides.append(Sides(name, rollout.state, old, new, round(progress(evidence, name), 2)))
     return both_sides
 
 

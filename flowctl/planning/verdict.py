@@ -8,14 +8,16 @@ the mean score is not positive, and the odds ever reach `n` with a probability o
 before the other, which leaves few comparisons; so the total failures are compared as well, whenever
 all calls have ended.
 
-The run decides the side, and calls of a run tend to fail together, so a run counts once for each
-socket.
+The run decides the side, and calls of a run tend to fail together, so a run counts once in each
+measure of a socket. The measures of its *first call* there show a broken version early. Those of
+the *whole run* follow when it has ended, and show a fault in the last round of a loop or in one
+item of a map. A promotion also needs whole runs that succeed at all sockets of a processor.
 
-The *canary* is the new version, and a *side* is one of the two versions. Each of the four
+The *canary* is the new version, and a *side* is one of the two versions. Each of the
 `_MEASURES` tests two *claims*: that the new version is worse, and that it is good enough. A *stake*
 is the part of the odds that one comparison risks. The canary is withdrawn if the odds of "worse"
 reach `WITHDRAWAL_ODDS` in any measure, and promoted if those of "good enough" reach
-`PROMOTION_ODDS` in all.
+`PROMOTION_ODDS` in all that `progress` reads.
 
 A *new socket* is one that only the canary has. It has no calls to be compared with, so its outcomes
 are judged by fixed shares.
@@ -23,17 +25,27 @@ are judged by fixed shares.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Container, Iterable, Iterator, Sequence
 from enum import Enum, auto
+from hashlib import blake2b
 from math import exp, log, log1p
 from typing import NamedTuple
 from zlib import crc32
 
 from msgspec import structs
 
+from flowctl.model.addresses import SocketName, processor_of
 from flowctl.model.calls.call_events import Attempt
+from flowctl.model.calls.failing_tasks import has_failed, is_judged
 from flowctl.model.cluster.charts import bucket_of
-from flowctl.model.cluster.evidence import Evidence, SequentialTests, SideTotals, SocketEvidence
+from flowctl.model.cluster.evidence import (
+    Evidence,
+    OpenRun,
+    RunCalls,
+    SequentialTests,
+    SideTotals,
+    SocketEvidence,
+)
 from flowctl.model.states import CallStatus
 from flowctl.text.formatting import duration, first_of, plural
 
@@ -66,10 +78,21 @@ _PAIRS = 50
 """The number of values that wait for a comparison."""
 _RUNS = 200
 """The number of runs that a socket remembers."""
+_MOST_OPEN = 1000
+"""The number of open runs that are followed."""
+_PATIENCE = 20.0
+"""Seconds for which an open run delays the comparison of later ones.
+
+Failures end runs early, so in the order of their ends they would meet the successes of other runs.
+"""
+_FIRST_RUNS = 300
+"""The runs of the new version that must end before a promotion, except `TOLERATED_FAILURES`."""
 _USUAL_CALLS = 50
 """Successful calls of the old version that show its usual durations."""
 
 
+_RunCount = tuple[int, int]
+"""Runs, and those of them that have failed."""
 _Gains = tuple[list[float], list[float]]
 """Each stake times the score, for the claims that the new version is worse, and that it is good
 enough.
@@ -124,11 +147,15 @@ def _duration_gains(test: SequentialTests) -> _Gains:
 
 
 FIRST_ATTEMPTS, OUTCOMES, DURATIONS, SLOW_CALLS = "attempts", "outcomes", "durations", "slow"
+RUN_ATTEMPTS, RUN_OUTCOMES, RUN_DURATIONS = "run attempts", "run outcomes", "run durations"
 _MEASURES: dict[str, Callable[[SequentialTests], _Gains]] = {
     FIRST_ATTEMPTS: _failure_gains,
     OUTCOMES: _failure_gains,
     DURATIONS: _duration_gains,
     SLOW_CALLS: _slow_call_gains,
+    RUN_OUTCOMES: _failure_gains,
+    RUN_ATTEMPTS: _failure_gains,
+    RUN_DURATIONS: _duration_gains,
 }
 
 
@@ -161,15 +188,16 @@ def observe(evidence: Evidence, attempt: Attempt, *, is_new: bool) -> None:
     A caught failure counts, since a version whose calls are all caught is still broken.
     """
     attempt = _without_first_poll(attempt)
-    if attempt.status not in (CallStatus.FINISHED, CallStatus.FAILED, CallStatus.RETRYING):
+    if not is_judged(attempt):
         return
     is_first = attempt.attempt <= 1
     has_ended = attempt.status != CallStatus.RETRYING
-    succeeded = attempt.status == CallStatus.FINISHED
+    succeeded = not has_failed(attempt)
     if (socket := evidence.sockets.get(attempt.socket)) is None:
         socket = evidence.sockets[attempt.socket] = SocketEvidence(SideTotals(), SideTotals())
     if is_first:
         _count(socket, attempt, is_new)
+    _follow(evidence, attempt, is_new)
     # `is_first` is the start value of the checksum: a run counts once more for its retries.
     if not (is_first or has_ended) or _is_repeated(socket, crc32(attempt.run.encode(), is_first)):
         return
@@ -186,13 +214,96 @@ def observe(evidence: Evidence, attempt: Attempt, *, is_new: bool) -> None:
 
 def observe_new_socket(evidence: Evidence, attempt: Attempt) -> None:
     """Add an attempt of a new socket; only the last one of a call counts."""
-    if attempt.status not in (CallStatus.FINISHED, CallStatus.FAILED):
+    if attempt.status == CallStatus.RETRYING or not is_judged(attempt):
         return
     socket = evidence.sockets.setdefault(attempt.socket, SocketEvidence(SideTotals(), SideTotals()))
     _count(socket, attempt, is_new=True)
+    _follow(evidence, attempt, is_new=True)
     if not _is_repeated(socket, crc32(attempt.run.encode())):
         socket.new.runs += 1
         socket.new.failed_runs += attempt.status == CallStatus.FAILED
+
+
+def _follow(evidence: Evidence, attempt: Attempt, is_new: bool) -> None:
+    """Add an attempt to its open run."""
+    socket = evidence.sockets[attempt.socket]
+    # A first call that has sent nothing is its whole run.
+    is_alone = attempt.call == attempt.run and not (attempt.outputs or attempt.is_step)
+    if (run := evidence.open_runs.get(attempt.run)) is None:
+        is_sent_again = is_alone and crc32(attempt.run.encode(), 1) in socket.runs
+        if is_sent_again or not _is_followed(evidence, attempt.run):
+            return
+        run = OpenRun(is_new, evidence.new_runs, attempt.finished / 1e6)
+        evidence.open_runs[attempt.run] = run
+        evidence.new_runs += is_new
+    calls = run.sockets.setdefault(attempt.socket, RunCalls())
+    calls.has_failed_attempt |= has_failed(attempt)
+    calls.has_failed_call |= attempt.status == CallStatus.FAILED
+    if attempt.status == CallStatus.FINISHED and _is_warm(socket, attempt):
+        calls.timed += 1
+        calls.seconds += attempt.duration
+    run.has_ended = is_alone and attempt.status != CallStatus.RETRYING and not attempt.is_poll
+    if run.has_ended and len(evidence.open_runs) == 1:
+        _compare_run(evidence, evidence.open_runs.pop(attempt.run))
+    while len(evidence.open_runs) > _MOST_OPEN:
+        evidence.one_in *= 2
+        runs = evidence.open_runs.items()
+        evidence.open_runs = {id_: run for id_, run in runs if _is_followed(evidence, id_)}
+
+
+def _is_followed(evidence: Evidence, run: str) -> bool:
+    """Return whether a run is in the sample, which depends on neither its side nor its outcome."""
+    if evidence.one_in == 1:
+        return True
+    digest = blake2b(run.encode(), digest_size=8, person=b"verdict").digest()
+    return int.from_bytes(digest) % evidence.one_in == 0
+
+
+def compare_runs(evidence: Evidence, ended: Container[str], now: float) -> None:
+    """Compare the open runs that have ended, and the attempts of those that fail but continue.
+
+    All attempts of the `ended` runs must have been observed.
+    """
+    is_in_turn = True
+    for id_, run in list(evidence.open_runs.items()):
+        run.has_ended |= id_ in ended
+        is_in_turn &= run.has_ended or _has_failure(run) or now - run.seen >= _PATIENCE
+        if is_in_turn:
+            _compare_run(evidence, run)
+            if run.has_ended:
+                del evidence.open_runs[id_]
+    # Runs that join the sample lack their earlier calls, so it grows only when few are open.
+    if evidence.one_in > 1 and len(evidence.open_runs) < _MOST_OPEN // 20:
+        evidence.one_in //= 2
+
+
+def _has_failure(run: OpenRun) -> bool:
+    return any(calls.has_failed_attempt for calls in run.sockets.values())
+
+
+def _compare_run(evidence: Evidence, run: OpenRun) -> None:
+    """Compare what is certain of a run, and has not been compared yet."""
+    failed: dict[str, bool] = {}
+    for name, calls in run.sockets.items():
+        socket = evidence.sockets[name]
+        if not calls.are_attempts_compared and (run.has_ended or calls.has_failed_attempt):
+            calls.are_attempts_compared = True
+            side = socket.new if run.is_new else socket.old
+            side.whole_runs += 1
+            side.failed_whole_runs += calls.has_failed_attempt
+            _compare(socket, RUN_ATTEMPTS, not calls.has_failed_attempt, run.is_new)
+        if run.has_ended:
+            _compare(socket, RUN_OUTCOMES, not calls.has_failed_call, run.is_new)
+            if calls.timed:
+                _compare(socket, RUN_DURATIONS, calls.seconds / calls.timed, run.is_new)
+            processor = processor_of(SocketName(name))
+            failed[processor] = failed.get(processor, False) or calls.has_failed_call
+    for processor, has_failed_call in failed.items():
+        _add(_tests(evidence.processors, processor), RUN_OUTCOMES, not has_failed_call, run.is_new)
+
+
+def _is_warm(socket: SocketEvidence, attempt: Attempt) -> bool:
+    return bool(socket.first_start) and attempt.started >= socket.first_start + WARM_UP * 1e6
 
 
 def _without_first_poll(attempt: Attempt) -> Attempt:
@@ -202,7 +313,7 @@ def _without_first_poll(attempt: Attempt) -> Attempt:
 
 
 def _compare_duration(socket: SocketEvidence, attempt: Attempt, is_new: bool) -> None:
-    if socket.first_start and attempt.started >= socket.first_start + WARM_UP * 1e6:
+    if _is_warm(socket, attempt):
         _compare(socket, DURATIONS, attempt.duration, is_new)
         if socket.slow_above:
             _compare(socket, SLOW_CALLS, attempt.duration <= socket.slow_above, is_new)
@@ -233,14 +344,20 @@ def _is_repeated(socket: SocketEvidence, run: int) -> bool:
 
 
 def _compare(socket: SocketEvidence, name: str, value: float, is_new: bool) -> None:
-    if (test := socket.comparisons.get(name)) is None:
-        test = socket.comparisons[name] = SequentialTests(
-            [0.0] * len(_STAKES), [0.0] * len(_STAKES)
-        )
+    _add(_tests(socket.comparisons, name), name, value, is_new)
+
+
+def _tests(by_name: dict[str, SequentialTests], name: str) -> SequentialTests:
+    if name not in by_name:
+        by_name[name] = SequentialTests([0.0] * len(_STAKES), [0.0] * len(_STAKES))
+    return by_name[name]
+
+
+def _add(test: SequentialTests, measure: str, value: float, is_new: bool) -> None:
     waiting = test.new if is_new else test.old
     waiting.append(float(value))
     if test.old and test.new:
-        worse, good = _MEASURES[name](test)
+        worse, good = _MEASURES[measure](test)
         for index in range(len(_STAKES)):
             test.worse[index] += log1p(worse[index])
             test.good[index] += log1p(good[index])
@@ -276,9 +393,7 @@ def decide(
     for call in _overdue(evidence, running, *OVERDUE, new_sockets):
         return Decision(Action.WAIT, f"a call of {call.socket} runs unusually long")
     for name in processors:
-        sockets = evidence.of_processor(name)
-        compared = {key: socket for key, socket in sockets.items() if key not in new_sockets}
-        if doubt := _doubt(name, compared, now):
+        if doubt := _doubt(evidence, name, new_sockets, now):
             return Decision(Action.WAIT, doubt)
     calls = sum(socket.new.calls for socket in evidence.sockets.values())
     reason = f"as reliable and about as fast as the old version in {plural(calls, 'call')}"
@@ -293,20 +408,26 @@ def _judge_new_sockets(evidence: Evidence, names: Sequence[str]) -> Decision | N
     decision = None
     for name in filter(evidence.sockets.__contains__, names):
         side = evidence.sockets[name].new
-        reason = f"{name} is new, and failed in {side.failed_runs:,} of {plural(side.runs, 'run')}"
-        if _log_odds_of_fatal(side) >= log(WITHDRAWAL_ODDS * len(evidence.sockets)):
-            return Decision(Action.WITHDRAW, reason)
-        if side.failed_runs > TOLERATED_FAILURES * side.runs:
-            decision = Decision(Action.WAIT, reason)
+        for runs, failed in _run_counts(side):
+            reason = f"{name} is new, and failed in {failed:,} of {plural(runs, 'run')}"
+            if _log_odds_of_fatal(runs, failed) >= log(WITHDRAWAL_ODDS * len(evidence.sockets)):
+                return Decision(Action.WITHDRAW, reason)
+            if failed > TOLERATED_FAILURES * runs:
+                decision = Decision(Action.WAIT, reason)
     return decision
 
 
-def _log_odds_of_fatal(side: SideTotals) -> float:
+def _run_counts(side: SideTotals) -> tuple[_RunCount, _RunCount]:
+    """Return the counts by the first call of each run, and by all its calls."""
+    return (side.runs, side.failed_runs), (side.whole_runs, side.failed_whole_runs)
+
+
+def _log_odds_of_fatal(runs: int, failed: int) -> float:
     """Return the logarithm of the odds that more runs fail than `FATAL_FAILURES`."""
-    passed = side.runs - side.failed_runs
+    passed = runs - failed
     failure, success = (_staked(score) for score in (1 / FATAL_FAILURES - 1, -1))
     return _log_odds(
-        [side.failed_runs * log1p(gain) for gain in failure],
+        [failed * log1p(gain) for gain in failure],
         [passed * log1p(loss) for loss in success],
     )
 
@@ -320,8 +441,10 @@ def _faults(evidence: Evidence, running: Sequence[RunningCall], now: float) -> I
         is_busy = now - socket.last_end / 1e6 < QUIET or any(
             call.socket == name for call in running
         )
-        if not is_busy and _total_log_odds(socket.old, socket.new) >= limit:
-            yield f"{name} {_difference(FIRST_ATTEMPTS, socket.old, socket.new)}"
+        totals = map(_total_log_odds, _run_counts(socket.old), _run_counts(socket.new))
+        for measure, odds in zip((FIRST_ATTEMPTS, RUN_ATTEMPTS), totals, strict=True):
+            if not is_busy and odds >= limit and _are_totals_complete(evidence, measure):
+                yield f"{name} {_difference(measure, socket.old, socket.new)}"
     for call in _overdue(evidence, running, *HUNG):
         # In an outage, calls of the old version are blocked as well.
         peers = (other for other in running if other.socket == call.socket and not other.is_new)
@@ -334,18 +457,21 @@ def _faults(evidence: Evidence, running: Sequence[RunningCall], now: float) -> I
             )
 
 
-def _total_log_odds(old: SideTotals, new: SideTotals) -> float:
+def _are_totals_complete(evidence: Evidence, measure: str) -> bool:
+    """Return false if the totals lack runs that succeed, but count those that have failed."""
+    return measure == FIRST_ATTEMPTS or all(map(_has_failure, evidence.open_runs.values()))
+
+
+def _total_log_odds(old: _RunCount, new: _RunCount) -> float:
     """Return the logarithm of the odds that the new version fails more often, from all runs so far.
 
     With equal versions, a failure falls on the new side as often as a run does, also in an outage.
     """
-    share = new.runs / max(1, old.runs + new.runs)
-    failed = old.failed_runs + new.failed_runs
+    (old_runs, old_failed), (new_runs, new_failed) = old, new
+    share = new_runs / max(1, old_runs + new_runs)
+    failed = old_failed + new_failed
     return _log_odds(
-        [
-            new.failed_runs * log(times) - failed * log1p(share * (times - 1))
-            for times in _TIMES_AS_OFTEN
-        ]
+        [new_failed * log(times) - failed * log1p(share * (times - 1)) for times in _TIMES_AS_OFTEN]
     )
 
 
@@ -370,34 +496,59 @@ def _difference(measure: str, old: SideTotals, new: SideTotals) -> str:
             f"failed in {new.failed:,} of {plural(new.calls, 'call')}, "
             f"the old version in {old.failed:,} of {old.calls:,}"
         )
-    if measure == OUTCOMES:
+    if measure == RUN_DURATIONS:
+        before, after = (duration(side.mean) for side in (old, new))
+        return f"is slower: its mean is {after}, that of the old version {before}"
+    if measure == RUN_ATTEMPTS or (measure == RUN_OUTCOMES and not old.failed_whole_runs):
+        return (
+            f"failed in {new.failed_whole_runs:,} of {plural(new.whole_runs, 'run')}, "
+            f"the old version in {old.failed_whole_runs:,} of {old.whole_runs:,}"
+        )
+    if measure in (OUTCOMES, RUN_OUTCOMES):
         return "fails more often than the old version after all retries"
     rank, name = (50, "median") if measure == DURATIONS else (95, "95th percentile")
     before, after = (duration(side.percentile(rank)) for side in (old, new))
     return f"is slower: its {name} is {after}, that of the old version {before}"
 
 
-def _doubt(processor: str, sockets: Mapping[str, SocketEvidence], now: float) -> str:
+def _doubt(evidence: Evidence, processor: str, new_sockets: Sequence[str], now: float) -> str:
     """Return why a processor cannot be promoted yet; empty if it can."""
+    all_sockets = evidence.of_processor(processor)
+    sockets = {name: socket for name, socket in all_sockets.items() if name not in new_sockets}
     first = min(
         (socket.first_start for socket in sockets.values() if socket.first_start), default=0
     )
     if not first:
         return f"no call has ended on the new version of {processor}"
-    if progress(sockets.values()) < 1:
+    if progress(evidence, processor) < 1:
         if all(
             2 * socket.new.failed > socket.new.calls
             for socket in sockets.values()
             if socket.new.calls
         ):
             return f"most calls of the new version of {processor} fail"
-        return f"too few runs of {processor} to compare the versions"
+        return _open_runs(evidence) or f"too few runs of {processor} to compare the versions"
     for name, socket in sockets.items():
-        if _is_suspicious(socket) and progress([socket]) < 1:
+        if _is_suspicious(socket) and _progress([socket], *_run_tests(socket)) < 1:
             return f"{name} may be worse, but has too few runs to be certain"
     if now - first / 1e6 < SHORTEST:
         return f"the new version of {processor} has run for less than {duration(SHORTEST)}"
+    return _open_runs(evidence)
+
+
+def _open_runs(evidence: Evidence) -> str:
+    """Return a reason to wait if the first runs of the new version may still fail."""
+    first = [run for run in evidence.open_runs.values() if run.is_new and run.number < _FIRST_RUNS]
+    # A run with a failure has been compared, and its retries may take hours.
+    count = sum(not (run.has_ended or _has_failure(run)) for run in first)
+    if count > TOLERATED_FAILURES * min(_FIRST_RUNS, evidence.new_runs):
+        return f"waiting for the end of {plural(count, 'run')} of the new version"
     return ""
+
+
+def _run_tests(socket: SocketEvidence) -> list[SequentialTests]:
+    names = (RUN_ATTEMPTS, RUN_OUTCOMES)
+    return [socket.comparisons[name] for name in names if name in socket.comparisons]
 
 
 def _is_suspicious(socket: SocketEvidence) -> bool:
@@ -407,17 +558,29 @@ def _is_suspicious(socket: SocketEvidence) -> bool:
     return new > old + 0.2 or any(_log_odds(test.worse) > log(20) for test in tests)
 
 
-def progress(sockets: Iterable[SocketEvidence]) -> float:
-    """Return how much of the evidence for a promotion some sockets have together, from 0 to 1."""
-    sockets = list(sockets)
+def progress(evidence: Evidence, processor: str) -> float:
+    """Return how much of the evidence for a promotion a processor has, from 0 to 1.
+
+    Failed attempts of whole runs do not count: in long runs, both versions may always have one.
+    """
+    sockets = [socket for socket in evidence.of_processor(processor).values() if socket.old.calls]
+    if whole_runs := evidence.processors.get(processor):
+        return _progress(sockets, whole_runs)
+    return 0.0 if evidence.new_runs else _progress(sockets)  # the evidence of 0.7.0 has no runs
+
+
+def _progress(sockets: Sequence[SocketEvidence], *further: SequentialTests) -> float:
+    """Return the same for the measures that some sockets have together, and further tests."""
     # A version that repairs a broken one has no durations to be compared with.
     is_repair = 2 * sum(socket.old.failed for socket in sockets) > sum(
         socket.old.calls for socket in sockets
     )
-    least = min(
+    names = [FIRST_ATTEMPTS, OUTCOMES, *(() if is_repair else (DURATIONS, SLOW_CALLS))]
+    odds = [
         _log_odds(
             *(socket.comparisons[name].good for socket in sockets if name in socket.comparisons)
         )
-        for name in ((FIRST_ATTEMPTS, OUTCOMES) if is_repair else _MEASURES)
-    )
+        for name in names
+    ]
+    least = min(*odds, *(_log_odds(test.good) for test in further))
     return min(1.0, max(0.0, least / log(PROMOTION_ODDS)))

@@ -104,6 +104,27 @@ def test_each_call_counts_once_until_the_canary_is_withdrawn(
     assert (entry.who, entry.action, entry.command) == ("scheduler", "withdraw", "")
 
 
+def test_a_run_is_compared_when_all_its_calls_have_ended(release: Release) -> None:
+    recorder = release.owner.store.traffic.recorder
+    runs = {f"{next(_IDS):032}": 1 + number % 2 for number in range(60)}
+    place = {"network": "n", "socket": "p.f"}
+    place["started_at"] = release.owner.clock.now() + timedelta(seconds=2)
+
+    def page(run: str, number: int, **fields: Any) -> Any:
+        return stores.finished_commit(
+            f"{number}{run}", run_id=run, version=runs[run], **place, **fields
+        )
+
+    recorder.commit([page(run, 1) for run in runs])
+    recorder.begin([page(run, 2, status=CallStatus.RUNNING, finished_at=None).call for run in runs])
+    evidence = evidence_of(release.look(30).evidence)
+    assert (len(evidence.open_runs), evidence.sockets["p.f"].new.whole_runs) == (60, 0)
+    failed = {**failing(), "status": CallStatus.FAILED}
+    recorder.commit([page(run, 2, **(failed if runs[run] == 2 else {})) for run in runs])
+    ended = until(lambda: None if (found := release.look()).is_active else found, "a verdict")
+    assert ended.reason == "p.f failed in 30 of 30 runs, the old version in 0 of 30"
+
+
 def test_no_retry_is_suggested_if_no_call_of_the_canary_failed(release: Release) -> None:
     release.record(5)
     release.look(5)

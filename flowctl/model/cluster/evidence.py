@@ -14,7 +14,7 @@ from msgspec import Struct, json
 
 from flowctl import decoding
 from flowctl.model.addresses import socket_prefix
-from flowctl.model.cluster.charts import percentiles
+from flowctl.model.cluster.charts import Traffic, percentiles
 
 
 class SideTotals(Struct):
@@ -25,8 +25,18 @@ class SideTotals(Struct):
     durations: dict[int, int] = {}
     """The successful ones, by `bucket_of` their duration."""
     runs: int = 0
-    """Like `calls`, but each run counts once; so does `failed_runs`."""
+    """Like `calls`, but only the first call of each run counts; so it does for `failed_runs`."""
     failed_runs: int = 0
+    whole_runs: int = 0
+    """The runs that were compared with all their calls."""
+    failed_whole_runs: int = 0
+    """Those of them in which an attempt failed; at a new socket, a call."""
+
+    @property
+    def mean(self) -> float | None:
+        """The mean seconds of the successful calls."""
+        traffic = Traffic(durations=self.durations)
+        return traffic.busy_seconds / traffic.calls if traffic.calls else None
 
     def percentile(self, rank: int) -> float | None:
         """Return the seconds that this percentage of the successful calls did not exceed."""
@@ -78,6 +88,30 @@ class SocketEvidence(Struct):
     """Checksums of the latest runs as keys, oldest first."""
 
 
+class RunCalls(Struct, array_like=True):
+    """The calls of one run at one socket."""
+
+    has_failed_attempt: bool = False
+    has_failed_call: bool = False
+    timed: int = 0
+    """Successful calls after the warm-up."""
+    seconds: float = 0.0
+    """Their total duration."""
+    are_attempts_compared: bool = False
+
+
+class OpenRun(Struct, array_like=True):
+    """A run that may have further calls, or waits for its comparison."""
+
+    is_new: bool
+    number: int
+    """How many runs of the new version were seen before it."""
+    seen: float
+    """The end of its first attempt, in seconds since 1970."""
+    sockets: dict[str, RunCalls] = {}
+    has_ended: bool = False
+
+
 class Evidence(Struct):
     """The calls of a rollout, up to a position in the events."""
 
@@ -85,6 +119,14 @@ class Evidence(Struct):
     """The text of a `Mark`; empty before the first look."""
     sockets: dict[str, SocketEvidence] = {}
     """By `processor.socket`."""
+    open_runs: dict[str, OpenRun] = {}
+    """By ID, in the order in which they were first seen."""
+    new_runs: int = 0
+    """The runs of the new version that have been open."""
+    one_in: int = 1
+    """Only one in so many runs is followed, if too many are open."""
+    processors: dict[str, SequentialTests] = {}
+    """For each processor, the tests of whether a run fails at any of its sockets."""
 
     def text(self) -> str:
         """Return the JSON that `evidence_of` reads."""
