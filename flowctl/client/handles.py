@@ -20,6 +20,7 @@ from flowctl.errors import InvalidInput, Malformed, NotFound, Refused, TimedOut,
 from flowctl.model.addresses import address_of
 from flowctl.model.calls import approvals as decisions
 from flowctl.model.calls.calls import Answer, Call
+from flowctl.model.calls.separate_runs import NO_SEPARATE_RUNS, SeparateRuns
 from flowctl.model.calls.values import NULL, Value
 from flowctl.model.ids import CallId
 from flowctl.model.networks.flow import Socket as Record
@@ -41,7 +42,7 @@ from flowctl.services.calls import (
     streams,
 )
 from flowctl.services.calls.replies import PendingCall
-from flowctl.services.records import events, tags
+from flowctl.services.records import events, separate_runs, tags
 from flowctl.services.waits import waits
 
 if TYPE_CHECKING:
@@ -67,6 +68,8 @@ class Trace:
     waits: Mapping[str, str] = field(default_factory=dict)
     """What its waiting calls wait for, by ID."""
     tags: tuple[Tag, ...] = ()
+    separate: SeparateRuns = NO_SEPARATE_RUNS
+    """The runs that its calls have started."""
 
     @property
     def partial(self) -> bool:
@@ -80,7 +83,9 @@ class Trace:
         return len(self.calls)
 
     def __str__(self) -> str:
-        return traces.trace_text(self.calls, waits=self.waits, tags=self.tags)
+        return traces.trace_text(
+            self.calls, waits=self.waits, tags=self.tags, separate=self.separate
+        )
 
 
 def recorded_call(call_id: str) -> results.RecordedCall:
@@ -352,7 +357,8 @@ class Handle(handles.Handle[T_co]):
         control = self._session.control
         run_calls = queued.run(control, self.id)
         run_tags = tuple(tags.of_run(control, run_calls[0].run_id))
-        return Trace(tuple(run_calls), waits.explain(control, run_calls), run_tags)
+        separate = separate_runs.started_by(control, run_calls)
+        return Trace(tuple(run_calls), waits.explain(control, run_calls), run_tags, separate)
 
     def cancel(self, *, run: bool = False) -> bool:
         """Cancel the call; waiting for its result then raises `CallFailed` of kind `cancelled`."""

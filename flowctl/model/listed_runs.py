@@ -31,5 +31,9 @@ class ListedRun(RunRow, frozen=True):
     """Its latest failure, unless that has a retry."""
     running_at: tuple[str, ...] = ()
     """The tasks of its running calls."""
+    only_running: str = ""
+    """Its running call; empty if it has none or several."""
+    reported: object = None
+    """The last progress of that call."""
     replayed_as: tuple[str, ...] = ()
     """The runs that replay it; not read for a run that is done."""

@@ -6,15 +6,17 @@ counts those.
 
 from __future__ import annotations
 
+import json
 from collections.abc import Sequence
 from datetime import datetime
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from msgspec import Struct
 
 from flowctl import decoding
 from flowctl.errors import InvalidInput
 from flowctl.model.addresses import SocketName
+from flowctl.model.calls.calls import Event
 from flowctl.model.calls.messages import Failure
 from flowctl.model.states import CallStatus
 
@@ -46,6 +48,12 @@ EMITTED = ("log", DATA)
 """The channels that user code may emit to, and the actions of those events."""
 MOST_DATA = 64 * 1024
 """Maximum size of a value that user code emits, in bytes of JSON."""
+
+
+def reported_progress(events: Sequence[Event]) -> Any:
+    """Return the last value on `DATA` among the events of a call; None if there is none."""
+    notes = [event.note for event in events if event.action == DATA]
+    return json.loads(notes[-1]).get("data") if notes else None
 
 
 class Repair(NamedTuple):

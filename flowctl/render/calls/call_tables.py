@@ -12,6 +12,7 @@ from typing import Any
 from msgspec.structs import replace
 
 from flowctl import decoding
+from flowctl.model.calls.call_events import reported_progress
 from flowctl.model.calls.call_queries import Cancelled, CancelledCall
 from flowctl.model.calls.calls import Call, Result, count_caught, own_failures
 from flowctl.model.calls.canvas import BOUND, FAILURE
@@ -26,6 +27,7 @@ from flowctl.portable.formats.references import full_size
 from flowctl.portable.formats.unset_marks import without_marks
 from flowctl.render.basics.message_bodies import with_descriptions
 from flowctl.render.basics.table import Field, Sheet, Table, attributes, build, builtin
+from flowctl.render.calls.reported_progress import progress_text
 from flowctl.render.networks.flow_tables import properties
 from flowctl.text.formatting import (
     NOTHING,
@@ -445,6 +447,8 @@ def call_sheet(records: CallRecords, now: datetime, *, waits: str = "") -> Sheet
         document["waits"] = waits
     document["tags"] = builtin(records.tags)
     document["replayed_as"] = [call.id for call in records.again]
+    document["progress"] = reported_progress(records.events)
+    progress = progress_text(document["progress"])
     return Sheet(
         kind="call",
         name=call.id,
@@ -452,6 +456,7 @@ def call_sheet(records: CallRecords, now: datetime, *, waits: str = "") -> Sheet
             ("id", call.id),
             ("run", call.run_id),
             *(pair for pair in properties(CALLS[1:], call, now) if pair[0] != "run id"),
+            *((("progress", progress),) if progress else ()),
             *tags_property(records.tags),
             *((("waits", waits),) if waits else ()),
         ),

@@ -6,6 +6,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from datetime import datetime
 
 from flowctl.model.addresses import has_socket
+from flowctl.model.calls.call_events import reported_progress
 from flowctl.model.calls.calls import Call, Result
 from flowctl.model.calls.messages import Failure
 from flowctl.model.calls.run_nodes import CallDetails
@@ -20,6 +21,7 @@ from flowctl.render.basics.text_width import end, size
 from flowctl.render.basics.tones import Tone, tone_of
 from flowctl.render.calls.call_tables import failure_text, seconds_between
 from flowctl.render.calls.failures import traceback_lines
+from flowctl.render.calls.reported_progress import progress_text
 from flowctl.text.formatting import clock_time, duration, printable
 from flowctl.text.terminal_text import final_text
 
@@ -38,6 +40,8 @@ def call_lines(page: CallRecords, words: Words = OF_RECIPES) -> list[Line]:
 def _page_lines(page: CallRecords, words: Words) -> Iterator[Line]:
     call = page.call
     yield _title_line(call, call.socket)
+    if progress := progress_text(reported_progress(page.events)):
+        yield line(("progress  ", Tone.DIM), progress)
     if call.failure:
         yield from failure_section(failure_text(call), call.failure)
     if page.dropped_sends:

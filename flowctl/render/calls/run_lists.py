@@ -22,6 +22,7 @@ from flowctl.render.basics.text_width import size
 from flowctl.render.basics.tones import Tone, tone_of
 from flowctl.render.calls.approvals import summarize
 from flowctl.render.calls.call_tables import RUNS, body_text, failure_text
+from flowctl.render.calls.reported_progress import progress_text
 from flowctl.text.formatting import NOTHING, age, duration, first_of, one_line, plural, printable
 
 SHOWN_APPROVALS = 3
@@ -83,7 +84,9 @@ def note_of(run: ListedRun, now: datetime) -> str:
         f"{wait.kind} ({text})" if (text := _wait_text(wait, now)) else str(wait.kind)
         for wait in run.waiting
     ]
-    if run.running_at and not notes:
+    if run.running_at and run.reported is not None:
+        notes.append(f"running at {printable(run.running_at[0])}: {progress_text(run.reported)}")
+    elif run.running_at and not notes:
         notes.append(printable(f"running at {first_of(run.running_at)}"))
     if run.replayed_as:
         notes.insert(0, replayed_text(run.replayed_as))
@@ -131,6 +134,7 @@ def runs(values: Sequence[ListedRun], now: datetime, *, footer: str = "", width:
         *attributes("socket partial", wide=True),
         *attributes("calls failed open finished running caught", right=True, wide=True),
         known["waits"],
+        Field("reported", text=lambda run: progress_text(run.reported) or NOTHING, wide=True),
         *(Field(key, show=_number, right=True, wide=True) for key in ("parts", "waiting")),
         Field("approvals", show=_number, right=True, wide=True),
         Field("replayed_as", show=_number, right=True, wide=True, title="REPLAYS"),
@@ -203,6 +207,8 @@ def summary_lines(
         task = names.get(address_of(call.network, call.socket), call.socket)
         lines += _failure_lines(call, task, run.failed, inputs)
     lines += _wait_lines(run, inputs, now)
+    if run.reported is not None:
+        lines.append(labelled("reports", progress_text(run.reported)))
     for number, (socket, parts) in enumerate(sorted(run.parts.items(), key=lambda p: _rank(p[1]))):
         task = names.get(address_of(run.network, socket), socket)
         lines.append(

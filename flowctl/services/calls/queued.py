@@ -236,7 +236,7 @@ def records(control: Control, call: Call) -> CallRecords:
         result=result,
         sent=outputs,
         again=control.store.traffic.calls.replays([call.id]),
-        events=events.newest(control, events.EventQuery(kind="call", object=call.id), limit=50),
+        events=events.of_call(control, call.id, limit=50),
         tags=tags.of_run(control, call.run_id),
         dropped_sends=events.dropped_sends(control, call.id),
     )

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-import json
 from collections.abc import Iterator, Sequence
 from datetime import datetime
+from operator import attrgetter
 from typing import Any
 
 from msgspec import Struct
 
+from flowctl.model.calls.call_events import DATA, reported_progress
 from flowctl.model.calls.calls import Event
 from flowctl.model.calls.dropped_sends import DROPPED_SENDS, DroppedSends, read_dropped_sends
 from flowctl.services.control import Control
@@ -31,10 +32,19 @@ def newest(control: Control, which: EventQuery, limit: int = 100) -> list[Event]
     return _list_events(control, which, limit=limit, newest=True)
 
 
+def of_call(control: Control, call_id: str, limit: int) -> list[Event]:
+    """Return the newest events of a call, oldest first; of its progress only the last report."""
+    others = control.store.events.without_progress(call_id, limit)
+    return sorted([*others, *_last_report(control, call_id)], key=attrgetter("id"))
+
+
 def latest_data(control: Control, call_id: str) -> Any:
     """Return the last value that a call emitted on the channel `data`; None if there is none."""
-    recorded = control.store.events.list("call", call_id, limit=1, newest=True, action="data")
-    return json.loads(recorded[0].note).get("data") if recorded else None
+    return reported_progress(_last_report(control, call_id))
+
+
+def _last_report(control: Control, call_id: str) -> list[Event]:
+    return control.store.events.list("call", call_id, limit=1, newest=True, action=DATA)
 
 
 def dropped_sends(control: Control, call_id: str) -> list[DroppedSends]:

@@ -33,7 +33,7 @@ from flowctl.services.calls import earlier_replays, replays, run_summaries
 from flowctl.services.control import Control
 from flowctl.services.networks import sockets
 from flowctl.services.object_names import scope
-from flowctl.services.records import call_pages, tags
+from flowctl.services.records import call_pages, events, tags
 from flowctl.services.runs import queued_runs, run_waits, unstarted_runs
 
 T = TypeVar("T")
@@ -268,6 +268,7 @@ class _Search:
                 unrecorded=state.unrecorded if state else 0,
                 waiting=waits.get(RunId(row.id), ()),
                 running_at=self._waits.running_tasks(state) if state else (),
+                only_running=_only_running(state) if state else "",
             )
             for row in rows
         ]
@@ -287,6 +288,12 @@ class _Search:
         return selected in (queue, self._history.present(queue, began_at))
 
 
+def _only_running(state: RunState) -> str:
+    """Return the running call of a run, unless it has none or several."""
+    running = [calls for calls in state.waits if calls.status is RunStatus.RUNNING]
+    return running[0].call if state.count(RunStatus.RUNNING) == 1 else ""
+
+
 def _with_details(control: Control, runs: Sequence[ListedRun]) -> list[ListedRun]:
     """Return runs with their tags, parts, approvals, latest failures and replays."""
     run_ids = [run.id for run in runs]
@@ -299,12 +306,15 @@ def _with_details(control: Control, runs: Sequence[ListedRun]) -> list[ListedRun
     )
     approvals: Mapping[RunId, Sequence[CallId]] = {}
     failures: dict[str, Call] = {}
+    reported: dict[str, object] = {}
     with suppress(StateDenied):  # an account that may only call
         search = control.store.traffic.run_search
         approvals = search.undecided([run.id for run in runs if run.waiting], MOST_APPROVALS)
         failed = search.latest_failures([run.id for run in runs if run.failed])
         calls = control.store.traffic.calls.find(failed)
         failures = {call.run_id: call for call in replays.not_replayed(control, calls)}
+        running = (run for run in runs if run.only_running)
+        reported = {run.id: events.latest_data(control, run.only_running) for run in running}
     return [
         structs.replace(
             run,
@@ -312,6 +322,7 @@ def _with_details(control: Control, runs: Sequence[ListedRun]) -> list[ListedRun
             parts=parts.get(run.id, {}),
             approvals=tuple(approvals.get(RunId(run.id), ())),
             failure=failures.get(run.id),
+            reported=reported.get(run.id),
             replayed_as=tuple(replayed.get(run.id, ())),
         )
         for run in runs

@@ -1,9 +1,12 @@
 """`ls runs` with its filters, and the commands that take whole runs."""
 
+import re
+from functools import partial
 from pathlib import Path
 
 import pytest
 
+from agentd.worker.call.emitted_events import emission
 from flowctl import exit_codes
 from flowctl.config.settings import load
 from flowctl.model.calls.messages import Failure
@@ -121,3 +124,23 @@ def test_a_second_replay_warns_and_runs(tmp_path: Path) -> None:
     assert f"flowctl trace {RUN}" in command("why", RUN).err
     assert "unknown column tag" in command("errors", "--filter", "tag!=red").err
     assert "running at " in command.ok("ls", "runs").out
+
+
+@pytest.mark.slow
+def test_only_the_last_progress_of_a_call_is_shown(tmp_path: Path) -> None:
+    command = Command(tmp_path / "home")
+    command.ok("apply", "-", "-y", stdin=RECIPE)
+    running = stores.finished_commit(
+        RUN, run_id=RUN, socket="review.order", status=CallStatus.RUNNING
+    )
+    emit = partial(emission, stores.message(RUN), ("shop", "review.order"), at=stores.NOON)
+    reports = (emit("data", b'{"done":%d}' % done) for done in range(1, 61))
+    running.events = (emit("log", b'"began"'), *reports)
+    with open_control(load({"FLOWCTL_HOME": str(tmp_path / "home")}), name="test") as control:
+        control.store.traffic.recorder.commit([running])
+    assert ': {"done": 60}' in command.ok("ls", "runs").out
+    assert command.ok("ls", "runs", "-o", "json").json["items"][0]["reported"] == {"done": 60}
+    assert command.ok("show", "call", RUN, "-o", "json").json["progress"] == {"done": 60}
+    head, events = command.ok("show", "call", RUN).out.split("Events")
+    assert re.search(r'progress: +{"done": 60}', head)
+    assert (events.count('"done"'), events.count("began")) == (1, 1)

@@ -14,7 +14,6 @@ from flowctl.model.calls.run_folding import Unfolding
 from flowctl.model.calls.runs import RunStatus
 from flowctl.presenters.records import describe_run
 from flowctl.render.calls.callpage import call_lines
-from flowctl.render.calls.traces import trace_text
 from flowctl.render.calls.waterfall import terminal_lines
 from flowctl.services.calls import queued
 from flowctl.services.local import started_runs
@@ -192,8 +191,7 @@ def test_a_trace_shows_the_separate_runs_that_continue(flow: LocalFlow) -> None:
     first = handle.result()[0]
     run = RunReader(handle.id).read(flow._control, Unfolding())
     assert (run.separate.count, run.separate.runs[0].sender) == (12, handle.id)
-    text = trace_text(run.tree.records.calls, separate=run.separate)
-    last = text.splitlines()[-1]
+    last = str(handle.trace()).splitlines()[-1]
     assert last.startswith(f"started 12 separate runs: {first[:12]} (delayed), ")
     assert last.endswith(" and 9 more")
     assert last in [row.text for row in terminal_lines(run, Unfolding(), 200)]
