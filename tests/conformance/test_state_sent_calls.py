@@ -101,6 +101,8 @@ def test_a_separate_call_starts_one_run(store: Store) -> None:
         assert [event.note for event in store.events.list("call", run_id)] == [
             "by call a of parse.rows"
         ]
+    assert store.events.notes(["a", "b"], "started runs") == [("a", ", ".join(run_ids))]
+    assert [event.action for event in store.events.without_progress("a", 9)] == ["started runs"]
 
 
 def test_a_freed_key_gives_its_new_id_to_the_run(store: Store) -> None:
