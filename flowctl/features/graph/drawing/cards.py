@@ -92,6 +92,8 @@ def state(numbers: ProcessorLive) -> Fact:
         return Fact("●", ("running", "runs"), Role.GOOD)
     if numbers.rate or numbers.utilisation:
         return Fact("●", ("active",), Role.GOOD)
+    if numbers.do_attempts_fail:
+        return Fact("○", (without_rate(numbers), "no end"), Role.DIM)
     return Fact("○", ("ready" if numbers.rate is None else "idle",), Role.DIM)
 
 
@@ -119,7 +121,7 @@ def _processor_state(numbers: ProcessorLive) -> Fact:
 
 def without_rate(numbers: ProcessorLive) -> str:
     """Return what a processor does if no call has ended recently."""
-    if numbers.status == STALLED:
+    if numbers.status == STALLED or numbers.do_attempts_fail:
         return "no call ends"
     return "working" if numbers.utilisation else "idle"
 

@@ -26,7 +26,7 @@ def read(control: Control, network: str = "") -> Overview:
     return Overview(
         at=control.clock.now(),
         leader=observation.leader,
-        findings=(*_by_task(checks.run(observation)), *queue_rates.bottlenecks(numbers)),
+        findings=(*fold_tasks(checks.run(observation)), *queue_rates.bottlenecks(numbers)),
         flows=tuple(flows.with_queues(control, observation.network, observation.queues)),
         agents=tuple(observation.agents),
         processors=tuple(observation.processors),
@@ -40,7 +40,7 @@ def read(control: Control, network: str = "") -> Overview:
     )
 
 
-def _by_task(findings: Iterable[Finding]) -> list[Finding]:
+def fold_tasks(findings: Iterable[Finding]) -> list[Finding]:
     """Return the findings with one for each failing task: the first, continued by the others."""
     folded: dict[object, Finding] = {}
     for number, finding in enumerate(findings):

@@ -11,7 +11,7 @@ from functools import partial
 
 from flowctl.errors import FlowError
 from flowctl.features.alerts.services import alerts
-from flowctl.features.monitoring.services import checks
+from flowctl.features.monitoring.services import checks, overview
 from flowctl.model.cluster.alerts import Alert
 from flowctl.model.networks.words import OF_RECIPES
 from flowctl.model.summaries import Overview
@@ -87,7 +87,7 @@ class AlertNotifier:
         self._screen.call_later(self._take, active, denied_actions(control))
         if network is not None and is_due:
             findings = checks.run(checks.observe(control, network, may_write=False))
-            self._problems = sum(finding.is_failure for finding in findings)
+            self._problems = sum(finding.is_failure for finding in overview.fold_tasks(findings))
             rest = _REST * (control.clock.monotonic() - began)
             self._next_check = began + min(rest, _LONGEST_REST)
             self._screen.call_later(self._screen.repaint_bars)

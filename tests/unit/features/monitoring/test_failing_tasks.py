@@ -17,10 +17,12 @@ import pytest
 
 from flowctl import Context, LocalFlow, Retry
 from flowctl.features.alerts.services import alerts
+from flowctl.features.graph.drawing.cards import state
 from flowctl.features.graph.views.graph_rendering import box_tone
 from flowctl.features.monitoring.jobs.alerts import AlertMonitor
 from flowctl.features.monitoring.jobs.event_adaptors import Adaptors
 from flowctl.features.monitoring.jobs.stats import Sampler
+from flowctl.features.monitoring.rules.live import ProcessorLive
 from flowctl.features.monitoring.services import overview, status
 from flowctl.features.monitoring.services.card_numbers import CardMeter
 from flowctl.features.monitoring.services.task_loads import TaskMeter
@@ -166,13 +168,19 @@ def named_in(texts: list[str]) -> set[str]:
     return {word for text in texts for word in re.findall(r"\w+", text)} & TASKS.keys()
 
 
+def is_failing(card: ProcessorLive) -> bool:
+    """Return whether a card is red, and does not call a task idle whose calls are retried."""
+    is_belied = card.retrying and state(card).wordings == ("idle",)
+    return box_tone(card) is Tone.BAD and not is_belied
+
+
 def failing_by_view(control: Control) -> dict[str, set[str]]:
     """Return the tasks that each view shows as failing."""
     cards = CardMeter().measure(control, control.store.flows.topology("shop")).overlay.sockets
     metrics = scrape(control).items()
     return {
         "top": named_in([t.name for t in TaskMeter().measure(control) if t.verdict == "failing"]),
-        "graph": named_in([name for name, card in cards.items() if box_tone(card) is Tone.BAD]),
+        "graph": named_in([name for name, card in cards.items() if is_failing(card)]),
         "status": named_in(list(status.read(control).notes)),
         "overview": named_in([f.text for f in overview.read(control).findings if f.is_failure]),
         "metrics": {

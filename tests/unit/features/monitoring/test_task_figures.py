@@ -12,8 +12,9 @@ from msgspec import structs
 from flowctl.features.graph.drawing import cards
 from flowctl.features.monitoring.pages.task_loads import TaskTable
 from flowctl.features.monitoring.rules.live import STALLED, ProcessorLive, with_state
-from flowctl.features.monitoring.services import checks, flow_graphs
+from flowctl.features.monitoring.services import checks, flow_graphs, overview
 from flowctl.features.monitoring.services.task_loads import TaskMeter, by_urgency
+from flowctl.features.monitoring.views.alert_notifier import AlertNotifier
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.messages import Failure
 from flowctl.model.cluster.charts import Traffic
@@ -141,6 +142,17 @@ def test_finding_of_the_alert_about_failures_names_the_tasks(control) -> None:
         in finding.text
     )
     assert (finding.processor, count) == ("tasks", 7)
+
+
+def test_the_header_of_other_views_counts_a_failing_task_once(control) -> None:
+    sample_applications.saas(control)
+    view = SimpleNamespace(reading=SimpleNamespace(value=None))
+    notifier = AlertNotifier(SimpleNamespace(view=view, call_later=lambda *_: None, repaint_bars=0))
+    notifier._look("", control)
+    findings = checks.run(checks.observe(control))
+    assert sum(finding.failing_task == FAILING for finding in findings) == 2
+    expected = sum(finding.is_failure for finding in findings) - 1
+    assert notifier.problems() == overview.read(control).failures == expected
 
 
 def test_the_table_shows_which_task_is_paused(control):
