@@ -269,6 +269,16 @@ def test_the_search_for_open_runs_of_a_schedule_does_not_read_ended_ones(store: 
     assert work_of(store, lambda: store.traffic.runs.open_scheduled(SAVE)) < 200
 
 
+def test_the_search_for_open_runs_of_a_schedule_does_not_read_all_open_calls(
+    store: Store, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("flowctl.state.calls.runs.FEW_OPEN_CALLS", 10)
+    fire(store, *(f"other-{number}" for number in range(2000)), socket="shop.parse.rows")
+    fire(store, "run")
+    assert store.traffic.runs.open_scheduled(SAVE) == ["run"]
+    assert work_of(store, lambda: store.traffic.runs.open_scheduled(SAVE)) < 500
+
+
 @pytest.mark.parametrize("record", [True, False])
 def test_the_message_of_a_schedule_is_open(store: Store, record: bool) -> None:
     fire = Fire(socket=SAVE, due_at=NOON, call_id="run", sent_at=NOON)

@@ -83,18 +83,25 @@ outputs, {FAILS_WITH_STEP},
 CASE WHEN replays = '' THEN parent ELSE '' END, canvas
 FROM call WHERE run_id = {{0}}"""
 """A caller sees no steps, so the call that waits for them counts as running."""
-# With EXISTS, Postgres may read the open calls of all runs.
-_OPEN_FIRES = f"""SELECT call_id FROM (
-    SELECT call_id FROM fire WHERE socket = {{0}} AND call_id <> '' ORDER BY due_at DESC LIMIT {{1}}
-) AS fired
-WHERE (SELECT 1 FROM queued_call WHERE run_id = fired.call_id LIMIT 1) IS NOT NULL
-OR (SELECT 1 FROM call WHERE run_id = fired.call_id AND {IS_OPEN_CALL} LIMIT 1) IS NOT NULL"""
+# The candidates are the open calls of all runs while these are few, and else the schedule's past.
 # The orders keep the planner on indexes, which have no ended calls between the open ones.
-_OPEN_RUNS = (
-    "SELECT run_id FROM queued_call ORDER BY run_id LIMIT {0}",
-    f"SELECT run_id FROM call WHERE {IS_OPEN_CALL} ORDER BY status, at LIMIT {{0}}",
-)
-_SCHEDULE_OF_RUN = "(SELECT socket FROM fire WHERE call_id = opened.run_id LIMIT 1)"
+# With EXISTS, Postgres may read the open calls of all runs.
+_OPEN_SCHEDULED = f"""WITH opened AS (
+    SELECT run_id FROM (SELECT run_id FROM queued_call ORDER BY run_id LIMIT {{2}}) AS sent
+    UNION ALL SELECT run_id FROM (
+        SELECT run_id FROM call WHERE {IS_OPEN_CALL} ORDER BY status, at LIMIT {{2}}
+    ) AS recorded
+), few AS (SELECT COUNT(*) < {{2}} AS is_all FROM opened)
+SELECT run_id FROM (
+    SELECT run_id FROM opened WHERE (SELECT is_all FROM few)
+    AND (SELECT socket FROM fire WHERE call_id = opened.run_id LIMIT 1) = {{0}}
+    UNION ALL SELECT call_id FROM (
+        SELECT call_id FROM fire WHERE socket = {{0}} AND call_id <> '' ORDER BY due_at DESC
+        LIMIT (SELECT CASE WHEN is_all THEN 0 ELSE {{1}} END FROM few)
+    ) AS fired
+) AS candidate
+WHERE (SELECT 1 FROM queued_call WHERE run_id = candidate.run_id LIMIT 1) IS NOT NULL
+OR (SELECT 1 FROM call WHERE run_id = candidate.run_id AND {IS_OPEN_CALL} LIMIT 1) IS NOT NULL"""
 _ALL = 2**62
 FEW_OPEN_CALLS = 1000
 """Below this number, the open runs of a schedule are found from the open calls of all runs."""
@@ -205,25 +212,11 @@ class Runs(Repository):
 
         With `newest`, the search may end after this number of its runs.
         """
-        run_ids = self._among_few_open(socket)
-        if run_ids is None:
-            rows = look_up(self.database, _OPEN_FIRES, [(socket, newest or _ALL)])
-            run_ids = [run_id for (run_id,) in rows]
+        # The views of a store that is limited to networks would read whole tables.
+        look = (socket, newest or _ALL, FEW_OPEN_CALLS)
+        rows = look_up(self.database.unlimited, _OPEN_SCHEDULED, [look])
         last = PreviousRuns(self.database).last_scheduled(socket)
-        return [*dict.fromkeys([*run_ids, *last])]
-
-    def _among_few_open(self, socket: QueueName) -> list[RunId] | None:
-        """Return the open runs of a schedule without reading its past; None if many are open."""
-        if self.database.unlimited is not self.database:
-            return None  # LIMIT would not count the rows of other networks
-        run_ids = []
-        for runs in _OPEN_RUNS:
-            query = f"SELECT run_id, {_SCHEDULE_OF_RUN} FROM ({runs}) AS opened"
-            rows = look_up(self.database, query, [(FEW_OPEN_CALLS,)])
-            if len(rows) == FEW_OPEN_CALLS:
-                return None
-            run_ids += [run_id for run_id, schedule in rows if schedule == socket]
-        return run_ids
+        return [*dict.fromkeys([*(run_id for (run_id,) in rows), *last])]
 
     def expect(self, messages: Iterable[Outgoing]) -> None:
         """Count messages in their runs before they are published without the outbox."""
