@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
+from collections.abc import Iterable, Sequence
+
 from flowctl.errors import NotFound, Refused
 from flowctl.model.addresses import has_socket
 from flowctl.model.calls.calls import Call, own_failures
@@ -17,7 +20,11 @@ from flowctl.services.waiting import ConditionState
 
 
 class RunEnd:
-    """Checks whether a run has ended, together with the runs in which a join continues it."""
+    """Checks whether a run has ended, together with the runs that continue it.
+
+    Those are the runs with which a join has paired its values, and those of the calls that ran
+    instead of its debounced ones.
+    """
 
     def __init__(self, control: Control, name: str) -> None:
         self._control = control
@@ -30,11 +37,24 @@ class RunEnd:
         Raises:
             CallFailed: a gather or join waits for the retry of a failed call.
         """
-        progress = self._progress(self._name)
+        own = self._check_run(self._name)
+        names = [self._name]
+        for name in names:  # it grows during the iteration
+            condition = own if name == self._name else self._check_run(name)
+            if not condition.done:
+                return condition
+            if state := self._progress(name).state:
+                records = self._control.store.traffic.calls
+                superseded = records.with_status(state.id, [CallStatus.SUPERSEDED])
+                names += [id_ for id_ in _successors(superseded) if id_ not in names]
+        return own
+
+    def _check_run(self, name: str) -> ConditionState:
+        progress = self._progress(name)
         try:
             condition = progress.check()
         except NotFound:
-            return ConditionState(False, f"run {self._name} has not started")
+            return ConditionState(False, f"run {name} has not started")
         if progress.state is None:  # its first call was cancelled before it had a record
             return condition
         if not condition.done:
@@ -54,7 +74,7 @@ def only_call(control: Control, name: str, socket: Socket) -> Call:
     """Return the one successful call of a socket in a run.
 
     The runs in which a join continues that run are included; their calls before the join only if
-    the socket has no others.
+    the socket has no others. A debounced call is replaced by its successor and what followed it.
 
     Raises:
         CallFailed: another call of the socket has failed or was cancelled; or there is none, and
@@ -63,11 +83,15 @@ def only_call(control: Control, name: str, socket: Socket) -> Call:
     """
     own = calls.run(control, name)
     traced = calls.with_connected(control, own, with_senders=False)
+    instead = _run_instead(control, traced)
+    traced += instead.values()
     places = renamed_queues.present_sockets(control, traced)
     of_socket = [call for call in traced if places[call.id] == (socket.network, socket.name)]
     by_id = {call.id: call for call in traced}
     following = [
-        call for call in of_socket if call.run_id == own[0].run_id or _follows_join(call, by_id)
+        call
+        for call in of_socket
+        if call.run_id == own[0].run_id or call.id in instead or _follows_join(call, by_id)
     ]
     of_socket = following or of_socket
     results = [call for call in of_socket if call.status is CallStatus.FINISHED]
@@ -87,6 +111,32 @@ def only_call(control: Control, name: str, socket: Socket) -> Call:
     raise Refused(
         f"run {name} has ended without a call of {socket.name}", remedy=f"flowctl trace {name}"
     )
+
+
+def _successors(run_calls: Iterable[Call]) -> list[str]:
+    """Return the calls that run instead of the debounced ones among these."""
+    superseded = (call for call in run_calls if call.status is CallStatus.SUPERSEDED)
+    return sorted({call.failure.call_id for call in superseded if call.failure})
+
+
+def _run_instead(control: Control, traced: Sequence[Call]) -> dict[str, Call]:
+    """Return the successors of debounced calls in other runs, and all that descend from them."""
+    known: set[str] = {call.id for call in traced}
+    instead: dict[str, Call] = {}
+    unread = _successors(traced)
+    while unread:
+        for successor in control.store.traffic.calls.find([unread.pop()]):
+            if successor.id in known or successor.id in instead:
+                continue
+            children = defaultdict[str, list[Call]](list)
+            for call in calls.trace(control, successor.id, with_senders=False):
+                children[call.parent].append(call)
+            descent = [successor]
+            for call in descent:  # it grows during the iteration
+                descent += children.pop(call.id, [])
+            instead |= {call.id: call for call in descent if call.id not in known}
+            unread += _successors(descent)
+    return instead
 
 
 def _follows_join(call: Call, by_id: dict[CallId, Call]) -> bool:
