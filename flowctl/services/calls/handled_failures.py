@@ -15,7 +15,7 @@ from flowctl.model.addresses import QueueName, network_of
 from flowctl.model.calls.calls import Call
 from flowctl.model.networks.flow import Plug, PlugKind
 from flowctl.model.states import CallStatus
-from flowctl.services.calls import earlier_replays
+from flowctl.services.calls import earlier_replays, overlapping_retries
 from flowctl.services.control import Control
 from flowctl.services.networks import renamed_queues
 from flowctl.services.queues import queues
@@ -57,10 +57,17 @@ def _error_plugs(control: Control, network: str = "") -> dict[tuple[str, str], l
 
 
 def retry_warning(control: Control, calls: Sequence[Call]) -> str:
-    """Return the warning before a retry of these calls; empty if none was handled or replayed."""
+    """Return the warning before a retry of these calls.
+
+    It is empty if none was handled or replayed, and no runs of a schedule would overlap.
+    """
     replayed = earlier_replays.of_calls(control, calls)
     others = [call for call in calls if call.id not in replayed]
-    warnings = (earlier_replays.warning(replayed), _plug_warning(control, others))
+    warnings = (
+        earlier_replays.warning(replayed),
+        _plug_warning(control, others),
+        overlapping_retries.warning(control, calls),
+    )
     return "; ".join(filter(None, warnings))
 
 
@@ -85,7 +92,9 @@ def letters_warning(
     control: Control, dead: QueueName, ids: Sequence[str] = (), limit: int = 0
 ) -> str:
     """Return the same for dead letters: those whose IDs begin so, the first `limit`, or all."""
-    if not _error_plugs(control, network_of(dead)):
+    if not (
+        _error_plugs(control, network_of(dead)) or overlapping_retries.exclusive_schedules(control)
+    ):
         return ""
     letters = queues.all_messages(control, dead, 0 if ids else limit)
     chosen = [letter.id for letter in letters if not ids or letter.id.startswith(tuple(ids))]

@@ -182,7 +182,7 @@ def due_times(control: Control, calls: Sequence[Call]) -> dict[str, str]:
     It needs few queries if most have none.
     """
     runs = sorted({call.run_id for call in calls})
-    likely = control.store.scheduling.fired_runs(runs)
+    likely = set(control.store.scheduling.schedules_of(runs))
     likely |= {first.id for first in control.store.traffic.calls.ended_calls(runs) if first.replays}
     return {call.id: due_of(control, call) for call in calls if call.run_id in likely}
 

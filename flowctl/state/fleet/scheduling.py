@@ -22,7 +22,7 @@ from flowctl.model.cluster.fleet import Lease
 from flowctl.model.cluster.reports import Fire, Sample
 from flowctl.model.states import CallStatus
 from flowctl.state.calls.outbox import put
-from flowctl.state.db.bulk_sql import chunks, insert_rows
+from flowctl.state.db.bulk_sql import chunks, insert_rows, look_up
 from flowctl.state.db.database import Repository, reading, telemetry_writing, writing
 from flowctl.state.db.fields import micros, moment
 from flowctl.state.db.rows import (
@@ -173,10 +173,10 @@ class Scheduling(Repository):
         return self._one_fire((FireRow.due_at,), FireRow.call_id == run_id)
 
     @reading
-    def fired_runs(self, run_ids: Sequence[str]) -> set[str]:
-        """Return those of some runs that a schedule started."""
-        rows = select(self.database, [FireRow.call_id], FireRow.call_id.in_(list(run_ids)))
-        return {run_id for (run_id,) in rows}
+    def schedules_of(self, run_ids: Sequence[str]) -> dict[str, QueueName]:
+        """Return the sockets whose schedules started some of these runs, by the run."""
+        query = "SELECT call_id, socket FROM fire WHERE call_id = {0}"
+        return dict(look_up(self.database, query, [(run_id,) for run_id in run_ids]))
 
     def _one_fire(self, order: Sequence[Any], *where: Any) -> Fire | None:
         names = ("socket", "due_at", "call_id", "sent_at")

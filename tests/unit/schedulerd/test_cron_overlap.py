@@ -15,7 +15,7 @@ from flowctl.model.networks.schedule import Catchup, Overlap, Schedule
 from flowctl.model.states import CallStatus
 from flowctl.planning.placement import plan
 from flowctl.services import change_log
-from flowctl.services.calls import backfills, schedules
+from flowctl.services.calls import backfills, handled_failures, schedules
 from flowctl.services.leader.flow_cache import FlowCache
 from flowctl.services.queues import queues
 from flowctl.services.runs import run_cancellations
@@ -166,6 +166,20 @@ def test_an_earlier_run_that_is_reopened_holds_the_schedule(floor, monkeypatch, 
     assert f"run {first.id} has not ended" in str(floor.notes())
     floor.record("retry", first.id)
     assert floor.after(60) == 1
+
+
+@pytest.mark.parametrize("overlap", list(Overlap))
+def test_a_retry_warns_if_runs_of_a_schedule_would_overlap(plain, overlap):
+    def warning(*messages):
+        failed = plain.control.store.traffic.calls.find([message.id for message in messages])
+        return handled_failures.retry_warning(plain.control, failed).partition(",")[0]
+
+    plain.schedule(every=60, overlap=overlap)
+    first, second = (plain.after(60) and plain.take(CallStatus.FAILED)[0] for _ in range(2))
+    expected = "" if overlap is Overlap.ALLOW else "2 runs of the schedule parse.tick will overlap"
+    assert (warning(first), warning(first, second)) == ("", expected)
+    plain.after(60)
+    assert warning(first) == expected
 
 
 def test_status_names_a_schedule_that_an_approval_holds(plain):
