@@ -116,6 +116,7 @@ SUBJECTS = {
         "agentd/worker/intake/cancellations.py",
         "flowctl/model/calls/cancellation_keys.py",
         "flowctl/services/calls/cancellations.py",
+        "flowctl/services/calls/confirmations.py",
         "flowctl/services/queues/cancelled_runs.py",
         "flowctl/services/queues/unrun_calls.py",
         "flowctl/state/calls/cancels.py",

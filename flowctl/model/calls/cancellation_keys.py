@@ -57,11 +57,8 @@ def keys_of(message: Message) -> set[str]:
     return {alone(message.id), *scope_keys(message)}
 
 
-def scope_keys(message: Message | Call) -> list[str]:
+def scope_keys(message: Message) -> list[str]:
     """Return the `keys_around` the call of a message."""
-    if isinstance(message, Call):
-        step = read_pointer(message.canvas)
-        return keys_around(message.run_id, message.canvas, cleans_up=bool(step and step.cleans_up))
     return keys_around(message.run_id, _position(message), cleans_up=message.cleans_up)
 
 

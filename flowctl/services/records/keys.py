@@ -12,7 +12,7 @@ from contextlib import suppress
 
 from flowctl.clock import within
 from flowctl.errors import StateDenied, StateUnavailable
-from flowctl.model.calls.cancellation_keys import Recipient
+from flowctl.model.calls.cancellation_keys import ANYWHERE, Recipient
 from flowctl.model.calls.messages import SendOptions
 from flowctl.model.ids import CallId, call_ids
 from flowctl.model.networks.flow import Socket
@@ -62,7 +62,8 @@ def ids_of_send(
     with suppress(StateUnavailable, StateDenied), within(TIMEOUT):
         present = keys.present(network, ids)
         # A worker that has not confirmed the cancellation may have started the call.
-        recipient = Recipient(network, "" if scope else socket.name)
+        is_shared = scope not in ("", socket.scope_of_keys)  # with other sockets
+        recipient = ANYWHERE if is_shared else Recipient(network, socket.name)
         cancelled = keys.cancelled_unstarted(recipient, list(present.values()), confirmed=True)
         if free := {first: last for first, last in present.items() if last in cancelled}:
             present |= keys.renew(network, free, options.delay)

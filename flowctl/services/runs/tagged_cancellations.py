@@ -15,7 +15,6 @@ from msgspec import Struct
 from flowctl.errors import InvalidInput, NotFound, Refused, StateDenied
 from flowctl.model.calls.call_queries import CallFilter, Cancelled
 from flowctl.model.calls.calls import Call
-from flowctl.model.calls.cancellation_keys import scope_keys
 from flowctl.model.calls.pointers import read_pointer
 from flowctl.model.calls.tags import Selector, Tag
 from flowctl.model.ids import CallId, RunId
@@ -258,7 +257,7 @@ def _request_calls(control: Control, run: OpenRun, every: Sequence[OpenRun]) -> 
     tagged = tagged.union(*control.store.traffic.retries.find_retries(lost).values())
     sent = control.store.traffic.runs.unrecorded(run.id)
     left = sum(call.parent in tagged and call.id not in tagged for call in sent)
-    clean_up = {call.id for call in run.calls if run.id not in scope_keys(call)}
+    clean_up = control.store.traffic.cancels.find_cleaning_up(run.calls)
     clean_up |= {call.id for call in sent if call.cleans_up}
     for id_ in sorted(tagged - ended - elsewhere - clean_up):
         try:

@@ -11,13 +11,14 @@ from flowctl.broker.base import QueueSpec
 from flowctl.config.settings import load
 from flowctl.errors import Denied, NotFound, Refused
 from flowctl.model.calls.call_queries import CancelledCall
-from flowctl.model.calls.messages import Failure
+from flowctl.model.calls.messages import Failure, SendOptions
 from flowctl.model.cluster.reports import Confirmation
 from flowctl.model.ids import CallId, RunId, new_id
 from flowctl.model.states import CallStatus
 from flowctl.render.calls.call_tables import cancelled_call, describe_cancellation
 from flowctl.services.calls import calls, cancellations, confirmations, replays
 from flowctl.services.control import Control, open_control
+from flowctl.services.records import keys
 from flowctl.services.runs import run_cancellations
 from tests.cancellation_keys import stored_keys
 from tests.stores import apply, call, finished_commit, outgoing, shop
@@ -145,6 +146,21 @@ def test_a_run_awaits_the_workers_of_each_network_with_one_of_its_calls(
     first = finished_commit("run", output, run_id="run", network="other")
     control.store.traffic.recorder.commit([first])
     assert run_cancellations.cancel_run(control, "run").unconfirmed == ("w1",)
+
+
+@pytest.mark.parametrize(("network", "is_free"), [("other", True), ("shop", False)])
+@pytest.mark.parametrize("names_scope", [False, True])
+def test_a_key_is_free_once_the_workers_of_its_call_have_confirmed(
+    control: Control, network: str, is_free: bool, names_scope: bool
+) -> None:
+    apply(control.store, structs.replace(shop(), name="other"))
+    confirm(control, 0)
+    socket = control.store.flows.socket("parse.rows", network)
+    scope = socket.scope_of_keys if names_scope else ""
+    (first,) = keys.ids_of_send(control, socket, SendOptions(key="k"), [0], scope)
+    control.store.traffic.cancels.cancel(first)
+    (second,) = keys.ids_of_send(control, socket, SendOptions(key="k"), [0], scope)
+    assert (second != first) is is_free
 
 
 def test_a_cancelled_canvas_names_workers_that_may_start_its_steps(control: Control) -> None:
