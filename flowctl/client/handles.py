@@ -10,7 +10,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import datetime
 from functools import partial
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar, cast
 
 from flowctl.client.session import ClientSession
 from flowctl.client.threads import in_thread
@@ -167,9 +167,14 @@ class Handle(handles.Handle[T_co]):
                 f"`run_result` takes a task of an App, not {task!r}",
                 remedy="pass the function that has `@app.task`",
             )
-        self._await_run(timeout_seconds(timeout))
+        seconds = timeout_seconds(timeout)
         control = self._session.control
+        began = control.clock.monotonic()
+        self._await_run(seconds)
         socket = self._session.socket(address_of(task.app.name, task.socket))
+        for later in run_results.successors(control, self.id, socket):
+            left = seconds and max(began + seconds - control.clock.monotonic(), 0.001)
+            cast("Handle[R]", task.handle(later))._await_run(left)  # noqa: SLF001
         return task.handle(run_results.only_call(control, self.id, socket).id).result()
 
     async def arun_result(self, task: DeclaredTask[R], timeout: Duration | None = None) -> R:

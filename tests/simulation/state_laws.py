@@ -179,6 +179,10 @@ class StateLaws:
         # The ledger does not show how a composition has ended, nor in which run a join continues this one.
         if node.composes or (shared and not attempts):
             allowed = {text for name, text in expected.results if name == node.name}
+        elif not succeeded and (later := self._successor_runs(run)):
+            # The result is that of the call that ran instead of a debounced one, or of what followed it.
+            instead = (a for a in observed.attempts if a.run in later and a.socket == node.name)
+            allowed = {a.outputs[0] for a in instead if a.succeeded}
         else:
             is_whole = all(_is_guarded(attempt, expected) for attempt in _failed(attempts))
             allowed = {succeeded[0].outputs[0]} if len(succeeded) == 1 and is_whole else set()
@@ -187,6 +191,19 @@ class StateLaws:
             yield Violation(
                 "wrong result of a run", f"{node.name}: {found} instead of {sorted(allowed)}"
             )
+
+    def _successor_runs(self, run: str) -> set[str]:
+        """Return the runs of the calls that ran instead of its debounced ones, and theirs."""
+        superseded = [
+            call for call in self._trial.calls_with(CallStatus.SUPERSEDED) if call.failure
+        ]
+        runs = [run]
+        for earlier in runs:  # it grows during the iteration
+            ids = [call.failure.call_id for call in superseded if call.run_id == earlier]
+            runs += {
+                call.run_id for call in self._runtime.control.store.traffic.calls.find(ids)
+            } - set(runs)
+        return set(runs[1:])
 
 
 def not_ended(reports: dict[str, Report]) -> Iterator[Violation]:

@@ -25,6 +25,7 @@ from flowctl.model.addresses import (
 from flowctl.model.calls.call_columns import call_of
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call, Result
+from flowctl.model.calls.cancellation_keys import Recipient
 from flowctl.model.calls.held_calls import HeldCall, HeldQuery
 from flowctl.model.calls.messages import Failure, Message, Timer
 from flowctl.model.calls.values import Value
@@ -328,7 +329,7 @@ def _status_in_queue(
         return CallStatus.CANCELLED, "a user removed its message: flowctl queue trash"
     if role == "dead":
         return CallStatus.FAILED, f"its message is a dead letter: flowctl queue retry {socket}"
-    if calls.is_dropped(control, [CallId(place.message.id)]):
+    if calls.is_dropped(control, [CallId(place.message.id)], Recipient(network, socket)):
         return CallStatus.CANCELLED, "a user cancelled it while it was queued"
     if place.delivered:
         return CallStatus.QUEUED, f"a worker has received it from {place.queue} and will start it"

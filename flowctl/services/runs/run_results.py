@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import suppress
 
 from flowctl.errors import NotFound, Refused
 from flowctl.model.addresses import has_socket
@@ -20,11 +21,7 @@ from flowctl.services.waiting import ConditionState
 
 
 class RunEnd:
-    """Checks whether a run has ended, together with the runs that continue it.
-
-    Those are the runs with which a join has paired its values, and those of the calls that ran
-    instead of its debounced ones.
-    """
+    """Checks whether a run has ended, together with the runs in which a join continues it."""
 
     def __init__(self, control: Control, name: str) -> None:
         self._control = control
@@ -37,24 +34,11 @@ class RunEnd:
         Raises:
             CallFailed: a gather or join waits for the retry of a failed call.
         """
-        own = self._check_run(self._name)
-        names = [self._name]
-        for name in names:  # it grows during the iteration
-            condition = own if name == self._name else self._check_run(name)
-            if not condition.done:
-                return condition
-            if state := self._progress(name).state:
-                records = self._control.store.traffic.calls
-                superseded = records.with_status(state.id, [CallStatus.SUPERSEDED])
-                names += [id_ for id_ in _successors(superseded) if id_ not in names]
-        return own
-
-    def _check_run(self, name: str) -> ConditionState:
-        progress = self._progress(name)
+        progress = self._progress(self._name)
         try:
             condition = progress.check()
         except NotFound:
-            return ConditionState(False, f"run {name} has not started")
+            return ConditionState(False, f"run {self._name} has not started")
         if progress.state is None:  # its first call was cancelled before it had a record
             return condition
         if not condition.done:
@@ -70,11 +54,56 @@ class RunEnd:
         return self._runs[name]
 
 
+def successors(control: Control, name: str, socket: Socket) -> Iterator[CallId]:
+    """Yield the calls that run instead of debounced ones, if a run has no result of a socket.
+
+    Let the run of each end before you take the next: it may be debounced, too.
+    """
+    unread: list[CallId] = []
+    with suppress(NotFound):  # its first call was cancelled before it had a record
+        runs = run_states.with_continuations(control, run_states.read(control, name))
+        unread = _superseded_by(call for run in runs for call in run.unfinished)
+    traced = calls.trace(control, name, with_senders=False) if unread else []
+    if not unread or any(map(_has_finished, _of_socket(control, traced, socket))):
+        return
+    known = {call.id for call in traced}
+    for call_id in unread:  # it grows during the iteration
+        if call_id not in known:
+            known.add(call_id)
+            yield call_id
+            unread += _superseded_by(_descent(control, call_id))
+
+
+def _superseded_by(run_calls: Iterable[Call]) -> list[CallId]:
+    superseded = (call for call in run_calls if call.status is CallStatus.SUPERSEDED)
+    return sorted({CallId(call.failure.call_id) for call in superseded if call.failure})
+
+
+def _descent(control: Control, call_id: CallId) -> list[Call]:
+    """Return a call and all that follow from it; nothing if it has no record."""
+    descent = control.store.traffic.calls.find([call_id])
+    children = defaultdict[str, list[Call]](list)
+    for call in calls.run(control, call_id) if descent else ():
+        children[call.parent].append(call)
+    for call in descent:  # it grows during the iteration
+        descent += children.pop(call.id, [])
+    return descent
+
+
+def _of_socket(control: Control, run_calls: Sequence[Call], socket: Socket) -> list[Call]:
+    places = renamed_queues.present_sockets(control, run_calls)
+    return [call for call in run_calls if places[call.id] == (socket.network, socket.name)]
+
+
+def _has_finished(call: Call) -> bool:
+    return call.status is CallStatus.FINISHED
+
+
 def only_call(control: Control, name: str, socket: Socket) -> Call:
     """Return the one successful call of a socket in a run.
 
     The runs in which a join continues that run are included; their calls before the join only if
-    the socket has no others. A debounced call is replaced by its successor and what followed it.
+    the socket has no others. So are its `successors`, with the calls that follow from them.
 
     Raises:
         CallFailed: another call of the socket has failed or was cancelled; or there is none, and
@@ -83,18 +112,18 @@ def only_call(control: Control, name: str, socket: Socket) -> Call:
     """
     own = calls.run(control, name)
     traced = calls.with_connected(control, own, with_senders=False)
-    instead = _run_instead(control, traced)
-    traced += instead.values()
-    places = renamed_queues.present_sockets(control, traced)
-    of_socket = [call for call in traced if places[call.id] == (socket.network, socket.name)]
-    by_id = {call.id: call for call in traced}
+    later = successors(control, name, socket) if _superseded_by(traced) else ()
+    instead = {call.id: call for call_id in later for call in _descent(control, call_id)}
+    by_id = {call.id: call for call in traced} | instead
+    traced = list(by_id.values())
+    of_socket = _of_socket(control, traced, socket)
     following = [
         call
         for call in of_socket
         if call.run_id == own[0].run_id or call.id in instead or _follows_join(call, by_id)
     ]
     of_socket = following or of_socket
-    results = [call for call in of_socket if call.status is CallStatus.FINISHED]
+    results = list(filter(_has_finished, of_socket))
     if len(results) == 1:
         _refuse_failures([call for call in of_socket if call.failure != SKIPPED])
         return results[0]
@@ -111,32 +140,6 @@ def only_call(control: Control, name: str, socket: Socket) -> Call:
     raise Refused(
         f"run {name} has ended without a call of {socket.name}", remedy=f"flowctl trace {name}"
     )
-
-
-def _successors(run_calls: Iterable[Call]) -> list[str]:
-    """Return the calls that run instead of the debounced ones among these."""
-    superseded = (call for call in run_calls if call.status is CallStatus.SUPERSEDED)
-    return sorted({call.failure.call_id for call in superseded if call.failure})
-
-
-def _run_instead(control: Control, traced: Sequence[Call]) -> dict[str, Call]:
-    """Return the successors of debounced calls in other runs, and all that descend from them."""
-    known: set[str] = {call.id for call in traced}
-    instead: dict[str, Call] = {}
-    unread = _successors(traced)
-    while unread:
-        for successor in control.store.traffic.calls.find([unread.pop()]):
-            if successor.id in known or successor.id in instead:
-                continue
-            children = defaultdict[str, list[Call]](list)
-            for call in calls.trace(control, successor.id, with_senders=False):
-                children[call.parent].append(call)
-            descent = [successor]
-            for call in descent:  # it grows during the iteration
-                descent += children.pop(call.id, [])
-            instead |= {call.id: call for call in descent if call.id not in known}
-            unread += _successors(descent)
-    return instead
 
 
 def _follows_join(call: Call, by_id: dict[CallId, Call]) -> bool:

@@ -26,6 +26,7 @@ app.plug(edit, index)
 app.plug(index, announce)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("first_task", [edit, index])
 def test_a_superseded_run_has_the_results_of_its_successor(first_task) -> None:
     with LocalFlow() as flow:
@@ -34,7 +35,7 @@ def test_a_superseded_run_has_the_results_of_its_successor(first_task) -> None:
         first_task.send(2)
         flow.advance("10s")
         first_task.send(3)
+        if first_task is edit:
+            assert first.run_result(edit, "1s") == 1  # without waiting for the later calls
         assert first.run_result(announce) == "version 3"
         assert first.run_result(index) == 2
-        if first_task is edit:
-            assert first.run_result(edit) == 1
