@@ -122,6 +122,7 @@ class LocalFlow:
         """The recipes whose code has not run yet, by network."""
         self._seen: set[str] = set()
         """The runs whose failures the test knows."""
+        self._isolated: set[str] = set()
         self._inspected: set[str] = set()
         """The calls whose state the test has read, or that a warning has named."""
 
@@ -169,14 +170,15 @@ class LocalFlow:
         Raises:
             NotFound: a name in `schedules` is unknown.
             InvalidInput: a task in `schedules` has no schedule, or the network is loaded already.
-                An `App` without `schedules` may be loaded again, which changes nothing.
+                An `App` may be loaded again without these options, which changes nothing.
         """
         with self._lock:
             if isinstance(recipe, App) and recipe.name in self._networks:
-                if schedules is None:
+                if schedules is None and (not isolated or recipe.name in self._isolated):
                     return
+                what = "it cannot be isolated" if isolated else "its schedules cannot be chosen"
                 raise InvalidInput(
-                    f"app {recipe.name} is loaded already, so its schedules cannot be chosen;"
+                    f"app {recipe.name} is loaded already, so {what};"
                     " the first `load`, send, `results` or `sent` loads an app",
                     remedy="begin the test with this `load`",
                 )
@@ -197,6 +199,8 @@ class LocalFlow:
             self._queue.scheduler.declare_queues()
             self._networks[spec.name] = replace(expanded, plugs=()) if isolated else expanded
             self._unloaded[spec.name] = recipe
+            if isolated and schedules is None:
+                self._isolated.add(spec.name)
 
     def send(
         self, socket: str, value: object = None, *, argument: str = "", named: bool = False
@@ -252,8 +256,17 @@ class LocalFlow:
         """Move the clock by a duration or to a `datetime`, and run what becomes due, in order."""
         if not self._networks:
             raise Refused("no network is loaded: call load(app) first")
+        if isinstance(duration, bool):
+            raise InvalidInput(f"expected seconds, a timedelta or a datetime, got {duration}")
         if isinstance(duration, datetime):
-            duration = duration.astimezone() - self._clock.now()
+            now = self._clock.now()
+            if duration.astimezone() < now:
+                raise InvalidInput(
+                    f"cannot advance to {duration.astimezone(now.tzinfo):%Y-%m-%d %H:%M:%S} UTC: "
+                    f"the clock is already at {now:%Y-%m-%d %H:%M:%S}",
+                    remedy="give a later time, or a duration",
+                )
+            duration = duration.astimezone() - now
         self._run(self._clock.skipped + delay_seconds(duration))
 
     def sent(self, task: Task[..., Any]) -> list[dict[str, Any]]:

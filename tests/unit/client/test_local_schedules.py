@@ -2,6 +2,7 @@
 
 import importlib
 import sys
+from datetime import UTC, datetime
 
 import pytest
 
@@ -139,6 +140,32 @@ def test_a_choice_after_the_first_send_is_refused(local_flow, shop):
     shop.archive.send("a")
     with pytest.raises(InvalidInput, match="shop is loaded already, so its schedules cannot be"):
         local_flow.load(shop.app, schedules=[])
+
+
+def test_a_loaded_app_cannot_be_isolated(local_flow, shop):
+    local_flow.load(shop.other, isolated=True)
+    local_flow.load(shop.other, isolated=True)
+    shop.archive.send("a")
+    with pytest.raises(InvalidInput, match="shop is loaded already, so it cannot be isolated"):
+        local_flow.load(shop.app, isolated=True)
+
+
+@pytest.mark.parametrize(
+    ("duration", "message"),
+    [
+        (True, "expected seconds, a timedelta or a datetime, got True"),
+        (
+            datetime(2001, 2, 3, tzinfo=UTC),
+            "cannot advance to 2001-02-03 00:00:00 UTC: the clock is",
+        ),
+    ],
+)
+def test_the_clock_advances_only_by_a_duration_or_to_a_later_time(
+    local_flow, shop, duration, message
+):
+    local_flow.load(shop.app)
+    with pytest.raises(InvalidInput, match=message):
+        local_flow.advance(duration)
 
 
 def test_the_sockets_of_a_recipe_are_chosen_by_name(local_flow, tmp_path):
