@@ -68,6 +68,8 @@ def parse(text: str, file: str) -> Written:
         return Written(file, tomllib.loads(text), text)
     except tomllib.TOMLDecodeError as error:
         raise _syntax_error(str(error), text, file) from error
+    except RecursionError:
+        raise _syntax_error("it is nested too deeply", text, file) from None
 
 
 def _syntax_error(reason: str, text: str, file: str) -> Misconfigured:

@@ -8,11 +8,13 @@ from contextlib import closing
 from pathlib import Path
 from typing import BinaryIO
 
-from flowctl.errors import NotText
+from flowctl.errors import InvalidInput, NotText
 from flowctl.portable.formats import charsets
 from flowctl.regex import lazy_compile
 
 STDIN = "stdin"
+LONGEST_STREAM = 64 * 2**20
+"""Bytes of a text from a pipe or a device, which may have no end."""
 _PASTED = (
     (lazy_compile("```"), "a Markdown fence", "remove the lines that begin with ```"),
     (
@@ -49,9 +51,23 @@ def read(path: Path) -> str:
 
     Raises:
         NotText: it is in a code page, or damaged.
+        InvalidInput: it is no regular file, and longer than `LONGEST_STREAM`.
         OSError: it cannot be read.
     """
-    return decode(path.read_bytes(), str(path))
+    if path.is_file():
+        return decode(path.read_bytes(), str(path))
+    with path.open("rb") as stream:
+        return read_stream(stream, str(path))
+
+
+def read_stream(stream: BinaryIO, name: str) -> str:
+    """Return the text of a pipe or a device; raises as `read` does."""
+    content = stream.read(LONGEST_STREAM + 1)
+    if len(content) > LONGEST_STREAM:
+        raise InvalidInput(
+            f"{name} is longer than {LONGEST_STREAM >> 20} MiB", remedy="name a regular file"
+        )
+    return decode(content, name)
 
 
 def lines(stream: BinaryIO, name: str) -> Generator[str, None, None]:

@@ -20,6 +20,7 @@ from pathlib import Path
 
 from msgspec import Struct, structs
 
+from flowctl import decoding
 from flowctl.config import passwords, toml_source
 from flowctl.config.contexts import Context, contexts_in
 from flowctl.config.settings import Settings
@@ -77,6 +78,8 @@ def read(text: str, place: str) -> AccountFile:
     """
     try:
         is_json = text.lstrip().startswith("{")
+        if is_json and decoding.depth(text.encode()) > decoding.MAX_DEPTH:
+            raise InvalidInput(f"{place}: invalid JSON: {decoding.TOO_DEEP}")
         document = json.loads(text) if is_json else toml_source.parse(text, place).document
     except ValueError as error:
         raise InvalidInput(f"{place}: invalid JSON: {error}") from None

@@ -20,6 +20,8 @@ from flowctl.services import change_log
 from flowctl.services.access import secret_values
 from flowctl.services.control import Control
 
+LONGEST_URL = 8192
+"""Characters; web servers accept no longer ones."""
 FORMS = (
     "smtp://USER:PASSWORD@HOST:587?to=ADDRESS, slack+https://HOST/PATH or "
     "socket:NETWORK/PROCESSOR.SOCKET"
@@ -92,6 +94,8 @@ def delete(control: Control, name: str) -> None:
 
 
 def _identity_of(control: Control, url: str) -> str:
+    if len(url) > LONGEST_URL:
+        raise InvalidInput(f"the URL has {len(url):,} characters; the limit is {LONGEST_URL:,}")
     if len(url.split()) != 1:
         raise InvalidInput("expected one URL without spaces", remedy=f"use {FORMS}")
     if channel_sources.adaptor_name(url) not in channel_sources.FOR_ALERTS:
