@@ -14,18 +14,21 @@ from flowctl.model.states import CallStatus
 SOCKET = "shop.review.order"
 
 
-def request(call_id: str, body: bytes = b"1", run_id: str = "") -> ApprovalRequest:
+def request(
+    call_id: str, body: bytes = b"1", run_id: str = "", network: str = "shop"
+) -> ApprovalRequest:
+    socket = SOCKET.replace("shop", network)
     message = Message.first(call_id, Value(body), SendOptions(run_id=run_id))
     held = HeldCall(
         message=message,
-        socket=SOCKET,
-        queue=SOCKET,
+        socket=socket,
+        queue=socket,
         reason=HoldReason.APPROVAL,
         since=datetime.now(UTC),
     )
     record = call_of(
         message,
-        network="shop",
+        network=network,
         socket="review.order",
         status=CallStatus.WAITING,
         worker="w",

@@ -73,6 +73,7 @@ def up(
     if agents and agents > 1:
         names = tuple(f"a{number + 1}" for number in range(agents))
     request = local_daemons.StartRequest(agents=names, slots=slots or local_daemons.default_slots())
+    local_daemons.check_same_cluster(session.settings)
     with session.control(prepare=partial(_migrate, session)) as control:
         local_daemons.check_same_options(session.settings.paths, names if agents else (), slots)
         _run_daemons(session, control, request, detach=detach)
@@ -235,6 +236,7 @@ def down(ctx: typer.Context, force: Interrupt = False) -> None:
     """
     session = session_of(ctx)
     paths = session.settings.paths
+    local_daemons.check_same_cluster(session.settings)
     members = local_daemons.alive(paths)
     running = [member.name for member in members]
     if workers := orphaned_workers.find(paths):

@@ -8,7 +8,7 @@ import typer
 from msgspec.structs import replace
 
 from flowctl.cli.frame.batch import for_each
-from flowctl.cli.frame.completion import complete_processor
+from flowctl.cli.frame.completion import complete_address, complete_processor
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import (
     is_for_programs,
@@ -17,7 +17,7 @@ from flowctl.cli.frame.output import (
     show_done,
     warn_ignored,
 )
-from flowctl.cli.frame.parameters import Since, Targets, Yes
+from flowctl.cli.frame.parameters import Since, Yes
 from flowctl.cli.frame.session import Session, session_of
 from flowctl.cli.frame.streams import write_stderr
 from flowctl.errors import InvalidInput
@@ -37,6 +37,14 @@ app = command_app()
 _WITHOUT_QUEUES = ("call", "scheduler", "agent")
 _NEVER_FORCED = ("call", "scheduler")
 
+Targets = Annotated[
+    list[str],
+    typer.Argument(
+        metavar="KIND [NAME]...",
+        help="Kind (app, processor, socket, plug, deployment, call, agent or scheduler) and names.",
+        autocompletion=complete_address,
+    ),
+]
 Purge = Annotated[bool, typer.Option("--purge", help="Delete waiting messages, too.")]
 Force = Annotated[
     bool,

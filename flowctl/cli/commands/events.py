@@ -22,6 +22,7 @@ from flowctl.cli.frame.output import (
     show_names,
     show_table,
     show_whole,
+    warn_ignored,
 )
 from flowctl.cli.frame.parameters import Since
 from flowctl.cli.frame.session import Session, session_of
@@ -134,6 +135,9 @@ def listen(
 def _listen(
     session: Session, control: Control, event_filter: EventFilter, since: str, *, limit: int
 ) -> None:
+    flags = session.flags
+    for_rows = {"--filter": flags.filter, "--sort": flags.sort, "--columns": flags.columns}
+    warn_ignored(flags, for_rows, "on a stream of events")
     for error in stream.unknown_names(control, event_filter):
         print_message(session.flags, f"{error.message}; waiting for it")
     if since or not limit:

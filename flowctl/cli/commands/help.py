@@ -8,6 +8,8 @@ from typing import Annotated, cast
 import typer
 
 from flowctl.cli.frame.lazy import LazyGroup, command_app
+from flowctl.cli.frame.output import warn_ignored
+from flowctl.cli.frame.session import session_of
 from flowctl.cli.frame.typer_internals import completion_script
 from flowctl.errors import InvalidInput
 
@@ -32,6 +34,7 @@ def show_help(
     if every and not words:
         typer.echo(root.full_help(top))
         return
+    warn_ignored(session_of(ctx).flags, {"--all": every}, "with a command")
     with root.make_context("flowctl", [*(words or ()), "--help"]) as inner:
         root.invoke(inner)
 

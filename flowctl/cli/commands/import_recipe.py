@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from flowctl.cli.frame.flags import OutputFormat
 from flowctl.cli.frame.lazy import command_app
-from flowctl.cli.frame.output import emit, print_message, save, show_document
+from flowctl.cli.frame.output import emit, print_message, save, show_document, warn_ignored
 from flowctl.cli.frame.session import read_stdin, session_of
 from flowctl.errors import InvalidInput
 from flowctl.services.networks import recipes
@@ -52,6 +52,8 @@ def import_(
     elif output in (OutputFormat.JSON, OutputFormat.JSONL):
         show_document(recipes.document(converted.text), replace(flags, output=OutputFormat(output)))
     else:
+        is_other = output in (OutputFormat.NAME, OutputFormat.CSV, OutputFormat.WIDE)
+        warn_ignored(flags, {f"-o {output}": is_other}, "on a recipe")
         emit(converted.text)
     for remark in converted.remarks:
         print_message(flags, f"{source}:{remark}")

@@ -16,12 +16,23 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from flowctl import exit_codes
+from flowctl.cli.frame import given_network
 from flowctl.cli.frame.completion import complete_network
 from flowctl.cli.frame.flags import OutputFormat
 from flowctl.cli.frame.lazy import command_app
-from flowctl.cli.frame.output import emit, is_given, print_message, save, show_document, show_object
+from flowctl.cli.frame.output import (
+    emit,
+    is_given,
+    print_message,
+    save,
+    show_document,
+    show_names,
+    show_object,
+    warn_ignored,
+)
 from flowctl.cli.frame.parameters import Celery, Django, Timeout, Wait, Yes
 from flowctl.cli.frame.session import Session, read_stdin, session_of
+from flowctl.cli.frame.settled import settle
 from flowctl.cli.frame.streams import write_stderr
 from flowctl.errors import InvalidInput
 from flowctl.recipe.syntax.times import moment, seconds
@@ -48,7 +59,10 @@ Place = Annotated[
         help="App such as shop.tasks:app, recipe file, or folder with recipes; - reads stdin.",
     ),
 ]
-FileOption = Annotated[str, typer.Option("-f", "--file", help="Same as the argument.")]
+FileOption = Annotated[
+    list[str] | None,
+    typer.Option("-f", "--file", help="Same as the argument (repeatable, for different apps)."),
+]
 Comment = Annotated[
     str, typer.Option("-m", "--comment", help="Reason for the change, kept with the version.")
 ]
@@ -113,7 +127,7 @@ SocketTime = Annotated[
 def plan(
     ctx: typer.Context,
     place: Place = "",
-    file: FileOption = "",
+    file: FileOption = None,
     celery: Celery = None,
     django: Django = "",
     out: Annotated[
@@ -142,6 +156,7 @@ def plan(
         plans = rollouts.with_canaries(control, applying.plan(control, parsed), canary)
         plans = withdrawn_code.review(control, plans, may_refuse=False)
         plans = [recipes.with_affected(control, planned) for planned in plans]
+        given_network.check_recipes(session, control, (), _networks(plans))
         warn(session, plans)
         compared = []
         if since := moment(against, control.clock.now()):
@@ -201,7 +216,7 @@ def diff(
             metavar="[VERSION]", help="Newer version to compare with (default: the live one)."
         ),
     ] = "",
-    file: FileOption = "",
+    file: FileOption = None,
     celery: Celery = None,
     django: Django = "",
     exit_code: ExitCode = False,
@@ -213,6 +228,8 @@ def diff(
     """
     session = session_of(ctx)
     is_version = not file and versions.is_address(place) and not Path(place).exists()
+    if is_version:
+        warn_ignored(session.flags, {"--celery": celery, "--django": django}, "with a version")
     if version and not is_version:
         raise InvalidInput(
             f'cannot compare a recipe with "{version}"',
@@ -227,6 +244,7 @@ def diff(
             plans = applying.plan(control, parsed)
             warn(session, plans)
             names = "current", "recipe"
+        given_network.check_recipes(session, control, (), _networks(plans))
     if session.flags.output in (OutputFormat.TABLE, OutputFormat.WIDE):
         emit("".join(diff_text(planned.changes, *names, planned.words) for planned in plans))
     else:
@@ -241,7 +259,7 @@ def diff(
 def apply(
     ctx: typer.Context,
     place: Place = "",
-    file: FileOption = "",
+    file: FileOption = None,
     celery: Celery = None,
     django: Django = "",
     plan_file: Annotated[
@@ -269,6 +287,8 @@ def apply(
     parsed = [] if plan_file else _read(session, place, file, celery, django)
     with session.control() as control:
         plans = _saved_plans(control, plan_file) if plan_file else applying.plan(control, parsed)
+        changed = _networks(_changing(plans))
+        given_network.check_recipes(session, control, changed, _networks(plans))
         plans = rollouts.with_canaries(control, plans, canary, seconds(decide_within))
         # With --canary, even of 0, the code of a withdrawn canary causes only a warning.
         plans = withdrawn_code.review(control, plans, may_refuse=canary is None)
@@ -276,12 +296,20 @@ def apply(
         carry_out(session, control.with_comment(comment), plans, wait=wait, limit=limit)
 
 
+def _changing(plans: Sequence[Plan]) -> list[Plan]:
+    return [planned for planned in plans if planned.changes.changes or planned.changes.new]
+
+
+def _networks(plans: Sequence[Plan]) -> list[str]:
+    return [planned.changes.network for planned in plans]
+
+
 def confirm(
     session: Session, control: Control, plans: Sequence[Plan], question: str, *, yes: bool
 ) -> None:
     """Print warnings; on a terminal, show the changes and confirm them unless `yes` is set."""
     warn(session, plans)
-    changing = [planned for planned in plans if planned.changes.changes or planned.changes.new]
+    changing = _changing(plans)
     if changing and not yes and session.flags.is_interactive and _is_terminal():
         write_stderr(
             "".join(_text(recipes.with_affected(control, planned)) for planned in changing)
@@ -343,7 +371,7 @@ def _show_applied(session: Session, applied: applying.Applied) -> None:
     if session.flags.output in (OutputFormat.TABLE, OutputFormat.WIDE):
         print_message(session.flags, applied.sentence)
     elif session.flags.output is OutputFormat.NAME:
-        emit(f"network/{planned.changes.network}\n")
+        show_names([f"network/{planned.changes.network}"])
     else:
         document = plan_document(planned.changes, planned.waiting, planned.revision)
         document["rollout"] = applied.rollout and applied.rollout.name
@@ -405,18 +433,38 @@ def _show_text(session: Session, text: str) -> None:
     if session.flags.output in (OutputFormat.JSON, OutputFormat.JSONL) or session.flags.jq:
         show_document(recipes.document(text), session.flags)
     else:
+        settle("-o yaml")
         emit(text)
 
 
 def _read(
-    session: Session, argument: str, option: str, celery: list[str] | None, django: str
+    session: Session, argument: str, files: list[str] | None, celery: list[str] | None, django: str
 ) -> list[recipes.Recipe]:
-    """Read the recipes that the argument, `--file`, `--celery` or `--django` names."""
-    if argument and option:
-        raise InvalidInput(f"which recipe: {argument} or {option}?", remedy="name one")
+    """Read the recipes that the argument, each `--file`, `--celery` or `--django` names."""
+    places = list(dict.fromkeys(files or ()))
+    if argument and any(places):
+        raise InvalidInput(f"which recipe: {argument} or {places[0]}?", remedy="name one")
+    by_network: dict[str, recipes.Recipe] = {}
+    parsed = []
+    for place in places if any(places) else [argument]:
+        of_place = _read_place(session, place, celery, django)
+        for recipe in of_place:
+            if other := by_network.get(recipe.spec.name):
+                raise InvalidInput(
+                    f"{other.source} and {recipe.source} both describe {recipe.spec.name}",
+                    remedy="give one file for each app or network",
+                )
+        by_network |= {recipe.spec.name: recipe for recipe in of_place}
+        parsed += of_place
+    return parsed
+
+
+def _read_place(
+    session: Session, given: str, celery: list[str] | None, django: str
+) -> list[recipes.Recipe]:
     from flowctl.services.networks import python_flows
 
-    place = python_flows.place_of(argument or option, celery=celery or (), django=django)
+    place = python_flows.place_of(given, celery=celery or (), django=django)
     if not place:
         raise InvalidInput(
             "no app or recipe given", remedy="give MODULE:APP, a file or folder, or - for stdin"
@@ -467,7 +515,7 @@ def _comparison_text(comparison: Comparison) -> str:
 
 def _leave(plans: Sequence[Plan], *, exit_code: bool) -> None:
     """Exit with the code for changes, if there are any and `--exit-code` is given."""
-    if exit_code and any(planned.changes.changes or planned.changes.new for planned in plans):
+    if exit_code and _changing(plans):
         raise typer.Exit(exit_codes.CHANGES)
 
 

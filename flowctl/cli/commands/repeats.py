@@ -23,7 +23,7 @@ from flowctl.cli.frame.completion import (
     complete_processor,
     complete_task_or_processor,
 )
-from flowctl.cli.frame.flags import OutputFormat
+from flowctl.cli.frame.flags import Flags, OutputFormat
 from flowctl.cli.frame.lazy import ListGroup, command_app
 from flowctl.cli.frame.output import (
     emit,
@@ -41,6 +41,7 @@ from flowctl.cli.frame.output import (
     show_whole,
     warn_ignored,
 )
+from flowctl.cli.frame.output_filters import shape_table
 from flowctl.cli.frame.parameters import OfTask, RanBy, Since, Tagged, Yes
 from flowctl.cli.frame.session import Session, read_stdin, session_of
 from flowctl.errors import InvalidInput
@@ -49,6 +50,8 @@ from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.causes import Explanation
 from flowctl.model.calls.messages import Payload
+from flowctl.model.calls.replay_plans import ReplayPlan
+from flowctl.model.ids import CallId
 from flowctl.portable.formats.unset_marks import without_marks
 from flowctl.presenters import empty_listing, kinds, wording
 from flowctl.presenters.selection import Selection
@@ -156,8 +159,11 @@ def ls(
             table = replace(_errors(control, failed), footer=footer)
             show_table(wording.table(control, table), session.flags)
             return
-        for call in failed:
-            emit_styled(grid(wording.table(control, _errors(control, [call])), session.flags))
+        by_id = {call.id: call for call in failed}
+        shaped = shape_table(wording.table(control, _errors(control, failed)), session.flags)
+        for name, row in zip(shaped.names, shaped.rows, strict=True):
+            call = by_id[CallId(name.removeprefix("call/"))]
+            emit_styled(grid(replace(shaped, rows=(row,)), session.flags))
             if call.failure and call.failure.traceback:
                 emit(harmless(call.failure.traceback.rstrip("\n")) + "\n\n")
         if footer:
@@ -366,6 +372,8 @@ def rm(
         if not chosen:
             _refuse_unknown(control, which)
             print_message(session.flags, "no matching failed calls")
+            if is_for_programs(session.flags):
+                show_object("deleted", {"count": 0}, session.flags, ())
             return
         removed_failures.refuse_other_work(control, span.tags, chosen)
         session.confirm(f"Delete {plural(len(chosen), 'failed call')}?", yes=yes or bool(names))
@@ -402,12 +410,12 @@ def replay(
     followed from another selected one, since that sends it again.
     """
     session = session_of(ctx)
-    if bool(names) == bool(ran_by or tag):
-        raise InvalidInput("give either call IDs, or --ran-by or --tag", remedy="flowctl ls calls")
-    if names and (socket or since or before or dry_run):
-        raise InvalidInput("--task, --since, --before and --dry-run need --ran-by or --tag")
-    if not names and (input_ is not None or text or edit):
-        raise InvalidInput("--input, --text and --edit need call IDs")
+    _check_replay(
+        bool(names),
+        is_selected=bool(ran_by or tag),
+        is_narrowed=bool(socket or since or before),
+        has_input=input_ is not None or text or edit,
+    )
     warn_ignored(session.flags, {"--text": text and input_ is None}, "without --input")
     with session.control() as control:
         if not names:
@@ -415,6 +423,9 @@ def replay(
             _replay_selected(
                 session, control, sockets.in_filter(control, which), dry_run=dry_run, yes=yes
             )
+            return
+        if dry_run:
+            _preview_named(session, control, _bare(names), needs_input=input_ is None)
             return
         repeats: list[Repeat] = []
 
@@ -432,29 +443,56 @@ def replay(
                 _show_repeats(session, control, repeats, "replayed")
 
 
+def _check_replay(is_named: bool, *, is_selected: bool, is_narrowed: bool, has_input: bool) -> None:
+    if is_named == is_selected:
+        raise InvalidInput("give either call IDs, or --ran-by or --tag", remedy="flowctl ls calls")
+    if is_named and is_narrowed:
+        raise InvalidInput("--task, --since and --before need --ran-by or --tag")
+    if has_input and not is_named:
+        raise InvalidInput("--input, --text and --edit need call IDs")
+
+
 def _replay_selected(
     session: Session, control: Control, which: CallFilter, *, dry_run: bool, yes: bool
 ) -> None:
-    from flowctl.render.calls.replay_plans import plan_document, plan_text
+    from flowctl.render.calls.replay_plans import plan_text
     from flowctl.services.runs import replay_plans  # other commands here do not need them
 
     flags = session.flags
-    if not dry_run:
-        control.refuse_readonly()
+    if dry_run:
+        _show_plan(flags, replay_plans.plan(control, which))
+        return
+    control.refuse_readonly()
     plan = replay_plans.plan(control, which)
-    if dry_run and flags.output is OutputFormat.CSV:
+    print_message(flags, plan_text(plan).rstrip())
+    if plan.calls:
+        session.confirm(f"Repeat {plural(len(plan.calls), 'call')}?", yes=yes)
+    repeats = replay_plans.carry_out(control, plan, partial(print_message, flags))
+    if repeats or is_for_programs(flags):
+        _show_repeats(session, control, repeats, "replayed")
+
+
+def _preview_named(
+    session: Session, control: Control, names: Sequence[str], *, needs_input: bool
+) -> None:
+    from flowctl.services.runs import replay_plans  # other commands here do not need it
+
+    named = [calls.find(control, name) for name in names]
+    plan = replay_plans.plan_named(control, named, needs_input=needs_input)
+    if warning := earlier_replays.warning(earlier_replays.of_calls(control, named)):
+        plan.warnings.append(warning)
+    _show_plan(session.flags, plan)
+
+
+def _show_plan(flags: Flags, plan: ReplayPlan) -> None:
+    from flowctl.render.calls.replay_plans import plan_document, plan_text
+
+    if flags.output is OutputFormat.CSV:
         show_rows(plan_document(plan)["calls"], flags)
-    elif dry_run and is_for_programs(flags):
+    elif is_for_programs(flags):
         show_object("replay plan", plan_document(plan), flags, [call.id for call in plan.calls])
-    elif dry_run:
-        emit(plan_text(plan))
     else:
-        print_message(flags, plan_text(plan).rstrip())
-        if plan.calls:
-            session.confirm(f"Repeat {plural(len(plan.calls), 'call')}?", yes=yes)
-        repeats = replay_plans.carry_out(control, plan, partial(print_message, flags))
-        if repeats or is_for_programs(flags):
-            _show_repeats(session, control, repeats, "replayed")
+        emit(plan_text(plan))
 
 
 def _bare(names: list[str]) -> tuple[str, ...]:

@@ -8,6 +8,7 @@ from typing import Annotated
 import typer
 from msgspec.structs import replace
 
+from flowctl.cli.frame import given_network
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import print_message, show_table
 from flowctl.cli.frame.parameters import Yes
@@ -76,8 +77,7 @@ def gc(
     overrides = dict(_age(setting) for setting in keep or [])
     with session.control() as control:
         if not dry_run:
-            for kind, age in overrides.items():
-                _keep(session, control, kind, age)
+            _keep_all(session, control, overrides)
             if overrides and not (kinds or older_than):
                 return
         network = scope(control)
@@ -159,6 +159,13 @@ def _age(setting: str) -> tuple[str, float]:
     if text and not seconds(text):
         raise InvalidInput(f"the age of {kind} must be above zero", remedy=f"write {kind}=1h")
     return kind, seconds(text)
+
+
+def _keep_all(session: Session, control: Control, ages: Mapping[str, float]) -> None:
+    if ages:
+        given_network.refuse_for_all(session, "gc --keep")
+    for kind, age in ages.items():
+        _keep(session, control, kind, age)
 
 
 def _keep(session: Session, control: Control, kind: str, age: float) -> None:

@@ -12,15 +12,16 @@ from typing import Annotated, Any
 import typer
 
 from flowctl import exit_codes
+from flowctl.cli.frame import given_network
 from flowctl.cli.frame.completion import complete_call
 from flowctl.cli.frame.flags import OutputFormat
 from flowctl.cli.frame.interrupts import noted_interrupts
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import (
     emit,
-    emit_json,
-    json_line,
     print_message,
+    show_lines,
+    show_names,
     show_object,
     show_rows,
 )
@@ -118,6 +119,10 @@ def run(
     # SIGTERM must clean up as Ctrl-C does.
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     with _control(session, here=here, keep=keep) as control:
+        if here:
+            given_network.check_recipes(session, control, [parsed.spec.name], ())
+        elif not recorded:
+            given_network.warn_of_others(session, [parsed.spec.name])
         if local:
             with within(limit or None):
                 results, ending = local_run.execute(
@@ -214,11 +219,11 @@ def _show(session: Session, control: Control, results: run_recipe.RunResults) ->
     if is_table:
         emit(_text(values))
     elif session.flags.output is OutputFormat.JSONL:
-        emit_json("".join(map(json_line, rows)))
+        show_lines(rows, session.flags)
     elif session.flags.output is OutputFormat.CSV:
         show_rows(rows, session.flags)
     elif session.flags.output is OutputFormat.NAME:
-        emit(f"run/{results.run_id}\n")
+        show_names([f"run/{results.run_id}"])
     else:
         show_object("run", _document(results, values), session.flags)
     _report_end(session, results)

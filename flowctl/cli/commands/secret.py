@@ -9,11 +9,12 @@ import typer
 from flowctl.cli.frame.batch import for_each
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import print_message, show_done, show_table
-from flowctl.cli.frame.parameters import NoPrompt, Wait
+from flowctl.cli.frame.parameters import NoPrompt, Timeout, Wait
 from flowctl.cli.frame.secret_input import read_secret
 from flowctl.cli.frame.session import session_of
 from flowctl.model.addresses import network_in
 from flowctl.presenters import wording
+from flowctl.recipe.syntax.times import seconds
 from flowctl.render.networks.secret import secrets
 from flowctl.services.access import secret_values
 from flowctl.services.cluster import health
@@ -32,6 +33,7 @@ def set_(
     ctx: typer.Context,
     name: Annotated[str, typer.Argument(metavar=_NAME, help="Name of the secret.")],
     wait: Wait = False,
+    timeout: Timeout = "",
 ) -> None:
     """Set the value of a secret, read from a prompt or from stdin.
 
@@ -39,8 +41,9 @@ def set_(
     recipe refers to it with `env: {STRIPE_KEY: {secret: stripe-key}}`.
     """
     session = session_of(ctx)
+    limit = seconds(timeout)
     value = read_secret(session, f"Value of {name}", f"flowctl secret set {name}")
-    with session.control() as control:
+    with session.control(timeout=limit) as control:
         since = health.before(control) if wait else health.NOTHING_BEFORE
         secret, users = secret_values.set_value(control, name, value)
         restarted = f"; new executors for {first_of(users)}" if users else ""
@@ -53,6 +56,7 @@ def set_(
                 control,
                 [(network, user) for user in users],
                 since=since,
+                timeout=limit,
                 on_change=lambda sentence: print_message(session.flags, f"waiting: {sentence}"),
             )
             print_message(session.flags, outcome)

@@ -8,7 +8,14 @@ import typer
 
 from flowctl.cli.commands.show import list_kind
 from flowctl.cli.frame.lazy import command_app
-from flowctl.cli.frame.output import emit, is_for_programs, show_done, show_object, show_table
+from flowctl.cli.frame.output import (
+    emit,
+    is_for_programs,
+    show_done,
+    show_object,
+    show_table,
+    warn_ignored,
+)
 from flowctl.cli.frame.session import read_code, session_of
 from flowctl.clock import SystemClock
 from flowctl.errors import FlowError, InvalidInput
@@ -44,6 +51,7 @@ def functions(
     """List the functions of a module with their parameters, without importing it."""
     session = session_of(ctx)
     if place.partition(":")[0].endswith(".py"):
+        warn_ignored(session.flags, {"-n": session.flags.network}, "on a file")
         show_table(view(tasks.in_file(place), SystemClock().now()), session.flags)
         return
     with session.control() as control:

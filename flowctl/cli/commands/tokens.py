@@ -7,6 +7,7 @@ from typing import Annotated
 
 import typer
 
+from flowctl.cli.frame import given_network
 from flowctl.cli.frame.batch import for_each
 from flowctl.cli.frame.flags import OutputFormat
 from flowctl.cli.frame.lazy import command_app
@@ -70,6 +71,7 @@ def add(
     with session.control() as control:
         chosen = Role(role or (Role.CALLER if socket else Role.VIEWER))
         token, secret = tokens.add(control, name, chosen, networks, seconds(expires), socket or ())
+    given_network.check_caller(session, token.networks)
     if session.flags.output in (OutputFormat.TABLE, OutputFormat.WIDE, OutputFormat.NAME):
         print_message(session.flags, f"{token.role} token {name}; it is not shown again:")
         emit(f"{secret}\n")

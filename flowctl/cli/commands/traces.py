@@ -20,6 +20,7 @@ from flowctl.cli.frame.output import (
     show_lines,
     show_object,
     show_rows,
+    warn_ignored,
 )
 from flowctl.cli.frame.parameters import RanBy, Tagged
 from flowctl.cli.frame.session import Session, session_of
@@ -139,6 +140,7 @@ def _folded_calls(run: TracedRun) -> Sequence[Call]:
 def _show_folded(
     session: Session, runs: Sequence[TracedRun], unfolding: Unfolding, *, ascii_only: bool
 ) -> None:
+    warn_ignored(session.flags, {"--no-headers": not session.flags.headers}, "on a folded trace")
     width = shutil.get_terminal_size().columns
     lines = list[Line]()
     for run in runs:

@@ -10,13 +10,14 @@ import typer
 
 from flowctl import exit_codes
 from flowctl.cli.commands.run import Inputs, RecipePlace, Recorded, given_inputs, one_recipe
+from flowctl.cli.frame import given_network
 from flowctl.cli.frame.flags import OutputFormat
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import (
     emit,
-    emit_json,
-    json_line,
     print_message,
+    show_lines,
+    show_names,
     show_object,
     show_rows,
 )
@@ -64,6 +65,8 @@ def try_recipe(
     parsed, given = embedded_recipes.whole(
         one_recipe(recipe), given_inputs(session, inputs, recorded), session.control
     )
+    if not recorded:
+        given_network.warn_of_others(session, [parsed.spec.name])
     # SIGTERM must end the functions as Ctrl-C does.
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     trial = trials.run(parsed.spec, given, blobs=parsed.blobs, seconds=limit)
@@ -79,11 +82,11 @@ def _show(session: Session, trial: Trial) -> None:
     if session.flags.output in (OutputFormat.TABLE, OutputFormat.WIDE):
         emit("".join(f"{row.text.rstrip()}\n" for row in call_tree(trial.calls)))
     elif session.flags.output is OutputFormat.JSONL:
-        emit_json("".join(map(json_line, documents)))
+        show_lines(documents, session.flags)
     elif session.flags.output is OutputFormat.CSV:
         show_rows(documents, session.flags)
     elif session.flags.output is OutputFormat.NAME:
-        emit("".join(f"call/{records.call.id}\n" for records in trial.calls))
+        show_names(f"call/{records.call.id}" for records in trial.calls)
     else:
         document = {"calls": documents, "stopped": trial.stopped, "partial": trial.partial}
         show_object("trial", document, session.flags)

@@ -29,7 +29,7 @@ from flowctl.cli.frame.options import (
     with_plug_options,
 )
 from flowctl.cli.frame.output import print_message, show_done
-from flowctl.cli.frame.parameters import Wait, Yes
+from flowctl.cli.frame.parameters import Yes
 from flowctl.cli.frame.session import Session, read_code, session_of
 from flowctl.errors import InvalidInput
 from flowctl.model.calls.canvas import CanvasKeys
@@ -43,6 +43,7 @@ from flowctl.model.networks.flow import (
 )
 from flowctl.recipe.changes.change_text import summary
 from flowctl.recipe.load.build import default_module
+from flowctl.recipe.syntax.times import seconds
 from flowctl.render.networks.changes import plan_document
 from flowctl.services.cluster import health, processors
 from flowctl.services.control import Control
@@ -70,7 +71,7 @@ Processor = Annotated[
 @field_options(
     ProcessorSpec,
     "requirements concurrency retry_max retry_backoff retry_on steps final size errors "
-    "timeout env host description wait",
+    "timeout env host description wait wait_timeout",
     CanvasKeys,
 )
 def processor(
@@ -82,7 +83,17 @@ def processor(
         Maybe, typer.Option("--ref", help="Branch, tag or commit of the repository.")
     ] = None,
     code: CodeFile = "",
-    wait: Wait = False,
+    wait: Annotated[
+        bool, typer.Option("--wait", help="Wait until the change is complete.")
+    ] = False,
+    wait_timeout: Annotated[
+        str,
+        typer.Option(
+            "--wait-timeout",
+            metavar="TIME",
+            help="Maximum time for --wait (default: no limit); --timeout is that of each call.",
+        ),
+    ] = "",
     **given: Any,
 ) -> None:
     """Change a processor.
@@ -90,8 +101,11 @@ def processor(
     New code, packages or environment variables restart its executors.
     """
     session = session_of(ctx)
+    limit = seconds(wait_timeout)
+    if code and (git or ref):
+        raise InvalidInput(f"give --code or {'--git' if git else '--ref'}, not both")
     text = read_code(code) if code else None
-    with session.control() as control:
+    with session.control(timeout=limit) as control:
         record = processors.find(control, name)
         spec = _with_source(record.spec, module=module, git=git, ref=ref, code=text)
         canvas = canvas_of(spec, given)
@@ -105,6 +119,7 @@ def processor(
                 control,
                 [(record.network, record.name)],
                 since=since,
+                timeout=limit,
                 on_change=lambda sentence: print_message(session.flags, f"waiting: {sentence}"),
             )
             print_message(session.flags, outcome)

@@ -10,6 +10,7 @@ from typing import Annotated
 import typer
 from msgspec.structs import replace
 
+from flowctl.cli.frame import given_network
 from flowctl.cli.frame.batch import for_each
 from flowctl.cli.frame.completion import complete_account
 from flowctl.cli.frame.flags import OutputFormat
@@ -99,6 +100,7 @@ def add(
     """
     session = session_of(ctx)
     check_new(out)
+    _check_rights(grant, revoke)
     with session.control() as control:
         account = accounts.new(
             control,
@@ -110,6 +112,7 @@ def add(
             hides_payloads=payloads is Payloads.HIDDEN,
         )
         account = callers.limited_to(control, account, socket or ())
+        given_network.check_caller(session, account.networks)
         context = accounts.add(control, account, management_address(management))
         _hand_over(session, account, context, out)
         _warn_if_shared(session, control, account, management)
@@ -165,6 +168,7 @@ def update(
     connections of the account are closed.
     """
     session = session_of(ctx)
+    _check_rights(grant, revoke)
     if all_networks and _networks(session):
         raise InvalidInput("give -n or --all-networks, not both")
     with session.control() as control:
@@ -180,6 +184,7 @@ def update(
             hides_payloads=payloads is Payloads.HIDDEN if payloads else before.hides_payloads,
         )
         account = callers.limited_to(control, account, socket or ())
+        given_network.check_caller(session, account.networks)
         has_valid_context = accounts.update(control, account, management_address(management))
         _warn_if_shared(session, control, account, management)
     show_done(session.flags, "account", name, f"account {name} changed", {})
@@ -234,6 +239,11 @@ def whoami(ctx: typer.Context) -> None:
         account = accounts.current(control)
         settings = control.settings
         show_sheet(views.identity(account, settings.context, redact(settings.state)), session.flags)
+
+
+def _check_rights(granted: list[Right] | None, revoked: list[Right] | None) -> None:
+    if both := set(granted or ()) & set(revoked or ()):
+        raise InvalidInput(f"give --grant or --revoke for {min(both)}, not both")
 
 
 def _networks(session: Session) -> tuple[str, ...]:

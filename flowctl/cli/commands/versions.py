@@ -9,6 +9,7 @@ from typing import Annotated
 import typer
 
 from flowctl.cli.commands.recipe import Comment, carry_out, confirm, show_plans
+from flowctl.cli.frame import given_network
 from flowctl.cli.frame.completion import complete_network, complete_version
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import is_whole, show_pages, show_table
@@ -111,6 +112,10 @@ def restore(
 
         if comment or wait or timeout:
             raise InvalidInput("a backup takes only --dry-run, --replace and -y")
+        if not dry_run:
+            given_network.refuse_for_all(session, "restore")
+        else:
+            given_network.warn_of_others(session, ["all networks"])
         recover(ctx, version, dry_run=dry_run, replace=replace, yes=yes)
         return
     if replace:

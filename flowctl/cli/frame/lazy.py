@@ -15,6 +15,7 @@ import typer
 from typer.core import TyperCommand, TyperGroup
 
 from flowctl import exit_codes
+from flowctl.cli.frame.occurrences import note_words
 from flowctl.cli.frame.streams import write_stderr
 from flowctl.cli.frame.typer_internals import type_label
 
@@ -94,6 +95,11 @@ class LazyGroup(TyperGroup):
         for name, place in self.places.items():
             self.commands[name] = TyperCommand(name, help=place.help, hidden=place.hidden)
         format_help(self)
+
+    def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
+        """Parse the global options."""
+        note_words(ctx, args)
+        return super().parse_args(ctx, args)
 
     def resolve_command(self, ctx: Any, args: list[str]) -> Any:
         """Import the command that the command line names."""
@@ -221,12 +227,33 @@ class ListGroup(TyperGroup):
         return super().parse_args(ctx, args)
 
 
+class CheckedCommand(TyperCommand):
+    """A command on which each given option takes effect, or causes a warning or a refusal."""
+
+    def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
+        """Parse the words after the name of the command."""
+        note_words(ctx, args)
+        return super().parse_args(ctx, args)
+
+    def invoke(self, ctx: Any) -> Any:
+        """Run the command."""
+        from flowctl.cli.frame.given_options import checked  # help does not need it
+
+        with checked(ctx):
+            return super().invoke(ctx)
+
+
+class _CheckedApp(typer.Typer):
+    def command(self, *arguments: Any, **options: Any) -> Any:
+        return super().command(*arguments, **{"cls": CheckedCommand, **options})
+
+
 def command_app(*, group: bool = False, cls: type[TyperGroup] | None = None) -> typer.Typer:
     """Return a Typer for one command, for several with `group`, or for a group of the class `cls`.
 
     The `epilog` of each command holds its examples, one command line per line.
     """
-    return typer.Typer(
+    return _CheckedApp(
         cls=HelpGroup if group else cls,
         rich_markup_mode=None,
         pretty_exceptions_enable=False,

@@ -13,7 +13,7 @@ from typing import Any, BinaryIO, Self
 
 from flowctl.cli.frame.flags import Flags, OutputFormat
 from flowctl.cli.frame.line_input import open_input
-from flowctl.cli.frame.output import emit_json, print_message, show_rows
+from flowctl.cli.frame.output import emit_json, print_message, show_lines, show_rows
 from flowctl.cli.frame.results import whole_result
 from flowctl.clock import within
 from flowctl.errors import CallFailed, InvalidInput, TimedOut
@@ -176,6 +176,8 @@ class Results:
     def __init__(self, flags: Flags) -> None:
         self._flags = flags
         self._rows: list[Any] = []
+        self._printed = 0
+        """The calls so far; each is one input, so empty lines do not count."""
 
     def __enter__(self) -> Self:
         return self
@@ -187,6 +189,7 @@ class Results:
 
     def print(self, control: Control, answer: Answer, *, may_be_stream: bool = True) -> bool:
         """Print the values and the result of a call, or its failure; return whether it failed."""
+        self._printed += 1
         ended = PendingCall([answer.id])
         ended.answer = answer
         reader = streams.StreamReader(control, ended)
@@ -196,7 +199,8 @@ class Results:
         try:
             calls.refuse_failed(answer)
         except CallFailed as error:
-            print_message(self._flags, f"failed: {error.message}")
+            which = f"input {self._printed}, call {answer.id}"
+            print_message(self._flags, f"failed: {error.message} ({which})")
             return True
         if not (reader.position and is_void(answer)):
             self._print_value(whole_result(control, answer.result or NULL))
@@ -205,6 +209,8 @@ class Results:
     def _print_value(self, result: Value) -> None:
         if self._flags.output is OutputFormat.CSV:
             self._rows.append(body_value(result))
+        elif self._flags.jq:
+            show_lines([body_value(result)], self._flags)
         elif result.content_type == JSON:
             emit_json(result.body.decode(errors="replace").replace("\n", " ") + "\n")
         else:

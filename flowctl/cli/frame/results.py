@@ -7,6 +7,7 @@ from collections.abc import Iterable
 
 from flowctl.cli.frame.flags import Flags, OutputFormat
 from flowctl.cli.frame.output import emit, emit_json, print_message, show_document, show_rows
+from flowctl.cli.frame.settled import settle
 from flowctl.model.calls.values import JSON, Value, unmarked_value
 from flowctl.portable.formats.references import MARK, whole_reference
 from flowctl.render.basics.message_bodies import with_descriptions
@@ -18,12 +19,13 @@ from flowctl.text.formatting import harmless
 def write_result(control: Control, result: Value, flags: Flags) -> None:
     """Write a result: JSON in the output format; text, bytes, files, arrays, tables unmodified."""
     result = unmarked_value(result)
-    if flags.output in (OutputFormat.YAML, OutputFormat.JSON):
+    if flags.output in (OutputFormat.YAML, OutputFormat.JSON) or flags.jq:
         show_document(body_value(whole_result(control, result)), flags)
     elif flags.output is OutputFormat.CSV:
         value = body_value(whole_result(control, result))
         show_rows(value if isinstance(value, list) else [value], flags)
     elif sys.stdout.isatty():
+        settle("-o jsonl")
         shown = with_descriptions(result)
         emit(harmless(shown.body.decode(errors="replace")).rstrip("\n") + "\n")
         if shown is not result:

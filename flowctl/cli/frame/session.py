@@ -10,10 +10,12 @@ from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from functools import cached_property
 from pathlib import Path
+from typing import BinaryIO
 
 import typer
 
 from flowctl.cli.frame.flags import Flags
+from flowctl.cli.frame.settled import settle
 from flowctl.cli.frame.streams import write_stderr
 from flowctl.clock import within
 from flowctl.config.settings import Settings, load
@@ -33,10 +35,13 @@ class Session:
     """One run of the command line."""
 
     flags: Flags
+    on_open: Callable[[Control], None] | None = None
+    """Called once, when the command first opens the cluster."""
 
     @cached_property
     def settings(self) -> Settings:
         """The settings, overridden by the command line."""
+        settle("--context")
         return load(overrides={"network": self.flags.network, "context": self.flags.context})
 
     @cached_property
@@ -76,6 +81,9 @@ class Session:
             if prepare:
                 prepare(control)
             database.make_ready(control, allow_newer=allow_newer, allow_older=allow_older)
+            if on_open := self.on_open:
+                self.on_open = None
+                on_open(control)
             typed = os.fsencode(shlex.join(["flowctl", *sys.argv[1:]]))
             try:
                 yield control.for_user("cli", typed.decode(errors="replace"))
@@ -149,7 +157,7 @@ def read_text(place: str) -> str:
         InvalidInput: it cannot be read or is not text.
     """
     try:
-        return texts.decode(read_stdin(), texts.STDIN) if place == "-" else texts.read(Path(place))
+        return texts.read_stream(_stdin(), texts.STDIN) if place == "-" else texts.read(Path(place))
     except OSError as error:
         raise InvalidInput(f"cannot read {place}: {error.strerror}") from error
 
@@ -172,8 +180,12 @@ def read_stdin() -> bytes:
     Raises:
         InvalidInput: stdin is a terminal, so nothing was piped in.
     """
+    return _stdin().read()
+
+
+def _stdin() -> BinaryIO:
     if sys.stdin.isatty():
         raise InvalidInput(
             "nothing was piped in", remedy="give the data as an argument, or pipe it"
         )
-    return sys.stdin.buffer.read()
+    return sys.stdin.buffer

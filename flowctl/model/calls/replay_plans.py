@@ -61,6 +61,8 @@ class ReplayPlan:
     join_values: dict[str, list[JoinValue]] = field(default_factory=lambda: defaultdict(list))
     """By the call that they accompany."""
     warnings: list[str] = field(default_factory=list)
+    is_named: bool = False
+    """Whether the calls were given by their IDs; then the failed ones are new runs too."""
 
 
 def retry_id(call_id: str) -> CallId:

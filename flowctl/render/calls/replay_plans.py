@@ -71,7 +71,7 @@ def _repeat_lines(plan: ReplayPlan) -> Iterator[str]:
             "as recorded"
         )
     yield from (f"warning: {warning}" for warning in _all_warnings(plan))
-    failures = sum(call.status is CallStatus.FAILED for call in plan.calls)
+    failures = 0 if plan.is_named else sum(call.status is CallStatus.FAILED for call in plan.calls)
     ways = (
         (len(plan.calls) - failures, "call", "(each as a new run)"),
         (failures, "failed call", "(each in its run)"),

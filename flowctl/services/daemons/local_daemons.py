@@ -22,7 +22,7 @@ from flowctl import decoding
 from flowctl.clock import Clock
 from flowctl.config import passwords
 from flowctl.config.paths import Paths
-from flowctl.config.settings import Settings
+from flowctl.config.settings import LINE, Settings
 from flowctl.errors import Conflict, Refused, TimedOut
 from flowctl.model.states import ALIVE, Desired
 from flowctl.process.workers import agent_folder, agent_heartbeat, stop_marker
@@ -133,6 +133,25 @@ def start(settings: Settings, order: StartRequest, *, detached: bool) -> list[Me
     ]
     _record(settings.paths, [*running, *members])
     return members
+
+
+def check_same_cluster(settings: Settings) -> None:
+    """Check that the running daemons use the database server of a context on the command line.
+
+    Contexts without a home share the record of the daemons.
+
+    Raises:
+        Conflict: they belong to another cluster.
+    """
+    if settings.origin.get("context") != LINE:
+        return
+    server = passwords.login_of(settings.state).rpartition("@")[2]
+    for member in alive(settings.paths):
+        if member.logins and member.logins[0].rpartition("@")[2] != server:
+            raise Conflict(
+                f"the daemons on this machine do not belong to context {settings.context}",
+                remedy="select the context in which they were started",
+            )
 
 
 def check_same_options(paths: Paths, agents: Sequence[str], slots: int) -> None:

@@ -74,7 +74,8 @@ def plan(control: Control, call_filter: CallFilter) -> ReplayPlan:
     """
     if not (call_filter.tags or call_filter.version):
         raise InvalidInput("no tag and no version given", remedy="give one, such as shop/price@7")
-    which = replace(call_filter, network=scope(control), status=_WITH_INPUT, ascending=True)
+    network = scope(control, call_filter.network)
+    which = replace(call_filter, network=network, status=_WITH_INPUT, ascending=True)
     selected = list(islice(chain.from_iterable(call_pages.pages(control, which)), MOST_CALLS + 1))
     if not selected:
         raise call_selectors.no_match(control, call_filter)
@@ -296,6 +297,37 @@ class _Planner:
                 ids = {call.id for call in group}
                 missing -= ids & replays.dead_letters(control, dead, ids).keys()
         yield Skip.NO_INPUT, [call for call in left if call.id in missing]
+
+
+def plan_named(control: Control, named: Sequence[Call], *, needs_input: bool) -> ReplayPlan:
+    """Return the plan for calls that are given by their IDs: each runs again as a new run.
+
+    Raises:
+        NotFound: the socket of a call is gone.
+        Refused: a call cannot run again, or its input is needed but not on record.
+    """
+    places = renamed_queues.present_sockets(control, named)
+    for call in named:
+        reported_failures.refuse_left_steps(control, call)
+        if has_socket(call.socket):  # otherwise it is a composition
+            reported_failures.refuse_relay(call)
+            network, socket = places[call.id]
+            control.store.flows.socket(socket, network)
+        if needs_input:
+            replays.read_input(control, call)
+    followed = _Planner(control, CallFilter(), named).plan()
+    steps = control.store.traffic.calls.find_steps([call for call in named if not call.is_handler])
+    warnings = [
+        f"{plural(len(steps), 'step')} would run without the later steps of the composition"
+    ]
+    return ReplayPlan(
+        selected=len(named),
+        runs=followed.runs,
+        calls=list(named),
+        reached=followed.reached,
+        warnings=warnings if steps else [],
+        is_named=True,
+    )
 
 
 def carry_out(

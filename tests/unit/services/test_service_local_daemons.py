@@ -94,6 +94,23 @@ def test_running_daemons_with_other_options_are_a_conflict(
         local_daemons.check_same_options(paths, agents, concurrency)
 
 
+def test_the_daemons_of_another_context_are_left_alone(
+    sleeper: local_daemons.Member, tmp_path: Path
+) -> None:
+    environ = {"FLOWCTL_HOME": str(tmp_path)}
+    paths = load(environ).paths
+    paths.make()
+    paths.config.write_text(
+        '[contexts.prod]\nstate = "postgresql://me@db/flow"\nbroker = "amqp://me@mq/"\n'
+    )
+    local = msgspec.structs.replace(sleeper, logins=("", ""))
+    local_daemons.record_file(paths).write_bytes(msgspec.json.encode([local]))
+    local_daemons.check_same_cluster(load(environ, {"context": "default"}))
+    local_daemons.check_same_cluster(load(environ | {"FLOWCTL_CONTEXT": "prod"}))
+    with pytest.raises(Conflict, match="do not belong to context prod"):
+        local_daemons.check_same_cluster(load(environ, {"context": "prod"}))
+
+
 def test_damaged_record_is_ignored(tmp_path: Path) -> None:
     paths = load({"FLOWCTL_HOME": str(tmp_path)}).paths
     paths.make()

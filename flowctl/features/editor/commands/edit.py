@@ -49,7 +49,8 @@ def edit(
         planned = _edit_until_valid(session, control, editing.draft(control, kind, name))
         plan = recipes.with_affected(control, planned)
         warn(session, [plan])
-        write_stderr(plan_text(plan.changes, plan.waiting, plan.affected, plan.words))
+        if not (yes and session.flags.quiet):
+            write_stderr(plan_text(plan.changes, plan.waiting, plan.affected, plan.words))
         session.confirm("Apply?", yes=yes)
         message = editing.apply(control, plan)
     document = plan_document(plan.changes, plan.waiting, plan.revision, plan.affected)

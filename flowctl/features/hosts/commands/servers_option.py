@@ -10,8 +10,8 @@ from itertools import takewhile
 from typing import Any
 
 import typer
-from typer.core import TyperCommand
 
+from flowctl.cli.frame.lazy import CheckedCommand
 from flowctl.errors import InvalidInput
 from flowctl.features.hosts.rules.servers import members
 
@@ -19,7 +19,7 @@ _OPTION = "--servers"
 _FOLLOWING = "words after --servers"
 
 
-class ServersCommand(TyperCommand):
+class ServersCommand(CheckedCommand):
     """A command that remembers which of its arguments directly follow the value of `--servers`."""
 
     def parse_args(self, ctx: Any, args: list[str]) -> list[str]:

@@ -11,9 +11,9 @@ import typer
 from flowctl.cli.frame.flags import Flags, OutputFormat
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import (
-    emit,
     emit_styled,
     show_lines,
+    show_names,
     show_object,
     show_rows,
     show_table,
@@ -124,7 +124,7 @@ def _show(tables: Sequence[Table], flags: Flags) -> None:
         show = show_lines if flags.output is OutputFormat.JSONL else show_rows
         show([{"table": table.kind, **row} for table in tables for row in table.items], flags)
     elif flags.output is OutputFormat.NAME:
-        emit("".join(f"{name}\n" for table in tables for name in table.names))
+        show_names(name for table in tables for name in table.names)
     else:
         rows_by_kind = {table.kind: list(table.items) for table in tables}
         show_object("top", rows_by_kind, flags)

@@ -1,0 +1,174 @@
+"""An option that is given takes effect; where it cannot, the command warns or is refused.
+
+A command is refused if it would change other things than the user has selected. Only the command
+line counts: defaults from a context or the environment apply where they can, without a warning.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from typing import Any
+
+import typer
+
+from flowctl import exit_codes
+from flowctl.cli.frame import effects
+from flowctl.cli.frame.effects import Changes, Effect, Network, Prints
+from flowctl.cli.frame.flags import Flags
+from flowctl.cli.frame.occurrences import Given, given_options
+from flowctl.cli.frame.output import print_message, warn_ignored
+from flowctl.cli.frame.session import Session, session_of
+from flowctl.cli.frame.settled import SETTLED
+from flowctl.errors import InvalidInput
+from flowctl.render.basics.kinds import is_kind
+
+_UNDECLARED = Effect(Changes.ALL, Network.UNUSED, Prints.LISTING)
+_CHANGING = (Changes.SELECTED, Changes.ALL)
+_ENDS_WITH_OUTPUT = (exit_codes.OK, exit_codes.UNHEALTHY, exit_codes.CHANGES)
+_FOR_ROWS = ("--filter", "--sort", "--columns")
+
+
+@contextmanager
+def checked(ctx: typer.Context) -> Iterator[None]:
+    """Check the options before a command runs, and afterwards name those that it has not used.
+
+    Raises:
+        InvalidInput: the command would change other things than the options select.
+    """
+    session = session_of(ctx)
+    given = given_options(ctx)
+    command = ctx.command_path.partition(" ")[2]
+    effect = _effect_of(command, given)
+    _check_repeats(session.flags, effect, given)
+    _check_empty(session, effect, given, _has_names(ctx))
+    _check_rows(session.flags, effect, given, command)
+    _check_confirmation(session)
+    _check_combinations(session.flags, given, command)
+    if session.flags.network:
+        from flowctl.cli.frame import given_network  # other command lines do not need it
+
+        given_network.check(ctx, command, effect)
+    late = [*_FOR_ROWS, "--output", "--jq", "--context"]
+    early = {Prints.LISTING: [], Prints.DOCUMENT: late[:3], Prints.TEXT: late[:5]}[effect.prints]
+    _warn_of_unused(session.flags, given, early, f"on `{command}`")
+    try:
+        yield
+    except typer.Exit as end:
+        if end.exit_code in _ENDS_WITH_OUTPUT:
+            _warn_of_unused(session.flags, given, late, f"on this use of `{command}`")
+        raise
+    _warn_of_unused(session.flags, given, late, f"on this use of `{command}`")
+
+
+def _last(given: Sequence[Given], name: str) -> str:
+    """Return the value of an option that counts; empty if it is not given."""
+    return next((one.value for one in reversed(given) if name in one.option.opts), "")
+
+
+def _effect_of(command: str, given: Sequence[Given]) -> Effect:
+    effect = effects.EFFECTS.get(command, _UNDECLARED)
+    needed = effects.CHANGES_ONLY_WITH.get(command, ())
+    if _last(given, "--dry-run") or (needed and not any(one.is_among(needed) for one in given)):
+        return effect._replace(changes=Changes.NOTHING)
+    return effect
+
+
+def _has_names(ctx: typer.Context) -> bool:
+    """Return whether the arguments name objects; `delete calls` names only a kind."""
+    values = (
+        ctx.params[parameter.name or ""]
+        for parameter in ctx.command.params
+        if parameter.param_type_name == "argument"
+    )
+    lists = (value if isinstance(value, list | tuple) else [value] for value in values)
+    return any(word and not is_kind(str(word)) for words in lists for word in words)
+
+
+def _check_repeats(flags: Flags, effect: Effect, given: Sequence[Given]) -> None:
+    """Object to an option, or a key of one, with several values of which only the last counts."""
+    by_option = defaultdict[tuple[Any, str], list[Given]](list)
+    for one in given:
+        if not one.option.multiple:
+            by_option[one.option, ""].append(one)
+        elif one.is_among(effects.KEYED):
+            key, equals, _ = one.value.partition("=")
+            by_option[one.option, equals and f" {key}"].append(one)
+    for (_, key), (*earlier, last) in by_option.items():
+        if all(one.value == last.value for one in earlier):
+            continue
+        if effect.changes is not Changes.NOTHING and last.is_among(effects.SELECTING):
+            raise InvalidInput(
+                f"{last.name} takes one value, but is given several times: nothing was changed",
+                remedy="run the command once for each value",
+            )
+        # Values are not shown: they may be secret.
+        name = next(one.name for one in earlier if one.value != last.value)
+        warn_ignored(flags, {f"{name}{key}": True}, f"before another {last.name}{key}")
+        SETTLED.discard(name)  # the last one may be unused too
+
+
+def _check_empty(session: Session, effect: Effect, given: Sequence[Given], has_names: bool) -> None:
+    """Object to a selection that is empty, as from an unset variable, and so selects everything."""
+    for one in given:
+        if one.value.strip() or not one.is_among(effects.NARROWING):
+            continue
+        if effect.changes in _CHANGING and not has_names:
+            raise InvalidInput(
+                f"{one.name} is empty: nothing was changed",
+                remedy=f"give a value, or omit {one.name}",
+            )
+        warn_ignored(session.flags, {one.name: True}, "without a value")
+
+
+def _check_rows(flags: Flags, effect: Effect, given: Sequence[Given], command: str) -> None:
+    """Refuse a change with options that seem to choose its objects, but apply only to listings."""
+    has_order = flags.sort and _last(given, "--limit")
+    if effect.changes in _CHANGING and (flags.filter or has_order):
+        option = "--filter" if flags.filter else "--sort"
+        raise InvalidInput(
+            f"{option} applies to listings, and cannot select what `{command}` changes: "
+            "nothing was changed",
+            remedy=f"list the objects with {option} and -o name, and give their names",
+        )
+
+
+def _check_combinations(flags: Flags, given: Sequence[Given], command: str) -> None:
+    own = [one for one in given if not one.is_global]
+    names = {name for one in own for name in one.option.opts}
+    names |= {f"{name} {one.value}" for one in own for name in one.option.opts}
+    reasons = {
+        option: f"without {' or '.join(needed)}"
+        for option, needed in effects.UNUSED_WITHOUT.get(command, {}).items()
+        if names.isdisjoint(needed)
+    }
+    for option, others in effects.UNUSED_WITH.get(command, {}).items():
+        if present := [other for other in others if other in names]:
+            reasons[option] = f"with {present[0]}"
+    for option, reason in reasons.items():
+        if option in names:
+            print_message(flags, f"warning: {option} has no effect {reason}")
+
+
+def _check_confirmation(session: Session) -> None:
+    if name := session.flags.confirm:
+        settings = session.own_settings
+        if not settings.production:
+            where = f"in context {settings.context}, which is not marked as production"
+            warn_ignored(session.flags, {"--confirm": True}, where)
+        elif name != settings.context:
+            warn_ignored(
+                session.flags, {f"--confirm {name}": True}, f"in context {settings.context}"
+            )
+
+
+def _warn_of_unused(flags: Flags, given: Sequence[Given], names: Sequence[str], where: str) -> None:
+    """Warn of those among some global options that are given, and not settled."""
+    # `graph --output` and `logs --context N` are options of these commands.
+    global_ones = [one for one in given if one.is_global]
+    for name in names:
+        value = _last(global_ones, name)
+        option = f"-o {value}" if name == "--output" else name
+        if value and option != "-o table" and option not in SETTLED:
+            warn_ignored(flags, {option: True}, where)

@@ -1,0 +1,14 @@
+"""The global options of this process's command that have taken effect, or were warned of.
+
+Code that applies an option reports it here, so `given_options` can name the others at the end. An
+output format has the form `-o json`.
+"""
+
+from __future__ import annotations
+
+SETTLED: set[str] = set()
+
+
+def settle(*options: str) -> None:
+    """Note that these options need no further warning."""
+    SETTLED.update(options)

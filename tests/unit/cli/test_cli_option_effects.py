@@ -1,0 +1,287 @@
+"""An option that is given takes effect, causes a warning, or is refused.
+
+The cases come from the tree of commands. A new command needs an entry in `cli/frame/effects.py`, and
+each new option a line in `tests/options/cases.py` on which it makes a difference.
+`python -m tests.options` tries more combinations than these tests.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+from zlib import crc32
+
+import pytest
+
+from flowctl import exit_codes
+from flowctl.cli.command_list import COMMANDS
+from flowctl.cli.frame import effects, lazy
+from flowctl.cli.frame.effects import EFFECTS, Changes, Network
+from flowctl.cli.frame.flags import BARE, VALUED
+from flowctl.cli.frame.lazy import CheckedCommand
+from tests.options import cases, laws, sample
+from tests.options.laws import Line, commands, options_of
+from tests.options.trials import Trials, open_trials
+
+TESTS = Path(__file__).parents[2]
+
+
+@pytest.fixture(scope="module")
+def run(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Trials]:
+    with open_trials(tmp_path_factory.mktemp("options")) as trials:
+        sample.fill(trials)
+        yield trials
+
+
+def test_each_command_declares_its_effect() -> None:
+    assert EFFECTS.keys() == commands().keys()
+    assert [path for path, one in commands().items() if not isinstance(one, CheckedCommand)] == []
+    assert {*effects.CHANGES_ONLY_WITH, *effects.NAMES_A_NETWORK} <= EFFECTS.keys()
+
+
+def test_each_global_option_has_a_law() -> None:
+    of_the_root = {"--version", "--install-completion", "--show-completion"}
+    assert options_of("").keys() - of_the_root == VALUED | BARE
+    source = Path(laws.__file__).read_text()
+    options = {options_of("")[name] for name in VALUED | BARE}
+    assert [
+        one.name
+        for one in options
+        if not any(re.search(f'{name}[ "]', source) for name in one.opts)
+    ] == []
+
+
+def test_each_option_declares_its_effect() -> None:
+    declared = {path: set(names.split()) for path, names in cases.ELSEWHERE.items()}
+    for line in map(Line.parse, cases.LINES):
+        declared.setdefault(line.path, set()).update(line.names)
+    for line in map(Line.parse, [*cases.LISTINGS, *cases.NARROWED]):
+        declared[line.path].update(cases.SELECTIONS)
+    for path in cases.WITHOUT_QUESTION:
+        declared[path].add("--yes")
+    assert declared.keys() == commands().keys()
+    missing = {
+        f"{path} {option.opts[0]}"
+        for path, names in declared.items()
+        for option in options_of(path).values()
+        if names.isdisjoint([*option.opts, *option.secondary_opts])
+    }
+    assert missing == set()
+
+
+def test_each_change_by_a_selection_is_compared_with_a_listing() -> None:
+    compared = {Line.parse(text).path for text in cases.LISTINGS}
+    narrowing = cases.SELECTIONS.keys() - {"--task", "--type"}  # these also set values
+    selecting = {
+        path
+        for path, effect in EFFECTS.items()
+        if effect.changes is Changes.SELECTED and narrowing & options_of(path).keys()
+    }
+    assert selecting - compared == set()
+
+
+def test_each_wait_can_be_limited() -> None:
+    waiting = [options_of(path) for path in commands() if "--wait" in options_of(path)]
+    limits = [own.get("--wait-timeout") or own["--timeout"] for own in waiting]
+    assert [limit.help for limit in limits if "Maximum time" not in limit.help] == []
+
+
+@pytest.mark.slow
+def test_options_that_are_not_tried_here_occur_in_other_tests() -> None:
+    files = (file for file in TESTS.rglob("*.py") if file.parent.name != "options")
+    texts = [file.read_text() for file in files if file != Path(__file__)]
+    untested = [
+        f"{path} {name}"
+        for path, names in cases.ELSEWHERE.items()
+        for name in names.split()
+        if not any(
+            path.split()[-1] in text and any(map(text.__contains__, _names(path, name)))
+            for text in texts
+        )
+    ]
+    assert set(untested) <= set(cases.UNTESTED)
+
+
+def _names(path: str, name: str) -> list[str]:
+    option = options_of(path)[name]
+    return [word if len(word) > 2 else f'"{word}"' for word in option.opts + option.secondary_opts]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("text", cases.LINES)
+def test_the_options_of_a_line_take_effect(run: Trials, text: str) -> None:
+    """A line that changes existing objects meets the laws of changes; other laws take turns."""
+    line = Line.parse(text)
+    chosen = list(laws.OF_EACH_LINE)
+    if run(line.text()).removed:
+        assert EFFECTS[line.path].changes is not Changes.NOTHING
+        chosen += laws.OF_CHANGES
+    else:
+        others = (*laws.OF_CHANGES, *laws.OF_OUTPUT)
+        chosen.append(others[crc32(text.encode()) % len(others)])
+    assert [fault for law in chosen for fault in law(run, line)] == []
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("text", cases.LISTINGS)
+def test_a_selection_changes_what_it_lists(run: Trials, text: str) -> None:
+    assert list(laws.selection_is_listed(run, Line.parse(text), cases.LISTINGS[text], 1)) == []
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("text", cases.NARROWED)
+def test_a_selection_narrows_a_listing(run: Trials, text: str) -> None:
+    assert list(laws.selection_narrows(run, Line.parse(text))) == []
+
+
+def _without_function(path: str, monkeypatch: pytest.MonkeyPatch) -> tuple[str, list[Any]]:
+    """Replace the function of a command; return its shortest line, and a list of the calls."""
+    name, _, inner = path.partition(" ")
+    command = lazy.load(COMMANDS[name], name)
+    command = command.commands[inner] if inner else command
+    assert command is commands()[path], "the trials would run another object"
+    calls: list[Any] = []
+    monkeypatch.setattr(command, "callback", lambda **given: calls.append(given))
+    required = [one for one in command.params if one.required]
+    words = [f"{one.opts[0]} x" if one.param_type_name == "option" else "x" for one in required]
+    return " ".join([path, *words]), calls
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("path", sorted(cases.ELSEWHERE))
+def test_the_frame_guards_commands_that_are_not_run_here(
+    run: Trials, path: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    line, calls = _without_function(path, monkeypatch)
+    outcome = run(f"{line} --filter x --context x")
+    changes = EFFECTS[path].changes in (Changes.SELECTED, Changes.ALL)
+    if changes and path not in effects.CHANGES_ONLY_WITH:
+        assert (outcome.is_refused, calls) == (True, [])
+    else:
+        assert calls
+        assert outcome.warns_of("--filter")
+        assert outcome.warns_of("--context")
+    if EFFECTS[path].network is Network.UNUSED:
+        assert "-n x" in run(f"{line} -n x").err
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("path", sorted({*effects.UNUSED_WITH, *effects.UNUSED_WITHOUT}))
+def test_an_option_that_another_makes_useless_is_named(
+    run: Trials, path: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    line, _ = _without_function(path, monkeypatch)
+
+    def given(name: str) -> str:
+        is_complete = " " in name or options_of(path)[name].is_flag
+        return name if is_complete else f"{name} {'lr' if name == '--orient' else 3}"
+
+    for option, others in effects.UNUSED_WITH.get(path, {}).items():
+        for other in others:
+            warnings = run(f"{line} {given(option)} {given(other)}").err
+            assert f"{option} has no effect with {other}" in warnings
+    for option, needed in effects.UNUSED_WITHOUT.get(path, {}).items():
+        assert run(f"{line} {given(option)}").warns_of(option)
+        assert not run(f"{line} {given(option)} {given(needed[0])}").warns_of(option)
+
+
+@pytest.mark.slow
+class TestExamples:
+    def test_a_default_network_is_no_selection(
+        self, run: Trials, monkeypatch: pytest.MonkeyPatch
+    ) -> None:
+        lines = ("apply recipe.yaml -y", "pause shop/price", "db drop -y", "token ls")
+        usual = [run(line) for line in lines]
+        monkeypatch.setenv("FLOWCTL_NETWORK", "depot")
+        assert [run(f"{line} --debug") for line in lines] == usual
+
+    def test_the_network_of_a_recipe_may_be_selected(self, run: Trials) -> None:
+        assert run("-n shop apply recipe.yaml -y") == run("apply recipe.yaml -y")
+        assert run("-n staging apply recipe.yaml -y").is_refused
+        assert run("-n shop apply -f recipe.yaml -f second.yaml -y").is_refused
+        assert run("-n staging run recipe.yaml --here").is_refused
+
+    def test_the_only_network_may_be_selected_for_everything(self, run: Trials) -> None:
+        accepted = run("-n shop db drop -y --context other")
+        assert accepted.code == exit_codes.OK
+        assert accepted.warns_of("-n shop")
+        for line in (
+            "db drop -y",
+            "down",
+            "restore all.backup",
+            "gc --keep calls=1h",
+            "store set database",
+        ):
+            assert "also concerns depot" in run(f"-n shop {line}").err
+
+    def test_each_file_is_applied(self, run: Trials) -> None:
+        both = run("apply -f recipe.yaml -f second.yaml -y -o name")
+        assert both.out.split() == ["network/shop", "network/depot"]
+        assert "both describe depot" in run("apply -f second.yaml -f old.yaml -y").err
+
+    @pytest.mark.parametrize(
+        ("line", "warning"),
+        [
+            ("-o json -o name ls apps", "-o has no effect before another -o"),
+            ("ls calls --since 1h --since=2h", "--since has no effect before another --since"),
+            ("-oname --output=name ls apps --quiet -q", ""),
+            ("ls apps -o name --jq .kind", "-o name has no effect on this use of `ls`"),
+            ("ls calls --task=", "--task has no effect without a value"),
+            ("restore shop@1 --dry-run --wait", "--wait has no effect with --dry-run"),
+            (
+                "update processor shop/till --env A=1 --env B=1 --env A=2",
+                "--env A has no effect before another --env A",
+            ),
+            (
+                "update socket shop/price.do --by-run --any-run",
+                "--by-run has no effect before another --any-run",
+            ),
+        ],
+    )
+    def test_a_warning_names_the_option(self, run: Trials, line: str, warning: str) -> None:
+        outcome = run(line)
+        assert outcome.code == exit_codes.OK
+        warnings = [text for text in outcome.err.splitlines() if "has no effect" in text]
+        assert warnings == ([f"warning: {warning}"] if warning else [])
+
+    def test_contradicting_options_are_refused(self, run: Trials) -> None:
+        for line in (
+            "user add ann --grant send --revoke send",
+            "update processor shop/till --code code.py --ref next",
+        ):
+            assert "not both" in run(line).err
+
+    def test_full_errors_are_filtered(self, run: Trials) -> None:
+        assert run("errors --full --filter OSError").out.count("Traceback") == 4
+
+    def test_delete_offers_only_kinds_that_it_accepts(self, run: Trials) -> None:
+        offered = commands()["delete"].params[0].help.partition("(")[2].partition(")")[0]
+        for kind in offered.replace(" or ", ", ").split(", "):
+            assert run(f"delete {kind} nonesuch -y").code == exit_codes.NOT_FOUND
+
+    def test_a_dry_run_of_named_calls_changes_nothing(self, run: Trials) -> None:
+        failed = sample.IDS["shop_failed0"]
+        outcome = run(f"replay {failed} --dry-run")
+        assert "to repeat: 1 call (each as a new run)" in outcome.out
+        assert not outcome.changed
+        assert "is not on record" in run("replay shopchild --dry-run").err
+
+    def test_a_failure_among_several_names_its_input(self, run: Trials) -> None:
+        outcome = run("result - --jq .a < ids.txt")
+        assert outcome.out == "1\n"
+        assert f"(input 2, call {sample.IDS['shop_failed0']})" in outcome.err
+
+    @pytest.mark.parametrize(
+        ("line", "error"),
+        [
+            ("context import /dev/zero", "/dev/zero is longer than 64 MiB"),
+            ("context import deep.json", "nested more than 250 levels"),
+            ("context import deep.toml", "nested too deeply"),
+            ("alerts set-channel ops < long.txt", "the limit is 8,192"),
+        ],
+    )
+    def test_oversized_input_is_refused(self, run: Trials, line: str, error: str) -> None:
+        assert run(line).is_refused
+        assert error in run(line).err
