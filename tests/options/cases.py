@@ -88,10 +88,10 @@ LINES = (
     "alerts channels",
     "alerts set-channel ops < url.txt",
     "alerts rm-channel ops",
-    "events --limit 1 -n shop",
+    "events network shop --limit 1",
     "events --since 1h",
     "events --follow",
-    "history --limit 20",
+    "history --limit 25",
     "history 1",
     "history --mine --context idle",
     # Calls and messages

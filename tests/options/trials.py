@@ -40,7 +40,7 @@ Stamps = dict[str, int]
 """The times at which files were written, by their names."""
 _MOST_PAUSES = 3
 _SECRET = ("secret", "alert_channel", "secret_key")
-_ENCRYPTED = re.compile(r"'[\w-]{16,}=*'")
+_ENCRYPTED = re.compile(r"\b[\w-]{16,}=*")
 """Keys and encrypted values, whose random numbers do not repeat."""
 _VOLATILE = ("counter", "sessions", "sqlite_sequence", "sqlite_stat1")
 """Tables without objects of users."""
@@ -179,7 +179,7 @@ def _rows(content: bytes) -> list[str]:
         database.deserialize(content[:18] + b"\1\1" + content[20:])  # without a write-ahead log
         tables = database.execute("SELECT name FROM sqlite_master WHERE type = 'table'").fetchall()
         return [
-            f"{table} {_ENCRYPTED.sub('', str(row)) if table in _SECRET else row}"
+            f"{table} {_ENCRYPTED.sub('', str(row)) if table in _SECRET or 'secret-key/' in str(row) else row}"
             for (table,) in tables
             if table not in _VOLATILE
             for row in database.execute(f'SELECT * FROM "{table}"')
