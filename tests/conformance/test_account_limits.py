@@ -11,14 +11,16 @@ import psycopg2
 import pytest
 from msgspec import structs, to_builtins
 
+from flowctl import exit_codes
 from flowctl.config.settings import load
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Event
 from flowctl.model.calls.canvas import Parallel, Pipeline, Segment, Step
+from flowctl.model.calls.commits import Finished
 from flowctl.model.calls.joining import Arrival, Slot
 from flowctl.model.calls.messages import Payload
 from flowctl.model.cluster.access import Right, Role
-from flowctl.model.ids import CallId, alone
+from flowctl.model.ids import CallId, alone, new_id
 from flowctl.model.networks.locks import Lock
 from flowctl.model.states import CallStatus, Desired
 from flowctl.services import deletions
@@ -32,6 +34,7 @@ from flowctl.services.records import call_changes
 from flowctl.services.runs import run_cancellations
 from tests import stores
 from tests.accounts import OWNER, Team
+from tests.advice import run_command
 from tests.cancellation_keys import stored_keys
 from tests.servers.postgres import PostgresServer
 
@@ -287,6 +290,20 @@ def test_operators_cancel_queued_calls(home: Home) -> None:
             (id_,) = canvases.send(control, program, [Payload(body=b"1")], network="free")
             cancel(control, id_)
             assert {call.status for call in calls.run(control, id_)} == {CallStatus.CANCELLED}
+
+
+def test_the_run_of_another_network_is_not_reported_as_cancelled(team: Team, home: Home) -> None:
+    stores.apply(team.owner, stores.shop(name="other"))
+    team.add("limits_local", Role.OPERATOR, networks=("free",))
+    foreign = new_id()
+    queued = stores.call(foreign, run_id=foreign, network="other", status=CallStatus.QUEUED)
+    team.owner.traffic.recorder.commit([Finished(call=queued)])
+    with home.login("limits_local") as control:
+        (own,) = calls.send(control, sockets.find(control, "free/parse.rows"), [Payload(body=b"1")])
+        for option in ((), ("--run",)):
+            assert run_command(control, ["cancel", *option, own])[0] == 0
+            code, text = run_command(control, ["cancel", *option, foreign])
+            assert (code, "not found in free" in text) == (exit_codes.NOT_FOUND, True)
 
 
 def test_developers_delete_sockets_and_networks(team: Team, home: Home) -> None:

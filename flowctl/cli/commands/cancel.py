@@ -131,7 +131,9 @@ def _request(control: Control, name: str, *, whole: bool) -> CallId | Cancelled 
     try:
         if whole or name.startswith("run/"):
             return run_cancellations.request_open_run(control, call)
-        return cancellations.request(control, call)
+        call_id = cancellations.request(control, call)
+        run_cancellations.report_foreign(control, "call", call_id)
+        return call_id
     except Unavailable:
         raise
     except FlowError as error:
