@@ -272,7 +272,8 @@ def waiting_messages(queue: QueueName, processor: str, count: int, reason: str) 
 def orphaned_messages(queue: QueueName, count: int) -> Finding:
     """Return the finding about messages whose socket or plug was removed."""
     text = f"{plural(count, 'message')} in {queue}, which has no consumer any more"
-    notice = about_queue(queue, "", text, "flowctl queue move, or flowctl queue purge")
+    remedy = f"flowctl queue move {queue} TASK, or flowctl queue purge {queue}"
+    notice = about_queue(queue, "", text, remedy)
     return replace(notice, severity=Severity.ERROR)
 
 
@@ -301,23 +302,18 @@ def incomplete_joins(joins: IncompleteJoins, now: datetime, runs: str, noun: str
     )
 
 
-def failed_runs(last: Call, count: int, to_replay: str) -> Finding:
+def failed_runs(last: Call, count: int, remedy: str) -> Finding:
     """Return the finding about `count` runs that have failed without a dead letter.
 
-    `last` is the newest of their failures. If it is final, `to_replay` is the call that repeats it.
+    `last` is the newest of their failures, to which `remedy` applies.
     """
     place = address_of(last.network, last.socket)
     text = f"{plural(count, 'run')} failed without a dead letter, the last at {place}"
-    call_id = last.id[:12]
-    if to_replay:
-        remedy = f"flowctl replay {to_replay[:12]} starts it again as a new run"
-    else:
-        remedy = f"flowctl errors retry {call_id} continues it or names the remedy"
     return Finding(
         "failed runs",
         Severity.WARNING,
         f"{text} with {last.failure.type}" if last.failure else text,
-        f"{remedy}, and flowctl errors rm {call_id} gives it up",
+        remedy,
         f": {last.failure.message}" if last.failure else "",
         kind="call",
         name=last.id,

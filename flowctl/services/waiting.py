@@ -4,16 +4,19 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable
+from contextlib import suppress
+from contextvars import Context
 
 from msgspec import Struct
 
-from flowctl.clock import Clock, until_deadline
-from flowctl.errors import Refused, TimedOut
+from flowctl.clock import Clock, until_deadline, within
+from flowctl.errors import FlowError, Refused, TimedOut
 from flowctl.system.backoff import Backoff
 from flowctl.system.polling import poll
 
 LONGER = "increase --timeout"
 PAUSES = Backoff(0.005, 0.1, factor=1.5)
+_REMEDY_TIMEOUT = 2.0
 GRACE = 5.0
 """Seconds that an obstacle must last.
 
@@ -34,6 +37,18 @@ class ConditionState(Struct, frozen=True):
 
     Waiting then ends after so many seconds without a change.
     """
+    find_remedy: Callable[[], str] | None = None
+    """Looks for a better remedy, which is too slow for each check."""
+
+    def best_remedy(self) -> str:
+        """Return the remedy for a wait that ends in this state, also after its deadline."""
+
+        def find() -> str:
+            with suppress(FlowError), within(_REMEDY_TIMEOUT):
+                return self.find_remedy() if self.find_remedy else ""
+            return ""
+
+        return Context().run(find) or self.remedy
 
     @property
     def is_blocked(self) -> bool:
@@ -72,8 +87,8 @@ def until(
             on_change(sentence)
         blocked_at = min(blocked_at, now) if state.is_blocked else math.inf
         if now - blocked_at >= state.grace:
-            raise Refused(sentence, remedy=state.remedy)
+            raise Refused(sentence, remedy=state.best_remedy())
         if (timeout and now - began >= timeout) or not until_deadline():
             spent = timeout or round(now - began, 1)
-            raise TimedOut(f"after {spent:g} s: {sentence}", remedy=state.remedy)
+            raise TimedOut(f"after {spent:g} s: {sentence}", remedy=state.best_remedy())
     raise AssertionError

@@ -16,7 +16,7 @@ from flowctl.model.calls.messages import Message
 from flowctl.model.calls.runs import RunStatus
 from flowctl.model.ids import alone
 from flowctl.model.states import CallStatus, Desired
-from flowctl.services.calls import calls, cancellations, replays, run_states
+from flowctl.services.calls import calls, cancellations, remedies, replays, run_states
 from flowctl.services.control import Control
 from flowctl.services.queues import queues, unrun_calls
 from flowctl.services.runs import run_cancellations
@@ -259,6 +259,7 @@ def test_a_cancelled_run_waits_for_a_handler_whose_task_was_removed(
     (handler,) = queues.all_messages(control, queue)
     unrun_calls.end_orphaned(control, queue, [[handler]])
     assert not run_states.read(control, handle.id).has_ended
+    assert remedies.of_wait(control, handle.id).endswith(f": flowctl cancel {handler.id}")
     if is_given_up:
         cancellations.cancel(control, handler.id)
         unrun_calls.end_cancelled(control, queue, [[handler]])

@@ -19,7 +19,7 @@ from flowctl.presenters.selection import Selection
 from flowctl.render.basics.lines import line
 from flowctl.render.basics.listing import arrange, board, filter_for
 from flowctl.render.calls import run_lists
-from flowctl.services.calls import cancellations, replays
+from flowctl.services.calls import cancellations, remedies, replays
 from flowctl.services.records import call_pages
 from flowctl.services.runs import run_calls, run_list, run_loader
 from flowctl.services.runs.traced_runs import RunReader
@@ -242,7 +242,8 @@ def test_a_replayed_failure_names_its_replay_and_advises_no_other(flow: LocalFlo
         failed = run_calls.failed(control, handle.id)
         with pytest.raises(Refused) as named:
             replays.retry(control, failed, named=True)
-        for error in (named.value, replays.nothing_retried(replays.retriable(control, failed)[1])):
+        notes = replays.retriable(control, failed)[1]
+        for error in (named.value, remedies.nothing_retried(control, failed, notes)):
             assert replayed in error.message + error.remedy
             assert "flowctl replay" not in error.message + error.remedy
         flow.resume()

@@ -64,6 +64,7 @@ def test_all_failures_of_a_group_are_retried(failed: Home) -> None:
         await open_errors(screen)
         await screen.press("/", *"KeyError", "enter", "Q")
         await screen.until_shows("flowctl -n shop errors retry --socket parse.do --type KeyError")
+        assert "retry 3 calls" in screen.text
         await screen.press("y")
         await screen.until_shows("3 calls retried")
         await screen.press("escape", "/", *"mail", "enter", "Q", "y")

@@ -58,7 +58,7 @@ from flowctl.presenters.selection import Selection
 from flowctl.recipe.syntax.times import moment
 from flowctl.render.basics.table import Table, cut_footer, tables
 from flowctl.render.calls.call_tables import errors as errors_view
-from flowctl.services.calls import calls, earlier_replays, handled_failures, replays
+from flowctl.services.calls import calls, earlier_replays, handled_failures, remedies, replays
 from flowctl.services.calls.replays import Choice, Repeat
 from flowctl.services.control import Control
 from flowctl.services.editing.editor import edit_text as in_editor
@@ -318,7 +318,7 @@ def _retriable(
         return []
     chosen, notes = replays.retriable(control, failed, needs_input=needs_input)
     if not chosen:
-        raise replays.nothing_retried(notes)
+        raise remedies.nothing_retried(control, failed, notes)
     for note in notes:
         print_message(session.flags, note)
     return chosen

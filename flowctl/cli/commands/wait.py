@@ -5,23 +5,27 @@ from __future__ import annotations
 import re
 from collections.abc import Callable
 from functools import partial
+from math import inf
 from typing import Annotated
 
 import typer
 
+from flowctl.cli.frame.flags import Flags
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import print_message, show_done
 from flowctl.cli.frame.parameters import Targets, Timeout
 from flowctl.cli.frame.session import session_of
+from flowctl.clock import Clock
 from flowctl.errors import InvalidInput, NotFound
+from flowctl.model.calls.calls import Call
 from flowctl.model.calls.runs import RunState
 from flowctl.model.ids import RunId, is_id
-from flowctl.model.states import TERMINAL
+from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.presenters import kinds
 from flowctl.recipe.syntax.times import seconds
 from flowctl.render.basics.kinds import address
 from flowctl.services import waiting
-from flowctl.services.calls import calls, queued
+from flowctl.services.calls import calls, queued, remedies
 from flowctl.services.calls.run_progress import RunProgress
 from flowctl.services.calls.stalled_calls import StallWatch
 from flowctl.services.cluster import health, processors
@@ -29,11 +33,12 @@ from flowctl.services.control import Control
 from flowctl.services.networks import networks
 from flowctl.services.object_names import words
 from flowctl.services.queues import backlog, queues
-from flowctl.text.formatting import plural
+from flowctl.text.formatting import one_line, plural
 
 app = command_app()
 
 _DEPTH = re.compile(r"depth<(=?)(\d+)")
+_LINE_INTERVAL = 5.0
 CONDITIONS = ("ready", "exists", "deleted", "empty", "depth<N", "done")
 
 
@@ -72,14 +77,34 @@ def wait(
                 check = partial(_once_recorded, control, progress.check, name)
             elif kind == "call" and condition in ("ready", "done"):
                 check = partial(_unless_stalled, StallWatch(control), check, name)
-            outcome = waiting.until(
-                check,
-                control.clock,
-                timeout=limit,
-                on_change=lambda sentence: print_message(session.flags, f"waiting: {sentence}"),
-            )
+            reported = _ProgressLines(session.flags, control.clock, check)
+            outcome = waiting.until(reported.check, control.clock, timeout=limit)
             document = _run_document(progress.state) if progress else {}
+            if kind == "call" and condition in ("ready", "done"):
+                document = {"status": calls.find(control, name).status}
             show_done(session.flags, kind, name, outcome, document)
+
+
+class _ProgressLines:
+    """Prints the state of a wait when it has changed, at most once in `_LINE_INTERVAL`."""
+
+    def __init__(
+        self, flags: Flags, clock: Clock, check: Callable[[], waiting.ConditionState]
+    ) -> None:
+        self._flags = flags
+        self._clock = clock
+        self._check = check
+        self._sentence = ""
+        self._next_at = -inf
+
+    def check(self) -> waiting.ConditionState:
+        state = self._check()
+        now = self._clock.monotonic()
+        if not state.done and state.sentence != self._sentence and now >= self._next_at:
+            self._sentence = state.sentence
+            self._next_at = now + _LINE_INTERVAL
+            print_message(self._flags, f"waiting: {state.sentence}")
+        return state
 
 
 def _run_document(state: RunState | None) -> dict[str, object]:
@@ -175,11 +200,20 @@ def _check_done(control: Control, kind: str, name: str) -> waiting.ConditionStat
         )
 
     def check() -> waiting.ConditionState:
-        status = calls.find(control, name).status
-        is_done = status in TERMINAL
-        return waiting.ConditionState(is_done, f"call {name} is {'done' if is_done else status}")
+        call = calls.find(control, name)
+        return waiting.ConditionState(
+            call.status in TERMINAL,
+            f"call {name} {_describe_status(call)}",
+            find_remedy=partial(remedies.of_wait, control, name),
+        )
 
     return _once_recorded(control, check, name)
+
+
+def _describe_status(call: Call) -> str:
+    if call.status is CallStatus.FAILED and call.failure:
+        return f"has failed: {call.failure.type}: {one_line(call.failure.message, 200)}"
+    return "is done" if call.status is CallStatus.FINISHED else f"is {call.status}"
 
 
 def _unless_stalled(
@@ -199,4 +233,8 @@ def _once_recorded(
         return check()
     except NotFound as error:
         unrecorded = calls.NO_RECORD if is_id(name) else error.message
-        return waiting.ConditionState(False, queued.delay_of(control, name) or unrecorded)
+        return waiting.ConditionState(
+            False,
+            queued.delay_of(control, name) or unrecorded,
+            find_remedy=partial(remedies.of_wait, control, name),
+        )

@@ -17,11 +17,12 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Sequence, Set
 from dataclasses import replace
+from functools import partial
 from itertools import islice
 
 from msgspec import Struct, structs
 
-from flowctl.errors import FlowError, PublishFailed, Refused
+from flowctl.errors import Denied, FlowError, NotFound, PublishFailed, Refused
 from flowctl.model.addresses import (
     NO_QUEUE,
     QueueName,
@@ -35,7 +36,7 @@ from flowctl.model.calls.call_events import AS_NEW_CALL
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call, Event
 from flowctl.model.calls.cancellation_keys import Cancellable, Recipient
-from flowctl.model.calls.canvas import HANDLER, Step
+from flowctl.model.calls.canvas import HANDLER, Canvas, Step
 from flowctl.model.calls.joining import JOIN_TIMEOUT
 from flowctl.model.calls.messages import (
     Failure,
@@ -85,7 +86,6 @@ _HIDDEN_LINK = (
     "warning: records lack the links of approvals, so a repeated call got one that does not work; "
     "decide with `flowctl approve`, or in the cockpit"
 )
-_REPLAYED = "skipped, already"
 _UNSENT = "try again when a scheduler runs: see flowctl status"
 
 
@@ -288,13 +288,11 @@ def replay(control: Control, name: str, edited: Payload | None = None) -> Repeat
     old = control.store.traffic.calls.get(name)
     network, place = renamed_queues.present_sockets(control, [old])[old.id]
     control.may_write(Right.SEND, network)
-    reported_failures.refuse_left_steps(control, old)
-    if _is_pattern(old):
-        return _replay_composition(control, old, edited)
-    reported_failures.refuse_relay(old)
+    socket = _replay_target(control, old, network, place)
+    if isinstance(socket, Canvas):
+        return _replay_composition(control, old, socket, edited)
     if old.status in (CallStatus.RUNNING, CallStatus.RECEIVED) and edited is None:
         raise Refused(f"call {old.id} is {old.status}", remedy="wait until it has ended")
-    socket = control.store.flows.socket(place, network)
     edited = edited and replaced_inputs.prepare(control, [old], edited)
     message = new_message(
         control, old, _input_of(control, old, edited), schedules.due_of(control, old)
@@ -309,17 +307,59 @@ def replay(control: Control, name: str, edited: Payload | None = None) -> Repeat
     return structs.replace(repeat_of(old, message), ends_before=ends, is_step=is_step)
 
 
-def _replay_composition(control: Control, old: Call, edited: Payload | None) -> Repeat:
-    """Start a composition again that a program has sent; it is stored while it can be retried."""
-    stored = control.store.traffic.canvases.find([old.id])
-    if not (stored and stored[0].is_composition):
-        raise _not_in_recipe(old)
+def _replay_target(control: Control, old: Call, network: str, place: str) -> Socket | Canvas:
+    """Return the socket of a call to replay, or the composition that a program has sent.
+
+    Such a composition is stored while it can be retried.
+    """
+    reported_failures.refuse_left_steps(control, old)
+    if _is_pattern(old):
+        stored = control.store.traffic.canvases.find([old.id])
+        if not (stored and stored[0].is_composition):
+            raise _not_in_recipe(old)
+        return stored[0]
+    reported_failures.refuse_relay(old)
+    return control.store.flows.socket(place, network)
+
+
+def _replay_command(control: Control, name: str) -> str:
+    """Return the command with which `replay` would accept a call; empty if there is none."""
+    try:
+        old = control.store.traffic.calls.get(name)
+        _replay_target(control, old, *renamed_queues.present_sockets(control, [old])[old.id])
+        needs_input = control.store.traffic.calls.without_input([old.id])
+    except (NotFound, Refused, Denied):
+        return ""
+    return f"flowctl replay {old.id[:12]}" + (" --input JSON" if needs_input else "")
+
+
+def replay_advice(control: Control, call: Call, first: str, effect: str) -> str:
+    """Return what helps a failed call that cannot be retried: if possible, to replay `first`.
+
+    `effect` is what that replay starts. No replay reaches a gather or join that waits for the call.
+    """
+    run_id = call.run_id
+    if reported_failures.is_awaited(control, call):
+        remedy = f"end the run, in which a gather or join waits: flowctl cancel --run {run_id}"
+        command = _replay_command(control, run_id)
+        return f"{remedy}, then {command} starts the whole run again" if command else remedy
+    runs = earlier_replays.of_ids(control, [run_id, first])
+    if run_ids := runs.get(run_id) or runs.get(first):
+        return f"it was already {replayed_text(run_ids)}: see flowctl trace {run_ids[-1][:12]}"
+    if command := _replay_command(control, first):
+        return f"{command} starts {effect}"
+    return f"it cannot be replayed, so send it again; flowctl errors rm {call.id[:12]} gives it up"
+
+
+def _replay_composition(
+    control: Control, old: Call, canvas: Canvas, edited: Payload | None
+) -> Repeat:
     if edited:
         raise Refused(
             f"call {old.id} is a composition, which has no input",
             remedy="send it again with other arguments",
         )
-    call_id = sent_compositions.send_again(control, old, stored[0], read_input(control, old))
+    call_id = sent_compositions.send_again(control, old, canvas, read_input(control, old))
     note(control, "replayed", [(old, AS_NEW_CALL + call_id)])
     return Repeat(old=old, id=call_id, run_id=RunId(call_id))
 
@@ -347,10 +387,7 @@ def retry(
         TimedOut: the dead letter of one has not reached its queue.
     """
     if named:
-        reported_failures.refuse_reports(control, calls, is_edited=edited is not None)
-        for old, new in control.store.traffic.retries.find_retries(calls).items():
-            remedy = f"retry that call if it has failed, or start a new run: flowctl replay {old}"
-            raise Refused(f"call {old} was already retried as {min(new)}", remedy=remedy)
+        _refuse_named(control, calls, is_edited=edited is not None)
     calls, _ = reported_failures.by_cause(control, calls)
     present = renamed_queues.present_sockets(control, calls)
     control.may_write(Right.SEND, *{network for network, _ in present.values()})
@@ -365,6 +402,37 @@ def retry(
         if repeats:
             _record_retries(control, repeats, is_edited=bool(edited))
     return repeats
+
+
+def _refuse_named(control: Control, calls: Sequence[Call], *, is_edited: bool) -> None:
+    advise = partial(replay_advice, control)
+    reported_failures.refuse_reports(control, calls, advise, is_edited=is_edited)
+    for old, new in control.store.traffic.retries.find_retries(calls).items():
+        remedy = f"flowctl show call {min(new)} shows what became of that retry"
+        raise Refused(f"call {old} was already retried as {min(new)}", remedy=remedy)
+
+
+def refuse_retry(control: Control, call: Call, *, has_no_letter: bool = False) -> None:
+    """Raise `Refused` if `retry` would not run a named call with its own input; change nothing.
+
+    With `has_no_letter`, its dead letter is not looked for.
+    """
+    _refuse_named(control, [call], is_edited=False)
+    causes, _ = reported_failures.by_cause(control, [call])
+    _refuse_cancelled(control, causes)
+    for cause in by_removed_socket(control, causes)[1]:
+        raise Refused(f"{cause.socket} was removed", remedy=f"restore {cause.socket} for a retry")
+    awaited = {cause.id for cause in control.store.traffic.retries.find_awaited(causes)}
+    unrecorded = control.store.traffic.calls.without_input([cause.id for cause in causes])
+    lost = [cause for cause in causes if cause.id in awaited or cause.id in unrecorded]
+    if not has_no_letter:
+        _, lost = _by_missing_letter(control, causes, {cause.id for cause in lost})
+    refuse_stranded([cause for cause in lost if cause.id in awaited])
+    for cause in lost:
+        raise Refused(
+            f"the input of {cause.id} is not on record",
+            remedy=f"flowctl errors retry {cause.id[:12]} --input JSON continues its run",
+        )
 
 
 def _record_retries(control: Control, repeats: Sequence[Repeat], *, is_edited: bool) -> None:
@@ -514,7 +582,7 @@ def retriable(
     notes += _describe_skipped_reports(control, reports)
     if replayed:
         run_ids = sorted({run_id for runs in replayed.values() for run_id in runs})
-        notes.append(f"{plural(len(replayed), 'call')} {_REPLAYED} {replayed_text(run_ids)}")
+        notes.append(f"{plural(len(replayed), 'call')} skipped, already {replayed_text(run_ids)}")
     chosen, lost = _by_missing_input(control, chosen) if needs_input else (chosen, [])
     if lost:
         remedy = f"flowctl errors retry {lost[0].id[:12]} --input JSON"
@@ -522,21 +590,12 @@ def retriable(
     return chosen, notes
 
 
-def nothing_retried(notes: Sequence[str], subject: str = "") -> Refused:
-    """Return the error for a retry of which `retriable` has skipped all calls."""
-    outcome = f"{subject} was not retried" if subject else "nothing was retried"
-    remedy = "`flowctl errors rm ID` removes a failure"
-    if not any(_REPLAYED in note for note in notes):
-        remedy = f"`flowctl replay ID` starts a new run, and {remedy}"
-    return Refused(f"{outcome}: {'; '.join(notes) or 'no failed call is left'}", remedy=remedy)
-
-
 def _describe_skipped_reports(control: Control, reports: Sequence[Call]) -> Iterator[str]:
     others, final = reported_failures.by_final_failure(control, reports)
     if final:
         skipped = f"{plural(len(final), 'composition')} skipped after clean-up or a deadline"
         first = reported_failures.first_to_repeat(final[0])
-        yield f"{skipped}: flowctl replay {first[:12]} starts one again"
+        yield f"{skipped}: {replay_advice(control, final[0], first, 'one again')}"
     if others:
         skipped = f"{plural(len(others), 'call')} of gathers, joins or canvases that cannot run"
         yield f"{skipped} skipped: flowctl errors retry {others[0].id[:12]} names a remedy"
@@ -629,7 +688,12 @@ def _refuse_cancelled(control: Control, calls: Sequence[Call]) -> None:
     if gone := by_dropped_retry(control, calls)[1]:
         raise Refused(
             f"{gone[0].id} or its run was cancelled",
-            remedy=f"flowctl replay {gone[0].id} runs it again as a new run",
+            remedy=replay_advice(
+                control,
+                gone[0],
+                reported_failures.first_to_repeat(gone[0]),
+                "it again as a new run",
+            ),
         )
 
 

@@ -11,7 +11,7 @@ that caused it (`model/calls/canvas.py`).
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 
 from flowctl.errors import Refused
 from flowctl.model.addresses import (
@@ -28,15 +28,16 @@ from flowctl.model.calls.cancellation_keys import Cancellable
 from flowctl.model.calls.canvas import COMPLETE, START, Breakage, Canvas, result_id
 from flowctl.model.calls.messages import DEADLINE, INCOMPLETE, PURGED, REMOVED, RESULT_PLUG, Message
 from flowctl.model.calls.pointers import Pointer
-from flowctl.model.calls.runs import replayed_text
 from flowctl.model.calls.values import NULL
 from flowctl.model.ids import CallId
 from flowctl.model.states import CallStatus
 from flowctl.portable.tasks.approvals import PROCESSOR as APPROVALS
 from flowctl.services import object_names
-from flowctl.services.calls import earlier_replays
 from flowctl.services.control import Control
 from flowctl.services.networks import renamed_queues
+
+ReplayAdvice = Callable[[Call, str, str], str]
+"""`replays.replay_advice`, for one control."""
 
 
 def by_cause(control: Control, calls: Sequence[Call]) -> tuple[list[Call], list[Call]]:
@@ -47,21 +48,23 @@ def by_cause(control: Control, calls: Sequence[Call]) -> tuple[list[Call], list[
     return list(causes.values()), [call for call in calls if steps.get(call.id) == []]
 
 
-def refuse_reports(control: Control, calls: Sequence[Call], *, is_edited: bool) -> None:
+def refuse_reports(
+    control: Control, calls: Sequence[Call], advise: ReplayAdvice, *, is_edited: bool
+) -> None:
     """Refuse reports without a failed step, and all reports if the input is replaced.
 
     Raises:
         Refused: one of the calls is such a report.
     """
-    _refuse_caught(control, calls)
+    _refuse_caught(calls, advise)
     steps_by_report = _retriable_steps(control, calls)
     if detached := _detached_steps(
         control, [call for call in calls if call.id not in steps_by_report]
     ):
+        step = next(call for call in calls if call.id == detached[0])
         raise Refused(
-            f"call {detached[0]} is a step of a canvas that has continued without it, "
-            "or was removed",
-            remedy=f"flowctl replay {detached[0]} runs it as a new run, without the later steps",
+            f"call {step.id} is a step of a canvas that has continued without it, or was removed",
+            remedy=advise(step, step.id, "it as a new run, without the later steps"),
         )
     for call in calls:
         if call.id not in steps_by_report:
@@ -76,11 +79,11 @@ def refuse_reports(control: Control, calls: Sequence[Call], *, is_edited: bool) 
         if _is_decided(call):
             raise Refused(
                 f"call {call.id} of {call.socket} was rejected, and a retry cannot undo a decision",
-                remedy=_replay_advice(control, call, call.run_id, "the run again, and asks again"),
+                remedy=advise(call, call.run_id, "the run again, and asks again"),
             )
         if not steps:
             refuse_left_steps(control, call)
-            _refuse_final(control, call)
+            _refuse_final(control, call, advise)
             raise Refused(
                 f"call {call.id} reports the failure of a canvas that has no failed step to retry",
                 remedy=f"{_give_up_first(call)}; see flowctl trace {call.id}",
@@ -93,32 +96,30 @@ def refuse_reports(control: Control, calls: Sequence[Call], *, is_edited: bool) 
             )
 
 
-def _refuse_caught(control: Control, calls: Sequence[Call]) -> None:
+def _refuse_caught(calls: Sequence[Call], advise: ReplayAdvice) -> None:
     for call in calls:
         if call.is_caught:
             raise Refused(
                 f"the failure of call {call.id} was caught, and its composition has continued",
-                remedy=_replay_advice(control, call, call.run_id, "the run again"),
+                remedy=advise(call, call.run_id, "the run again"),
             )
 
 
-def _refuse_final(control: Control, call: Call) -> None:
+def _refuse_final(control: Control, call: Call, advise: ReplayAdvice) -> None:
     """Refuse a composition that has a final failure, or has failed with one that has."""
     causes = control.store.traffic.calls.find([call.failed_step or call.id])
     for cause in final_failures(control, causes):
         reason = "its deadline has passed" if _has_type(cause, DEADLINE) else "it has cleaned up"
         raise Refused(
             f"call {call.id} of {call.socket} cannot continue, because {reason}",
-            remedy=_replay_advice(control, call, first_to_repeat(call), "it again as a new run"),
+            remedy=advise(call, first_to_repeat(call), "it again as a new run"),
         )
 
 
-def _replay_advice(control: Control, call: Call, first: str, effect: str) -> str:
-    """Return the advice to replay `first` for a failed call, unless that was done."""
-    runs = earlier_replays.of_ids(control, [call.run_id, first])
-    if run_ids := runs.get(call.run_id) or runs.get(first):
-        return f"it was already {replayed_text(run_ids)}: see flowctl trace {run_ids[-1][:12]}"
-    return f"flowctl replay {first} starts {effect}"
+def is_awaited(control: Control, call: Call) -> bool:
+    """Return whether a gather or join waits for a failed call, or for a composition around it."""
+    retries = control.store.traffic.retries
+    return bool(retries.find_awaited([call]) or awaited_reports(control, [call]))
 
 
 def first_to_repeat(call: Call) -> str:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from functools import partial
 from math import inf
 
 from flowctl.errors import Denied, NotFound, Refused
@@ -15,7 +16,7 @@ from flowctl.model.calls.runs import RunState, RunStatus
 from flowctl.model.ids import CallId
 from flowctl.model.states import CallStatus
 from flowctl.portable.tasks.run_summaries import Parts
-from flowctl.services.calls import run_states, run_summaries
+from flowctl.services.calls import remedies, run_states, run_summaries
 from flowctl.services.calls.outcomes import MissingCall
 from flowctl.services.calls.stalled_calls import Places, StallWatch
 from flowctl.services.cluster import health
@@ -68,7 +69,11 @@ class RunProgress:
         if names := state.queues(RunStatus.QUEUED):
             self._stall.check(lambda: _consumers(self._control, names))
         sentences = (state.reason, run_summaries.describe_parts(self._parts))
-        return ConditionState(False, "; ".join(filter(None, sentences)))
+        return self._waiting("; ".join(filter(None, sentences)))
+
+    def _waiting(self, sentence: str) -> ConditionState:
+        find_remedy = partial(remedies.of_wait, self._control, self._name)
+        return ConditionState(False, sentence, find_remedy=find_remedy)
 
     def _read(self) -> RunState:
         control = self._control
@@ -94,8 +99,7 @@ class RunProgress:
         sentence = state.reason
         if call := next(iter(steps or awaited), None):
             sentence = f"a gather or join waits for call {call.id} of {call.socket}"
-        remedy = f"retry that call, or end the run: flowctl cancel --run {state.id}"
-        return ConditionState(False, sentence, remedy)
+        return self._waiting(sentence)
 
     def _without_record(self, unrecorded: NotFound) -> ConditionState:
         """Return the end of a run whose first call will never be recorded.

@@ -377,11 +377,11 @@ def unserved_reason(control: Control, network: str, name: str) -> str:
 
 def consumer_of(control: Control, queue: QueueName) -> tuple[str, str]:
     """Return the network and name of the processor that consumes a queue; empty if none does."""
-    network, socket = _target_of(control, queue)
+    network, socket = target_of(control, queue)
     return network, processor_of(socket)
 
 
-def _target_of(control: Control, queue: QueueName) -> tuple[str, SocketReference]:
+def target_of(control: Control, queue: QueueName) -> tuple[str, SocketReference]:
     """Return the network and name of the socket that a queue leads to; empty if there is none."""
     flows = control.store.flows
     for socket in flows.sockets():
@@ -395,7 +395,7 @@ def _target_of(control: Control, queue: QueueName) -> tuple[str, SocketReference
 
 def unserved_queue(control: Control, queue: QueueName) -> str:
     """Return why the messages of a queue are not consumed now; empty if they are."""
-    network, socket = _target_of(control, queue)
+    network, socket = target_of(control, queue)
     return unserved_reason(control, network, socket) if socket else f"{queue} has no consumer"
 
 

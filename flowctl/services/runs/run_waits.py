@@ -83,7 +83,7 @@ class WaitReader:
             merged[key] = wait
         run_waits = list(merged.values())
         if failed := [*state.awaited, *state.behind]:
-            reason = f"retry or remove call {failed[0][:12]}"
+            reason = f"blocked by call {failed[0][:12]}"
             run_waits.append(
                 RunWait(kind=WaitKind.REPAIR, task="", calls=len(failed), reason=reason)
             )

@@ -22,7 +22,7 @@ from flowctl.render.basics.tones import Tone
 from flowctl.render.calls.failures import cause_lines, latest_lines
 from flowctl.render.calls.failures import failures as table
 from flowctl.render.calls.run_lists import fitted
-from flowctl.services.calls import earlier_replays, failures, handled_failures, replays
+from flowctl.services.calls import earlier_replays, failures, handled_failures, remedies, replays
 from flowctl.services.control import Control
 from flowctl.services.networks import task_names
 from flowctl.services.operations import Danger
@@ -66,9 +66,10 @@ def _retry_group(control: Control, target: Target, _argument: str) -> str:
         count = sum(queues.retry(control, dead, []).values())
         message = f"{target.name}: {plural(count, 'call')} retried"
         return "; ".join(filter(None, [message, describe_left_out(control, dead)]))
-    failed, notes = replays.retriable(control, _calls_of(control, target))
+    chosen = _calls_of(control, target)
+    failed, notes = replays.retriable(control, chosen)
     if not failed:
-        raise replays.nothing_retried(notes, target.name)
+        raise remedies.nothing_retried(control, chosen, notes, target.name)
     count = len(replays.retry(control, failed))
     return "; ".join([f"{target.name}: {plural(count, 'call')} retried", *notes])
 

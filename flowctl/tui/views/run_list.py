@@ -41,7 +41,7 @@ from flowctl.render.basics.tones import Tone
 from flowctl.render.calls import run_lists
 from flowctl.render.calls.approvals import summarize
 from flowctl.render.calls.call_tables import describe_cancellation
-from flowctl.services.calls import handled_failures, replays
+from flowctl.services.calls import handled_failures, remedies, replays
 from flowctl.services.control import Control
 from flowctl.services.networks import task_names
 from flowctl.services.operations import Danger
@@ -123,9 +123,10 @@ def _cancel_all(
 
 
 def _retry(control: Control, target: Target, _argument: str) -> str:
-    failed, notes = replays.retriable(control, run_calls.failed(control, target.name))
+    chosen = run_calls.failed(control, target.name)
+    failed, notes = replays.retriable(control, chosen)
     if not failed:
-        raise replays.nothing_retried(notes, f"run {target.name[:12]}")
+        raise remedies.nothing_retried(control, chosen, notes, f"run {target.name[:12]}")
     count = len(replays.retry(control, failed))
     return "; ".join([f"run {target.name[:12]}: {plural(count, 'call')} retried", *notes])
 

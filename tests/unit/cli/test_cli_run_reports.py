@@ -3,12 +3,18 @@
 from __future__ import annotations
 
 import re
+from types import SimpleNamespace
 
 import pytest
 
-from flowctl import LocalFlow
-from tests.advice import run_command
-from tests.scoped_app import BROKEN, PLANS, entry, flow, work
+from flowctl import App, Composition, LocalFlow
+from flowctl.cli.commands.wait import _ProgressLines
+from flowctl.cli.frame.flags import Flags
+from flowctl.client.values import payload
+from flowctl.services.calls import calls, run_states
+from flowctl.services.waiting import ConditionState
+from tests.advice import mentions, run_command
+from tests.scoped_app import BROKEN, PLANS, entry, flow, inner, review, scatter, work
 
 __all__ = ["flow"]
 pytestmark = pytest.mark.parametrize("state_url", ["sqlite"], indirect=True)
@@ -30,3 +36,95 @@ def test_show_run_keeps_its_summary_on_the_screen(flow: LocalFlow) -> None:
     assert (
         run_command(flow._control, ["show", "run", run, "-o", "json"])[1].count("tasks.work") > 40
     )
+
+
+def timed_out(flow: LocalFlow, kind: str, name: str) -> tuple[str, list[list[str]]]:
+    """Return the error of a wait, and the commands that it advises."""
+    code, text = run_command(flow._control, ["-q", "wait", kind, name, "--timeout", "0.01s"])
+    assert code == 124
+    error, _, remedy = text.partition("try: ")
+    return error, [mention.words for mention in mentions(remedy)]
+
+
+def test_wait_call_reports_a_failure(flow: LocalFlow) -> None:
+    BROKEN.add("bad")
+    bad, good = work.send("bad").id, work.send("good").id
+    control = flow._control
+    assert run_command(control, ["wait", "call", good]) == (0, f"call {good} is done\n")
+    failure = f"call {bad} has failed: ValueError: bad\n"
+    assert run_command(control, ["wait", "call", bad]) == (0, failure)
+    assert '"status": "failed"' in run_command(control, ["wait", "call", bad, "-o", "json"])[1]
+
+
+def test_a_gather_that_no_retry_can_continue_is_not_advised_one(flow: LocalFlow) -> None:
+    PLANS["late"] = lambda: review.s("late").options(deadline="1h")
+    run = scatter.send(["late"]).id
+    flow.advance("2h")
+    control = flow._control
+    commands = [["cancel", "--run", run], ["replay", run[:12]]]
+    assert timed_out(flow, "run", run)[1] == commands
+    code, refusal = run_command(control, ["errors", "retry", "--run", run])
+    assert (code, [own.words for own in mentions(refusal.partition("try: ")[2])]) == (5, commands)
+    assert [run_command(control, words)[0] for words in commands] == [0, 0]
+    flow.resume()
+    assert run_states.read(control, run).has_ended
+
+
+def test_a_wait_for_a_decision_names_the_approval(flow: LocalFlow) -> None:
+    PLANS["ask"] = lambda: review.s("ask") | work
+    handle = inner.send("ask")
+    approve, reject = timed_out(flow, "call", handle.id)[1]
+    assert (approve[0], reject[0]) == ("approve", "reject")
+    assert run_command(flow._control, approve)[0] == 0
+    flow.resume()
+    assert handle.result() == "ask"
+
+
+def test_a_wait_for_a_paused_task_advises_to_resume_it(flow: LocalFlow) -> None:
+    assert run_command(flow._control, ["pause", "tasks.work"])[0] == 0
+    (resume,) = timed_out(
+        flow, "run", calls.send(flow._control, flow._socket("tasks.work"), [payload("a")])[0]
+    )[1]
+    assert resume == ["resume", "scopes/tasks.work"]
+    assert run_command(flow._control, resume)[0] == 0
+
+
+orders = App("orders")
+
+
+@orders.task
+def charge(name: str) -> str:
+    if name in BROKEN:
+        raise ValueError(name)
+    return name
+
+
+@orders.task(limit={"concurrency": 1, "covers": "composition"})
+def fulfil(name: str) -> Composition[str]:
+    return charge.s(name)
+
+
+@pytest.mark.parametrize("kind", ["run", "call"])
+@pytest.mark.parametrize("choice", [0, 1], ids=["retry", "rm"])
+def test_a_held_call_names_the_failure_ahead_of_it(flow: LocalFlow, kind: str, choice: int) -> None:
+    flow.load(orders)
+    BROKEN.add("first")
+    first, second = fulfil.send("first"), fulfil.send("second")
+    BROKEN.clear()
+    error, commands = timed_out(flow, kind, second.id)
+    assert f"held: waits for the limit, until the failed composition {first.id} is" in error
+    assert run_command(flow._control, commands[choice])[0] == 0
+    flow.advance("1m")
+    assert second.result() == "second"
+
+
+def test_a_changing_state_is_printed_every_five_seconds_and_its_last_one_too(
+    state_url: str, capsys: pytest.CaptureFixture[str]
+) -> None:
+    tenths = 0
+    clock = SimpleNamespace(monotonic=lambda: tenths / 10)
+    lines = _ProgressLines(Flags(), clock, lambda: ConditionState(False, str(min(tenths, 120))))
+    while tenths < 600:
+        lines.check()
+        tenths += 1
+    assert capsys.readouterr().err.split()[1::2] == ["0", "50", "100", "120"]

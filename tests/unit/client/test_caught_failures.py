@@ -235,7 +235,7 @@ def test_a_final_failure_is_reported_once_and_ends_with_a_replay(
     for call in (failed, handle.call):
         with pytest.raises(Refused, match="cannot continue") as refusal:
             replays.retry(control, [call], named=True)
-        assert f"flowctl replay {handle.id}" in refusal.value.remedy
+        assert f"flowctl replay {handle.id[:12]} " in refusal.value.remedy
     broken.clear()
     repeat = replays.replay(control, handle.id)
     flow.resume()

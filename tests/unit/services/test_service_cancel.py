@@ -58,6 +58,7 @@ def test_a_call_that_is_queued_is_ended_by_its_id(control: Control) -> None:
 
 
 def test_a_failure_of_a_cancelled_run_is_replayed_not_retried(control: Control) -> None:
+    apply(control.store, shop())
     failed = finished_commit(
         "bad",
         result=None,

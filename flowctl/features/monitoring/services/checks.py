@@ -51,7 +51,7 @@ from flowctl.model.states import DeploymentStatus
 from flowctl.model.summaries import QueueRow
 from flowctl.planning import findings, rollout_reports, socket_state
 from flowctl.services.access import accounts
-from flowctl.services.calls import reported_failures, run_states, unhandled_failures
+from flowctl.services.calls import remedies, run_states, unhandled_failures
 from flowctl.services.cluster import ended_agents, extensions, fleet, health, obstacles
 from flowctl.services.control import Control
 from flowctl.services.object_names import scope, unknown_network_error
@@ -437,9 +437,8 @@ def failed_runs(control: Control, network: str = "") -> list[tuple[Finding, int]
 def _failed_runs_of(control: Control, newest_first: Sequence[Call]) -> tuple[Finding, int]:
     last = newest_first[0]
     count = len({call.run_id for call in newest_first})
-    is_final = bool(reported_failures.final_failures(control, [last]))
-    to_replay = reported_failures.first_to_repeat(last) if is_final else ""
-    return findings.failed_runs(last, count, to_replay), count
+    remedy = remedies.of_failure(control, last, has_no_letter=True)
+    return findings.failed_runs(last, count, remedy), count
 
 
 def _library(observation: Observation) -> Iterator[Finding]:
