@@ -12,7 +12,7 @@ from typing import Protocol
 
 from flowctl.errors import FlowError, RecipeError
 from flowctl.services.control import Control
-from tests.simulation import cover_laws, laws, overlap_laws, records
+from tests.simulation import advice_laws, cover_laws, laws, overlap_laws, records
 from tests.simulation.composition_laws import CompositionLaws
 from tests.simulation.descent import Unspecified
 from tests.simulation.disturbances import Disturbances
@@ -51,6 +51,8 @@ class Outcome:
     """How many operations took place before the flow ended."""
     crashes: int = 0
     """How many processes crashed."""
+    followed: int = 0
+    """How many advised commands were run."""
     lists: list[str] = field(default_factory=list)
     """The lists that functions received before the first rest, in their order."""
 
@@ -100,7 +102,8 @@ def run(runtime: Runtime, flows: Sequence[Flow]) -> list[Outcome]:
             course.trial.cancel_waiting()
     runtime.come_to_rest(trials)
     for course in courses:
-        course.check_first_rest()
+        if not course.follows_advice:
+            course.check_first_rest()
     going = [course for course in courses if course.continues]
     if any(course.trial.flow.ending == "unstream" for course in going):
         apply(runtime.control, documents(list(map(repaired, flows)), runtime.layout))
@@ -135,6 +138,7 @@ class _Course:
         self.trial = Trial(runtime.control, flow, runtime.layout)
         self.outcome = Outcome(flow)
         self.continues = False
+        self.follows_advice = flow.ending == advice_laws.ENDING
         self._was_interrupted = False
         self._runtime = runtime
         self._state_laws = StateLaws(runtime, self.trial)
@@ -209,7 +213,12 @@ class _Course:
 
     def check_sequel(self) -> None:
         flow, outcome = self.trial.flow, self.outcome
-        if flow.is_extended and not (flow.cluster or outcome.violations or outcome.unspecified):
+        if self.follows_advice:
+            self.trial.watchers.clear()
+            follower = advice_laws.Follower(self._runtime, self.trial)
+            outcome.violations += follower.violations()
+            outcome.followed = follower.followed
+        elif flow.is_extended and not (flow.cluster or outcome.violations or outcome.unspecified):
             self.trial.watchers.clear()
             sequels = Sequels(self._runtime, self.trial)
             outcome.violations += sequels.carry_out()

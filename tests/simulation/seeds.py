@@ -36,6 +36,10 @@ def _processes_crashed(outcomes: list[Outcome]) -> bool:
     return _most_are_accepted(outcomes) and sum(o.crashes for o in outcomes) > len(outcomes) / 3
 
 
+def _advice_was_followed(outcomes: list[Outcome]) -> bool:
+    return sum(outcome.followed for outcome in outcomes) > len(outcomes)
+
+
 def _names_before(*later: str) -> tuple[str, ...]:
     """Return the operations that existed when a seed was found."""
     return tuple(name for name in operations.NAMES if name not in later)
@@ -55,6 +59,8 @@ _EXTENDED = (
     *(51, 58, 60, 74, 75, 80, 86, 92, 93, 95, 104, 107, 108, 109, 113, 117, 125, 126, 130),
 )
 """Of the first 130 seeds, those that reach the most logic of the engine for their CPU time."""
+_ADVISED = (4, 6, 16, 20, 29, 30, 35, 185)
+"""Among them are final failures, and runs that wait in joins, for a gather and behind a failed composition."""
 _REPAIRED_GUARDS = (
     *(333, 703, 1131, 2040, 2547, 2572, 3961, 4118, 4999, 5283, 5619, 6973, 7575, 9487, 9732),
     *(200047, 200084, 200113, 200190, 200196, 200242, 200253, 200265, 200282),
@@ -75,6 +81,7 @@ TESTED = (
     Seeds("single-starts", SERIES["single-starts"], range(4), range(4, 16), _processes_crashed),
     Seeds("guards", SERIES["guards"], range(15), range(15, 40), _most_are_accepted),
     Seeds("extensions", SERIES["extensions"], _EXTENDED, (), _most_are_accepted),
+    Seeds("advice", SERIES["advice"], (), _ADVISED, _advice_was_followed),
     Seeds("combined", SERIES["combined"], (), range(8), _most_are_accepted),
     Seeds(
         "combined-disturbances",

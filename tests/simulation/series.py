@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+from tests.simulation.advice_laws import draw_troubled, with_advice
 from tests.simulation.combined_grammar import draw_combined, with_cover
 from tests.simulation.disturbances import with_disturbances
 from tests.simulation.extensions import extended
@@ -46,6 +47,14 @@ def _combined(seed: int, *, is_disturbed: bool = False, on_workers: bool = False
     return with_cover(flow if is_disturbed else extended(flow))
 
 
+def _advised(seed: int) -> Flow:
+    """Return a flow whose user follows the advice. By its seed it is combined, disturbed, or on stepped workers."""
+    flow = draw_troubled((draw_with_guards, draw_combined, draw)[seed % 3], seed)
+    flow = with_disturbances(flow) if seed % 4 == 3 else flow
+    flow = with_cluster(flow) if seed % 7 == 0 else flow
+    return with_advice(flow)
+
+
 SERIES: dict[str, Callable[[int], Flow]] = {
     "flows": lambda seed: with_long_loop(draw(seed)),
     "histories": lambda seed: with_operations(draw(seed)),
@@ -55,6 +64,7 @@ SERIES: dict[str, Callable[[int], Flow]] = {
     "single-starts": _starting_once,
     "guards": _guarded,
     "extensions": _extended,
+    "advice": _advised,
     "combined": _combined,
     "combined-disturbances": lambda seed: _combined(seed, is_disturbed=True),
     "combined-workers": lambda seed: _combined(seed, on_workers=True),

@@ -16,11 +16,12 @@ LOCAL = {
     "combined-disturbances": 2,
     "extensions": 2,
     "histories": 2,
+    "advice": 1,
     "flows": 1,
     "disturbances": 1,
     "guards": 1,
 }
-"""The weights within each half. Some flows of `guards` and `extensions` run on stepped workers, and count for that half."""
+"""The weights within each half. Some flows of `guards`, `extensions` and `advice` run on stepped workers, and count for that half."""
 
 
 class Shares:
