@@ -56,7 +56,7 @@ def until(
         pause = max(pause, min(pause * 1.1, 0.2))
 
 
-def handles_signal(process: subprocess.Popen[bytes], number: signal.Signals) -> bool:
+def handles_signal(process: warm_cli.DaemonProcess, number: signal.Signals) -> bool:
     """Tell whether a process lives and does something of its own at a signal."""
     try:
         status = Path(f"/proc/{process.pid}/status").read_text()
@@ -77,8 +77,11 @@ def has_ended(process: psutil.Process) -> bool:
 class Daemon:
     """One daemon that is started again whenever it ends, until it is stopped."""
 
-    def __init__(self, command: list[str], env: dict[str, str], log: Path) -> None:
+    def __init__(
+        self, command: list[str], env: dict[str, str], log: Path, *, is_warm: bool = False
+    ) -> None:
         self._command, self._env, self._log = command, env, log
+        self._start = warm_cli.start_daemon if is_warm else warm_cli.start_cold
         self._stopping = threading.Event()
         self._one_at_a_time = threading.Lock()
         self.starts = 0
@@ -108,13 +111,10 @@ class Daemon:
             self.process.wait()
             raise AssertionError(f"{self._command} ignored SIGTERM; see {self._log}")
 
-    def _spawn(self) -> subprocess.Popen[bytes]:
+    def _spawn(self) -> warm_cli.DaemonProcess:
         self.starts += 1
         with self._log.open("ab") as log:
-            return subprocess.Popen(
-                self._command, env=self._env, stdout=log, stderr=log, stdin=subprocess.DEVNULL,
-                start_new_session=True,
-            )  # fmt: skip
+            return self._start(self._command, self._env, log)
 
     def _supervise(self) -> None:
         while True:
@@ -128,6 +128,9 @@ class Daemon:
 
 class Cluster:
     """Some agents and schedulers over one state and one broker."""
+
+    has_warm_daemons = False
+    """Whether daemons are forked from `warm_cli`. Tests do that; benchmarks must not."""
 
     def __init__(
         self,
@@ -205,8 +208,9 @@ class Cluster:
     def start_daemon(self, name: str, module: str, *options: str) -> None:
         """Start a daemon and keep it running."""
         log = self.settings.paths.logs / f"{name}.log"
+        command = [sys.executable, "-m", module, *options]
         self.daemons[name] = Daemon(
-            [sys.executable, "-m", module, *options], self.env_of(module), log
+            command, self.env_of(module), log, is_warm=self.has_warm_daemons
         )
 
     @contextlib.contextmanager

@@ -14,10 +14,12 @@ import pytest
 
 from flowctl.state.store import Store, open_store
 from tests import stores
+from tests.cluster import Cluster
 from tests.needs import SERVERS, need, need_root
 from tests.servers import podman, postgres, rabbitmq
 
 _WRITES_NO_BYTECODE = sys.dont_write_bytecode
+Cluster.has_warm_daemons = True
 # No test may find the AWS credentials of its user or machine.
 for _name in [name for name in os.environ if name.startswith("AWS_")]:
     del os.environ[_name]
@@ -40,7 +42,12 @@ def pytest_configure() -> None:
     """
     sys.dont_write_bytecode = False
     from hypothesis import HealthCheck, settings
+    from hypothesis.internal.conjecture import providers
 
+    # Hypothesis would parse each imported module for constants, and draw from them.
+    # The examples of a test would then depend on the other tests of its process.
+    assert hasattr(providers, "is_local_module_file")
+    providers.is_local_module_file = lambda _path: False
     # No test may depend on chance, on earlier runs, or on how busy the machine is.
     settings.register_profile(
         "seeded",
@@ -61,6 +68,7 @@ def pytest_collectstart() -> None:
 def pytest_collection_finish() -> None:
     """Exempt all modules and tests from garbage collection, which would look at them again and again."""
     gc.freeze()
+    gc.set_threshold(20_000)  # with 700, tests that parse the source spend half of their time there
     gc.enable()
     sys.dont_write_bytecode = _WRITES_NO_BYTECODE
 

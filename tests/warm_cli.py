@@ -2,19 +2,21 @@
 
 `run` runs a command to its end. `flowctl()` returns the words that start the program, in place of
 `python -m flowctl`: they run a small client, which passes its streams, directory and environment to a
-server of this test process, and ends as the forked command does. Where Python itself would read the
-environment differently, `python -m flowctl` is started.
+server of this test process, and ends as the forked command does. `start_daemon` starts an agent or a
+scheduler. Where Python itself would read the environment differently, a new Python is started.
 """
 
 from __future__ import annotations
 
 import atexit
 import contextlib
+import ctypes
 import functools
 import gc
 import os
 import pkgutil
 import runpy
+import select
 import selectors
 import signal
 import socket
@@ -28,7 +30,7 @@ from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from importlib import import_module
 from pathlib import Path
-from typing import NoReturn
+from typing import IO, Any, NoReturn
 
 from agentd.system import linux
 from flowctl.__main__ import main
@@ -36,8 +38,13 @@ from flowctl.__main__ import main
 ROOT = Path(__file__).parent.parent
 OWN = ("LANG", "LC_ALL", "LC_CTYPE", "PYTHONIOENCODING", "PYTHONUTF8", "FLOWCTL_FAILPOINT")
 """Variables that are read when Python or flowctl is imported."""
+OWN_OF_DAEMONS = (*OWN, "PYTHONPATH")
 RUN_MODULE = "--run-module"
 """As the first word: run the module of the next word in place of the command line."""
+DAEMON = "--daemon"
+"""As the first word: become the daemon that the next word names."""
+_ROOM = " " * 32_768
+"""The server gets this as an argument and as a variable, so that a daemon can show its own in /proc."""
 CLIENT = r"""
 import os, signal, sys
 from _socket import AF_UNIX, SCM_RIGHTS, SOCK_SEQPACKET, SOL_SOCKET, socket
@@ -71,22 +78,8 @@ def run(
 ) -> subprocess.CompletedProcess[str]:
     """Run a command as `subprocess.run` does, and capture what it writes."""
     with contextlib.ExitStack() as stack:
-        streams = [
-            stack.enter_context(open(linux.memfd_create(name), "w+"))  # noqa: PTH123
-            for name in ("stdin", "stdout", "stderr", "request")
-        ]
-        folder = os.fspath(cwd or Path.cwd())
-        settings = [f"{name}={value}" for name, value in env.items()]
-        for stream, text in (
-            (streams[0], stdin),
-            (streams[3], "\0".join([folder, str(len(words)), *words, *settings])),
-        ):
-            stream.buffer.write(os.fsencode(text))
-            stream.seek(0)
-        link = stack.enter_context(socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET))
-        link.settimeout(timeout)
-        link.connect(f"\0{flowctl()[-1]}")
-        socket.send_fds(link, [b"run"], [stream.fileno() for stream in streams])
+        streams = [stack.enter_context(_memory_file(text)) for text in (stdin, "", "")]
+        link = stack.enter_context(_request(words, env, streams, cwd, timeout))
         try:
             answer = link.recv(16)
         except TimeoutError:  # closing the link kills the command
@@ -102,11 +95,101 @@ def run(
     return subprocess.CompletedProcess(["flowctl", *words], int(answer or b"255"), out, err)
 
 
+class ForkedDaemon:
+    """A daemon that the server has forked, with the methods of `subprocess.Popen` that tests use."""
+
+    def __init__(self, link: socket.socket, pid: int, pidfd: int) -> None:
+        self.pid = pid
+        self.returncode: int | None = None
+        self._link, self._pidfd = link, pidfd
+        self._lock = threading.Lock()
+
+    def poll(self) -> int | None:
+        with self._lock:
+            if self.returncode is None and _is_readable(self._link.fileno(), 0):
+                self.returncode = int(self._link.recv(16) or b"255")
+            return self.returncode
+
+    def wait(self, timeout: float | None = None) -> int:
+        if not _is_readable(self._link.fileno(), timeout):
+            raise subprocess.TimeoutExpired(f"daemon {self.pid}", timeout or 0)
+        status = self.poll()
+        assert status is not None
+        return status
+
+    def send_signal(self, number: int) -> None:
+        with suppress(ProcessLookupError):
+            linux.pidfd_send_signal(self._pidfd, number)
+
+    def terminate(self) -> None:
+        self.send_signal(signal.SIGTERM)
+
+    def kill(self) -> None:
+        self.send_signal(signal.SIGKILL)
+
+    def __del__(self) -> None:
+        self._link.close()
+        os.close(self._pidfd)
+
+
+DaemonProcess = ForkedDaemon | subprocess.Popen[bytes]
+
+
+def start_daemon(command: Sequence[str], env: Mapping[str, str], log: IO[bytes]) -> DaemonProcess:
+    """Start `python -m agentd ...` or `python -m schedulerd ...` in a session of its own."""
+    assert list(command[:2]) == [sys.executable, "-m"], command
+    with open(os.devnull) as nothing:  # noqa: PTH123
+        link = _request([DAEMON, *command[2:]], env, [nothing, log, log], None, None)
+    answer, pidfds, _, _ = socket.recv_fds(link, 16, 1, socket.MSG_CMSG_CLOEXEC)
+    if pidfds:
+        return ForkedDaemon(link, int(answer), pidfds[0])
+    link.close()
+    return start_cold(command, env, log)
+
+
+def start_cold(command: Sequence[str], env: Mapping[str, str], log: IO[bytes]) -> DaemonProcess:
+    """Start any program as a daemon, in a session of its own."""
+    return subprocess.Popen(
+        command, env=env, stdout=log, stderr=log, stdin=subprocess.DEVNULL, start_new_session=True
+    )
+
+
+def _is_readable(descriptor: int, timeout: float | None) -> bool:
+    poller = select.poll()
+    poller.register(descriptor, select.POLLIN)
+    return bool(poller.poll(None if timeout is None else timeout * 1000))
+
+
+def _memory_file(text: str) -> IO[str]:
+    file = open(linux.memfd_create("stream"), "w+")  # noqa: PTH123, SIM115
+    file.buffer.write(os.fsencode(text))
+    file.seek(0)
+    return file
+
+
+def _request(
+    words: Sequence[str],
+    env: Mapping[str, str],
+    streams: Sequence[IO[Any]],
+    cwd: Path | None,
+    timeout: float | None,
+) -> socket.socket:
+    """Send a request to the server; closing the returned link kills the process."""
+    settings = [f"{name}={value}" for name, value in env.items()]
+    text = "\0".join([os.fspath(cwd or Path.cwd()), str(len(words)), *words, *settings])
+    link = socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET)
+    link.settimeout(timeout)
+    link.connect(f"\0{flowctl()[-1]}")
+    with _memory_file(text) as request:
+        socket.send_fds(link, [b"run"], [stream.fileno() for stream in (*streams, request)])
+    return link
+
+
 @functools.cache
 def flowctl() -> tuple[str, ...]:
     """Return the words that start `flowctl`; the first call starts the server."""
     name = f"flowctl-{os.getpid()}-{time.monotonic_ns()}"
-    command = [sys.executable, "-m", "tests.warm_cli", name]
+    command = [sys.executable, "-m", "tests.warm_cli", name, _ROOM]
     # A cluster ends every process that was started with its home.
     kept = {
         key: value
@@ -114,7 +197,7 @@ def flowctl() -> tuple[str, ...]:
         if key != "TMPDIR" and not key.startswith("FLOWCTL_")
     }
     server = subprocess.Popen(
-        command, cwd=ROOT, env=kept, stdin=subprocess.PIPE, stdout=subprocess.PIPE,
+        command, cwd=ROOT, env=kept | {"ROOM": _ROOM}, stdin=subprocess.PIPE, stdout=subprocess.PIPE,
         start_new_session=True,
     )  # fmt: skip
     assert server.stdout is not None
@@ -157,13 +240,16 @@ class Server:
             request.seek(0)
             folder, count, *words = request.read().split(b"\0")
         environment = dict(line.split(b"=", 1) for line in words[int(count) :])
-        if any(
-            environment.get(os.fsencode(name)) != os.environb.get(os.fsencode(name)) for name in OWN
-        ):
+        is_daemon = words[:1] == [DAEMON.encode()]
+        names = map(os.fsencode, OWN_OF_DAEMONS if is_daemon else OWN)
+        if any(environment.get(name) != os.environb.get(name) for name in names):
             link.send(b"yourself")
             link.close()
         elif pid := os.fork():
-            self._watch(pid, link)
+            ended = linux.pidfd_open(pid)
+            if is_daemon:
+                socket.send_fds(link, [str(pid).encode()], [ended])
+            self._watch(pid, ended, link)
         else:
             self._is_command = True
             link.close()
@@ -176,9 +262,8 @@ class Server:
         for number in streams:
             os.close(number)
 
-    def _watch(self, pid: int, link: socket.socket) -> None:
+    def _watch(self, pid: int, ended: int, link: socket.socket) -> None:
         """Report the end of a command to its client; a client that is killed ends its command."""
-        ended = linux.pidfd_open(pid)
 
         def report() -> None:
             status = os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1])
@@ -211,6 +296,23 @@ def _become(
     time.tzset()
     sys.path[0] = str(Path.cwd())
     sys.argv = ["flowctl", *map(os.fsdecode, words)]
+
+
+def _run_daemon(module: str, options: Sequence[str]) -> NoReturn:
+    """Run a daemon, with the arguments and variables in /proc that a new Python would have."""
+    os.setsid()
+    sys.argv = [module, *options]
+    arguments = [os.fsencode(word) for word in (sys.executable, "-m", module, *options)]
+    variables = [name + b"=" + value for name, value in os.environb.items()]
+    addresses = Path("/proc/self/stat").read_text().rpartition(")")[2].split()[45:49]
+    for words, (start, end) in (
+        (arguments, map(int, addresses[:2])),
+        (variables, map(int, addresses[2:])),
+    ):
+        text = b"\0".join(words)
+        assert len(text) < end - start
+        ctypes.memmove(start, text.ljust(end - start, b"\0"), end - start)
+    sys.exit(import_module(f"{module}.__main__").main())
 
 
 def leave(run: Callable[[], object]) -> NoReturn:
@@ -275,6 +377,8 @@ def serve(name: str) -> None:
         if not (module.name.startswith(unused) or is_view or module.name.endswith("__main__")):
             with suppress(ModuleNotFoundError):  # the benchmark lacks optional packages
                 import_module(module.name)
+    for daemon in ("agentd", "schedulerd"):
+        import_module(f"{daemon}.__main__")
     for lazy in ("tabulate", "typer._click.decorators"):  # most commands import them later
         with suppress(ModuleNotFoundError):  # typer has its own click since 0.26
             import_module(lazy)
@@ -291,4 +395,6 @@ if __name__ == "__main__":
     serve(sys.argv[1])
     if sys.argv[1:2] == [RUN_MODULE]:
         leave(functools.partial(runpy.run_module, sys.argv[2], run_name="__main__"))
+    if sys.argv[1:2] == [DAEMON]:
+        leave(functools.partial(_run_daemon, sys.argv[2], sys.argv[3:]))
     leave(main)

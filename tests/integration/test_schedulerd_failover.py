@@ -6,7 +6,6 @@ from __future__ import annotations
 import os
 import re
 import signal
-import subprocess
 import sys
 import threading
 from collections import Counter
@@ -29,7 +28,7 @@ from flowctl.model.states import AgentStatus
 from flowctl.planning.placement import plan
 from flowctl.recipe.changes.diff import diff
 from flowctl.services.control import Control, open_control
-from tests import stores
+from tests import stores, warm_cli
 from tests.cluster import TIMEOUT, until
 from tests.fleets import SOURCE
 from tests.freezing import freeze
@@ -48,20 +47,15 @@ class Schedulers:
 
     def __init__(self, home: Path, env: dict[str, str]) -> None:
         self.home, self.env = home, env
-        self.running: dict[str, subprocess.Popen[bytes]] = {}
+        self.running: dict[str, warm_cli.DaemonProcess] = {}
         self._count = 0
 
     def start(self, *options: str, **more: str) -> str:
         self._count += 1
         name = f"s{self._count}"
         with (self.home / f"{name}.log").open("ab") as log:
-            self.running[name] = subprocess.Popen(
-                [sys.executable, "-m", "schedulerd", "--name", name, *options],
-                env={**self.env, **more},
-                stdout=log,
-                stderr=log,
-                stdin=subprocess.DEVNULL,
-            )
+            command = [sys.executable, "-m", "schedulerd", "--name", name, *options]
+            self.running[name] = warm_cli.start_daemon(command, self.env | more, log)
         return name
 
     def end(self, name: str, number: int) -> int:
