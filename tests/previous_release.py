@@ -108,6 +108,8 @@ class PreviousRelease:
         version = f"python{sys.version_info.major}.{sys.version_info.minor}"
         self.packages = extract(folder / "lib" / version / "site-packages", release)
         (self.packages / "libraries.pth").write_text(sysconfig.get_path("purelib"))
+        (self.packages / "shared_bytecode.py").symlink_to(ROOT / "tests/shared_bytecode.py")
+        (self.packages / "shared_bytecode.pth").write_text("import shared_bytecode")
         self.python = [str(folder / "bin/python"), "-P"]
 
     @staticmethod

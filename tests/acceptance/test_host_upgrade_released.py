@@ -32,7 +32,7 @@ def broken(tmp_path: Path) -> Path:
     """This version with a scheduler that cannot start."""
     folder = tmp_path / "broken"
     for name in FOLDERS:
-        shutil.copytree(ROOT / name, folder / name, ignore=shutil.ignore_patterns("__pycache__"))
+        shutil.copytree(ROOT / name, folder / name)
     (folder / "schedulerd/__main__.py").write_text("raise SystemExit('no luck')\n")
     return folder
 

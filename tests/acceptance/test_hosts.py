@@ -91,7 +91,7 @@ def processes_of(place: Path) -> dict[int, list[str]]:
 def changed_flowctl(folder: Path, file: str, addition: str) -> Path:
     """Return a checkout that differs from this one at the end of a file."""
     for room in ("flowctl", "agentd", "schedulerd", "systemd"):
-        shutil.copytree(ROOT / room, folder / room, ignore=shutil.ignore_patterns("__pycache__"))
+        shutil.copytree(ROOT / room, folder / room)
     with (folder / file).open("a") as changed:
         changed.write(addition)
     return folder
