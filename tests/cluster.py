@@ -44,6 +44,7 @@ def until(
     idle = threading.Event()
     while True:
         seen: object
+        began = time.monotonic()
         try:
             if value := condition():
                 return value
@@ -52,7 +53,7 @@ def until(
             seen = error
         if time.monotonic() > deadline:
             raise AssertionError(f"{what}: not within {timeout:.0f} s (last: {seen!r})")
-        idle.wait(pause)
+        idle.wait(max(pause, min(time.monotonic() - began, 0.5)))
         pause = max(pause, min(pause * 1.1, 0.2))
 
 

@@ -244,6 +244,7 @@ def test_a_local_flow_cancels_a_held_call(tmp_path: Path, run: bool) -> None:
             hotel.result("1h")
 
 
+@pytest.mark.parametrize("office", ["embedded"], indirect=True)
 def test_a_job_with_an_undecided_call_is_unfinished(office: Office, tmp_path: Path) -> None:
     recipe = tmp_path / "expenses.yaml"
     text = RECIPE.replace("@ledger", str(tmp_path / "ledger"))

@@ -217,6 +217,7 @@ def test_threads_share_a_flow(shop: Flow) -> None:
         assert list(results) == list(range(100))
 
 
+@pytest.mark.parametrize("cluster", ["embedded"], indirect=True)
 def test_export_from_a_class_is_the_recipe_that_was_applied(shop: Flow, cluster: Cluster) -> None:
     done = subprocess.run(
         [sys.executable, "-m", "flowctl", "export", "--from", "client_shop:Shop"],

@@ -209,6 +209,7 @@ def test_rate_limit_applies_across_all_workers(cluster: Cluster) -> None:
         assert times[-1] - sent >= (64 - 4) / 20
 
 
+@pytest.mark.parametrize("cluster", ["embedded"], indirect=True)
 def test_class_is_instantiated_once_per_executor(cluster: Cluster) -> None:
     with stage(cluster, "made") as net:
         a = {

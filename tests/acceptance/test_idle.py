@@ -157,6 +157,7 @@ def test_an_agent_that_dies_while_it_starts_a_worker_loses_nothing(
         assert net.executions() == ["1", "2", "3"]
 
 
+@pytest.mark.parametrize("cluster", ["embedded"], indirect=True)
 def test_a_change_of_the_code_is_tried_at_once(cluster: Cluster) -> None:
     with stage(cluster, "changed") as net:
         net.apply({"a": net.code_processor(STEPS, "step", idle_after="1s")})

@@ -18,6 +18,7 @@ import psutil
 import pytest
 
 from flowctl.model.states import CallStatus
+from tests import warm_cli
 from tests.cluster import TIMEOUT, has_ended, until
 from tests.cluster_fixtures import start_cluster
 from tests.network_driver import STEPS, Stage
@@ -37,10 +38,7 @@ def environment(home: Path) -> dict[str, str]:
 
 
 def flowctl(home: Path, *words: str, stdin: str = "") -> subprocess.CompletedProcess[str]:
-    return subprocess.run(
-        [sys.executable, "-m", "flowctl", *words], env=environment(home), input=stdin, text=True,
-        capture_output=True, timeout=2 * TIMEOUT, check=False,
-    )  # fmt: skip
+    return warm_cli.run(words, env=environment(home), stdin=stdin, timeout=2 * TIMEOUT)
 
 
 def ran(home: Path, *words: str, status: int = 0) -> dict[str, Any]:
