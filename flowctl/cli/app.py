@@ -15,6 +15,7 @@ from flowctl.cli.command_list import COMMANDS, DAILY
 from flowctl.cli.frame.flags import Color, Flags, OutputFormat, hoist
 from flowctl.cli.frame.interrupts import reliable_interrupts
 from flowctl.cli.frame.lazy import LazyGroup
+from flowctl.cli.frame.occurrences import note_line
 from flowctl.cli.frame.report import out_of_memory, report_crash, report_error, report_usage
 from flowctl.cli.frame.session import Session
 from flowctl.cli.frame.streams import is_unwritable, mute, open_all
@@ -159,6 +160,7 @@ def run(line: Sequence[str] | None = None) -> NoReturn:
 def _run_guarded(command: Any, words: list[str]) -> int:
     try:
         with reliable_interrupts(), command.make_context("flowctl", hoist(words)) as ctx:
+            note_line(ctx, words)
             command.invoke(ctx)
         sys.stdout.flush()
     except KeyboardInterrupt:

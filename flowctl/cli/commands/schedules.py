@@ -58,7 +58,10 @@ def set_(
     ] = "",
     payload: Annotated[str, typer.Option("--payload", help="JSON to send (default: null).")] = "",
     zone: Annotated[
-        str, typer.Option("--timezone", help="Time zone of the cron expression (default: UTC).")
+        str,
+        typer.Option(
+            "--timezone", help="Time zone of the cron expression and of `due_at` (default: UTC)."
+        ),
     ] = "",
     catchup: Annotated[
         Catchup | None,

@@ -185,7 +185,11 @@ NARROWING = frozenset(
     ]
 )
 """Options without which a command concerns more objects, or those of the default cluster."""
-SELECTING = NARROWING | {"--limit", "--django", "--plan", "--into", "--from", "--to", "--root"}
-"""Options that choose the objects of a command."""
-KEYED = frozenset({"--env", "--keep", "--label", "--route", "--schema"})
+SELECTING = NARROWING.union(
+    ["--limit", "--django", "--plan", "--into", "--from", "--to", "--root", "--arg"]
+)
+"""Options that choose the objects of a command, or what it sends."""
+NAMING = frozenset({"--file", "--plan", "--celery", "--django"})
+"""Options that name the objects of a command, as its arguments do."""
+KEYED = frozenset({"--arg", "--env", "--keep", "--label", "--route", "--schema"})
 """Repeatable options with one value for each key in `KEY=VALUE`."""

@@ -17,7 +17,7 @@ from flowctl import exit_codes
 from flowctl.cli.frame import effects
 from flowctl.cli.frame.effects import Changes, Effect, Network, Prints
 from flowctl.cli.frame.flags import Flags
-from flowctl.cli.frame.occurrences import Given, given_options
+from flowctl.cli.frame.occurrences import Given, given_options, is_leading
 from flowctl.cli.frame.output import print_message, warn_ignored
 from flowctl.cli.frame.session import Session, session_of
 from flowctl.cli.frame.settled import SETTLED
@@ -28,6 +28,9 @@ _UNDECLARED = Effect(Changes.ALL, Network.UNUSED, Prints.LISTING)
 _CHANGING = (Changes.SELECTED, Changes.ALL)
 _ENDS_WITH_OUTPUT = (exit_codes.OK, exit_codes.UNHEALTHY, exit_codes.CHANGES)
 _FOR_ROWS = ("--filter", "--sort", "--columns")
+_FOR_OUTPUT = (*_FOR_ROWS, "--output", "--jq")
+_NEVER_USED = {Prints.LISTING: (), Prints.DOCUMENT: _FOR_ROWS, Prints.TEXT: _FOR_OUTPUT}
+_SETTLED_BY_USE = (*_FOR_OUTPUT, "--context")
 
 
 @contextmanager
@@ -41,7 +44,7 @@ def checked(ctx: typer.Context) -> Iterator[None]:
     given = given_options(ctx)
     command = ctx.command_path.partition(" ")[2]
     effect = _effect_of(command, given)
-    _check_repeats(session.flags, effect, given)
+    _check_repeats(ctx, effect, given)
     _check_empty(session, effect, given, _has_names(ctx))
     _check_rows(session.flags, effect, given, command)
     _check_confirmation(session)
@@ -50,16 +53,14 @@ def checked(ctx: typer.Context) -> Iterator[None]:
         from flowctl.cli.frame import given_network  # other command lines do not need it
 
         given_network.check(ctx, command, effect)
-    late = [*_FOR_ROWS, "--output", "--jq", "--context"]
-    early = {Prints.LISTING: [], Prints.DOCUMENT: late[:3], Prints.TEXT: late[:5]}[effect.prints]
-    _warn_of_unused(session.flags, given, early, f"on `{command}`")
+    _warn_of_unused(session.flags, given, _NEVER_USED[effect.prints], f"on `{command}`")
     try:
         yield
     except typer.Exit as end:
         if end.exit_code in _ENDS_WITH_OUTPUT:
-            _warn_of_unused(session.flags, given, late, f"on this use of `{command}`")
+            _warn_of_unused(session.flags, given, _SETTLED_BY_USE, f"on this use of `{command}`")
         raise
-    _warn_of_unused(session.flags, given, late, f"on this use of `{command}`")
+    _warn_of_unused(session.flags, given, _SETTLED_BY_USE, f"on this use of `{command}`")
 
 
 def _last(given: Sequence[Given], name: str) -> str:
@@ -76,7 +77,9 @@ def _effect_of(command: str, given: Sequence[Given]) -> Effect:
 
 
 def _has_names(ctx: typer.Context) -> bool:
-    """Return whether the arguments name objects; `delete calls` names only a kind."""
+    """Return whether the command line names objects; `delete calls` names only a kind."""
+    if any(one.value and one.is_among(effects.NAMING) for one in given_options(ctx)):
+        return True
     values = (
         ctx.params[parameter.name or ""]
         for parameter in ctx.command.params
@@ -86,8 +89,11 @@ def _has_names(ctx: typer.Context) -> bool:
     return any(word and not is_kind(str(word)) for words in lists for word in words)
 
 
-def _check_repeats(flags: Flags, effect: Effect, given: Sequence[Given]) -> None:
-    """Object to an option, or a key of one, with several values of which only the last counts."""
+def _check_repeats(ctx: typer.Context, effect: Effect, given: Sequence[Given]) -> None:
+    """Object to an option, or a key of one, with several values of which only the last counts.
+
+    One before the command is a default, as in `alias f="flowctl -n shop"`, and may be replaced.
+    """
     by_option = defaultdict[tuple[Any, str], list[Given]](list)
     for one in given:
         if not one.option.multiple:
@@ -96,22 +102,27 @@ def _check_repeats(flags: Flags, effect: Effect, given: Sequence[Given]) -> None
             key, equals, _ = one.value.partition("=")
             by_option[one.option, equals and f" {key}"].append(one)
     for (_, key), (*earlier, last) in by_option.items():
-        if all(one.value == last.value for one in earlier):
+        if not (replaced := [one for one in earlier if one.value not in ("", last.value)]):
             continue
-        if effect.changes is not Changes.NOTHING and last.is_among(effects.SELECTING):
+        is_default = all(is_leading(ctx, one) for one in replaced)
+        is_selection = effect.changes is not Changes.NOTHING and last.is_among(effects.SELECTING)
+        if is_selection and not (is_default and last.value):
             raise InvalidInput(
-                f"{last.name} takes one value, but is given several times: nothing was changed",
+                f"{last.name}{key} takes one value, but is given several times: "
+                "nothing was changed",
                 remedy="run the command once for each value",
             )
         # Values are not shown: they may be secret.
-        name = next(one.name for one in earlier if one.value != last.value)
-        warn_ignored(flags, {f"{name}{key}": True}, f"before another {last.name}{key}")
+        name = replaced[0].name
+        where = f"before another {last.name}{key}"
+        warn_ignored(session_of(ctx).flags, {f"{name}{key}": True}, where)
         SETTLED.discard(name)  # the last one may be unused too
 
 
 def _check_empty(session: Session, effect: Effect, given: Sequence[Given], has_names: bool) -> None:
     """Object to a selection that is empty, as from an unset variable, and so selects everything."""
-    for one in given:
+    last = {one.option: one for one in given}
+    for one in (one for one in given if one.option.multiple or one is last[one.option]):
         if one.value.strip() or not one.is_among(effects.NARROWING):
             continue
         if effect.changes in _CHANGING and not has_names:

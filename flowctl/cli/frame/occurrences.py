@@ -7,6 +7,8 @@ from typing import Any, NamedTuple
 
 from flowctl.cli.frame.settled import SETTLED
 
+_LEADING = f"{__name__}.leading"
+
 
 class Given(NamedTuple):
     """One occurrence of an option on the command line."""
@@ -34,6 +36,16 @@ def given_options(ctx: Any) -> list[Given]:
     """Return the options of a command line in their order, the global ones first."""
     given: list[Given] = ctx.meta[__name__]
     return given
+
+
+def note_line(ctx: Any, line: Sequence[str]) -> None:
+    """Keep the options before the command, from the words in the order in which they were typed."""
+    ctx.meta[_LEADING] = list(_occurrences(ctx, line))
+
+
+def is_leading(ctx: Any, given: Given) -> bool:
+    """Return whether an option stands before the command, as those of aliases and wrappers do."""
+    return given in ctx.meta.get(_LEADING, ())
 
 
 def _occurrences(ctx: Any, line: Sequence[str]) -> Iterator[Given]:

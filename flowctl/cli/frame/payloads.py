@@ -26,7 +26,7 @@ def read_payloads(data: str | None, *, form: Form, arguments: list[str]) -> list
     if arguments:
         if data is not None:
             raise InvalidInput("give DATA or --arg, not both")
-        return [_argument(argument, form) for argument in arguments]
+        return [_argument(argument, form) for argument in dict.fromkeys(arguments)]
     return [form(_content(data))]
 
 

@@ -23,7 +23,8 @@ def invoke(_context):
     exec("signal.raise_signal(signal.SIGINT)\\nfor _ in range(10**6): pass", {"signal": signal})
 
 
-command = SimpleNamespace(make_context=lambda *_: nullcontext(), invoke=invoke)
+context = SimpleNamespace(meta={}, parent=None, command=SimpleNamespace(params=[]))
+command = SimpleNamespace(make_context=lambda *_: nullcontext(context), invoke=invoke)
 typer.main.get_command = lambda _app: command
 app.run(["ls"])
 """

@@ -216,6 +216,31 @@ class TestExamples:
         ):
             assert "also concerns depot" in run(f"-n shop {line}").err
 
+    @pytest.mark.parametrize(
+        ("wrapper", "line"),
+        [
+            ("-n shop", "pause price -n depot"),
+            ("-n shop", "-n depot errors retry --all"),
+            ("--context other", "pause shop/price --context idle"),
+            ("-n ''", "errors retry --all -n depot"),
+            ("-n '' --context ''", "apply -f recipe.yaml -y"),
+            ("-n depot", "errors retry --all -n depot"),
+        ],
+    )
+    def test_the_options_of_a_wrapper_are_defaults(
+        self, run: Trials, wrapper: str, line: str
+    ) -> None:
+        assert run(f"{wrapper} {line}").changed == run(line).changed != frozenset()
+
+    def test_an_empty_selection_does_not_replace_that_of_a_wrapper(self, run: Trials) -> None:
+        assert run("-n depot pause price -n ''").is_refused
+
+    def test_a_repeated_argument_is_not_sent_twice(self, run: Trials) -> None:
+        send = "send shop/price.do --arg x=1"
+        assert run(f"{send} --arg x=1") == run(send)
+        assert run(f"{send} --arg x=2").is_refused
+        assert len(run(f"{send} --arg y=2").out.split()) == 2
+
     def test_each_file_is_applied(self, run: Trials) -> None:
         both = run("apply -f recipe.yaml -f second.yaml -y -o name")
         assert both.out.split() == ["network/shop", "network/depot"]
