@@ -438,9 +438,17 @@ class FlowMeter:
     def _utilisation(self, processor: Processor) -> float | None:
         """Return the utilisation of a processor, from its calls' durations or its workers."""
         ran = self._ran.get(processor.name, ())
-        if processor.running_concurrency and sum(pace.calls for pace in ran) >= 10:
-            spent = sum(pace.seconds for pace in ran)
-            return min(1.0, spent / (self._span * processor.running_concurrency))
+        if not processor.running_concurrency or sum(pace.calls for pace in ran) < 10:
+            return self._busy_share(processor)
+        spent = sum(pace.seconds for pace in ran)
+        share = min(1.0, spent / (self._span * processor.running_concurrency))
+        # Calls that hang have no duration yet.
+        if any(socket.name in self._long_calls for socket in self._entries.get(processor.name, ())):
+            return max(share, self._busy_share(processor) or 0.0)
+        return share
+
+    def _busy_share(self, processor: Processor) -> float | None:
+        """Return the part of a processor's concurrency that its workers report as busy."""
         workers = self._serving.get(processor.name, ())
         is_shared = processor.spec.calls_per_executor > 1
         capacity = (

@@ -21,6 +21,7 @@ from flowctl.features.monitoring.services.flow_graphs import GraphSelection
 from flowctl.model.calls.held_calls import HeldCall, HoldReason
 from flowctl.model.calls.joining import Arrival, Slot
 from flowctl.model.cluster.charts import Traffic, sent_metric
+from flowctl.model.cluster.fleet import CallReport, LongCall
 from flowctl.model.cluster.placement import Create
 from flowctl.model.cluster.reports import Sample, WorkerBeat
 from flowctl.model.states import AgentStatus, CallStatus, ProcessorStatus, WorkerStatus
@@ -228,6 +229,29 @@ def test_a_card_trusts_the_report_of_a_worker_only_while_its_agent_responds(
     overlay = CardMeter().measure(control, store.flows.topology("shop")).overlay
     for card in (overlay.processors["store"], overlay.sockets["store.save"]):
         assert words in (cards.state(card).wordings[0], cards.without_rate(card))
+
+
+def test_calls_that_hang_are_not_blamed_on_the_host(control: Control) -> None:
+    store, where = control.store, {"network": "shop", "processor": "store", "agent": "h1"}
+    beat(store, "h1")
+    store.fleet.place([Create(**where, deployment="d", concurrency=2)], term=None)
+    running = Health(status=ProcessorStatus.RUNNING, deployed=2, running=2)
+    store.flows.record_health({("shop", "store"): running})
+    hanging = LongCall(id="c", socket="store.save", since=NOON - timedelta(seconds=15))
+    store.fleet.beat_worker(
+        WorkerBeat(
+            name="w", deployment="d", **where, pid=1, executors=2, busy=2, restarts=0, cpu_percent=0.0,
+            memory=0, commit="", reason="", status=WorkerStatus.RUNNING,
+            call_report=CallReport(ended=20, long_calls=(hanging,)),
+        )
+    )  # fmt: skip
+    work(control, 19, socket="store.save", plug=PLUG, duration=0.01)
+    begin(control)
+    hold(control, 50)
+    limit = measure(control).limit
+    assert limit
+    assert limit.reason.startswith("100% of 2 executors busy")
+    assert "host" not in limit.advice
 
 
 def test_joins_are_reported_after_a_failure_or_a_long_wait(control: Control) -> None:
