@@ -425,7 +425,7 @@ def replay(
             )
             return
         if dry_run:
-            _preview_named(session, control, _bare(names), needs_input=input_ is None)
+            _preview_named(session, control, _bare(names), input_, text=text)
             return
         repeats: list[Repeat] = []
 
@@ -473,12 +473,13 @@ def _replay_selected(
 
 
 def _preview_named(
-    session: Session, control: Control, names: Sequence[str], *, needs_input: bool
+    session: Session, control: Control, names: Sequence[str], given: str | None, *, text: bool
 ) -> None:
     from flowctl.services.runs import replay_plans  # other commands here do not need it
 
     named = [calls.find(control, name) for name in names]
-    plan = replay_plans.plan_named(control, named, needs_input=needs_input)
+    edited = _input(control, named[0], False, given, text=text)
+    plan = replay_plans.plan_named(control, named, edited)
     if warning := earlier_replays.warning(earlier_replays.of_calls(control, named)):
         plan.warnings.append(warning)
     _show_plan(session.flags, plan)

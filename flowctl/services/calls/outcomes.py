@@ -70,7 +70,11 @@ def _failure_of(control: Control, call: Call) -> Failure | None:
 def _explain_missing(control: Control, call: Call, missing: NotFound) -> NotFound:
     """Explain a missing result."""
     if call.status is CallStatus.FINISHED:
-        return missing
+        return NotFound(
+            "result",
+            call.id,
+            remedy=missing.remedy or "only processors with `track: all` store results",
+        )
     if call.status is CallStatus.JOINED:
         joined = f"its value was used by another call: flowctl trace {call.id}"
         return NotFound("result", call.id, remedy=joined)

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from contextlib import suppress
 
-from flowctl.errors import NotFound, Refused
+from flowctl.errors import BrokerUnavailable, Denied, NotFound, Refused
 from flowctl.model.addresses import QueueName, processor_of, queue_of
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.held_calls import HeldQuery
@@ -37,6 +37,8 @@ def of_failure(control: Control, call: Call, *, has_no_letter: bool = False) -> 
         replays.refuse_retry(control, call, has_no_letter=has_no_letter)
     except Refused as refusal:
         remedy = refusal.remedy
+    except (Denied, BrokerUnavailable):
+        pass  # the dead letters cannot be read; usually the call has one
     must_end_run = "cancel --run" in remedy and reported_failures.is_awaited(control, call)
     if must_end_run or "errors rm" in remedy:
         return remedy

@@ -286,17 +286,16 @@ def replay(control: Control, name: str, edited: Payload | None = None) -> Repeat
     """
     control.refuse_readonly()
     old = control.store.traffic.calls.get(name)
-    network, place = renamed_queues.present_sockets(control, [old])[old.id]
+    network, _ = renamed_queues.present_sockets(control, [old])[old.id]
     control.may_write(Right.SEND, network)
-    socket = _replay_target(control, old, network, place)
-    if isinstance(socket, Canvas):
-        return _replay_composition(control, old, socket, edited)
-    if old.status in (CallStatus.RUNNING, CallStatus.RECEIVED) and edited is None:
-        raise Refused(f"call {old.id} is {old.status}", remedy="wait until it has ended")
-    edited = edited and replaced_inputs.prepare(control, [old], edited)
-    message = new_message(
-        control, old, _input_of(control, old, edited), schedules.due_of(control, old)
-    )
+    target, value = prepare_replay(control, old, edited)
+    if isinstance(target, Canvas):
+        return _replay_composition(control, old, target, value)
+    return _replay_call(control, old, target, value)
+
+
+def _replay_call(control: Control, old: Call, socket: Socket, value: Value) -> Repeat:
+    message = new_message(control, old, value, schedules.due_of(control, old))
     call_id = message.id
     call_descent.inherit_tags(control, {call_id: old}, socket)
     around = collectors_around(control, socket)
@@ -307,7 +306,18 @@ def replay(control: Control, name: str, edited: Payload | None = None) -> Repeat
     return structs.replace(repeat_of(old, message), ends_before=ends, is_step=is_step)
 
 
-def _replay_target(control: Control, old: Call, network: str, place: str) -> Socket | Canvas:
+def prepare_replay(
+    control: Control, old: Call, edited: Payload | None
+) -> tuple[Socket | Canvas, Value]:
+    """Return where `replay` sends a call, and its input, or raise as it does; change nothing."""
+    target = _replay_target(control, old, is_edited=edited is not None)
+    if old.status in (CallStatus.RUNNING, CallStatus.RECEIVED) and edited is None:
+        raise Refused(f"call {old.id} is {old.status}", remedy="wait until it has ended")
+    edited = edited and replaced_inputs.prepare(control, [old], edited)
+    return target, _input_of(control, old, edited)
+
+
+def _replay_target(control: Control, old: Call, *, is_edited: bool) -> Socket | Canvas:
     """Return the socket of a call to replay, or the composition that a program has sent.
 
     Such a composition is stored while it can be retried.
@@ -317,8 +327,14 @@ def _replay_target(control: Control, old: Call, network: str, place: str) -> Soc
         stored = control.store.traffic.canvases.find([old.id])
         if not (stored and stored[0].is_composition):
             raise _not_in_recipe(old)
+        if is_edited:
+            raise Refused(
+                f"call {old.id} is a composition, which has no input",
+                remedy="send it again with other arguments",
+            )
         return stored[0]
     reported_failures.refuse_relay(old)
+    network, place = renamed_queues.present_sockets(control, [old])[old.id]
     return control.store.flows.socket(place, network)
 
 
@@ -326,8 +342,8 @@ def _replay_command(control: Control, name: str) -> str:
     """Return the command with which `replay` would accept a call; empty if there is none."""
     try:
         old = control.store.traffic.calls.get(name)
-        _replay_target(control, old, *renamed_queues.present_sockets(control, [old])[old.id])
-        needs_input = control.store.traffic.calls.without_input([old.id])
+        needs_input = bool(control.store.traffic.calls.without_input([old.id]))
+        _replay_target(control, old, is_edited=needs_input)
     except (NotFound, Refused, Denied):
         return ""
     return f"flowctl replay {old.id[:12]}" + (" --input JSON" if needs_input else "")
@@ -351,15 +367,8 @@ def replay_advice(control: Control, call: Call, first: str, effect: str) -> str:
     return f"it cannot be replayed, so send it again; flowctl errors rm {call.id[:12]} gives it up"
 
 
-def _replay_composition(
-    control: Control, old: Call, canvas: Canvas, edited: Payload | None
-) -> Repeat:
-    if edited:
-        raise Refused(
-            f"call {old.id} is a composition, which has no input",
-            remedy="send it again with other arguments",
-        )
-    call_id = sent_compositions.send_again(control, old, canvas, read_input(control, old))
+def _replay_composition(control: Control, old: Call, canvas: Canvas, value: Value) -> Repeat:
+    call_id = sent_compositions.send_again(control, old, canvas, value)
     note(control, "replayed", [(old, AS_NEW_CALL + call_id)])
     return Repeat(old=old, id=call_id, run_id=RunId(call_id))
 
@@ -391,7 +400,7 @@ def retry(
     calls, _ = reported_failures.by_cause(control, calls)
     present = renamed_queues.present_sockets(control, calls)
     control.may_write(Right.SEND, *{network for network, _ in present.values()})
-    _refuse_cancelled(control, calls)
+    _refuse_cancelled(control, by_dropped_retry(control, calls)[1])
     call_changes.check_locks(control, calls)
     if edited and calls:
         edited = replaced_inputs.prepare(control, calls, edited)
@@ -419,7 +428,8 @@ def refuse_retry(control: Control, call: Call, *, has_no_letter: bool = False) -
     """
     _refuse_named(control, [call], is_edited=False)
     causes, _ = reported_failures.by_cause(control, [call])
-    _refuse_cancelled(control, causes)
+    split_cancelled = by_cancelled_run if has_no_letter else by_dropped_retry
+    _refuse_cancelled(control, split_cancelled(control, causes)[1])
     for cause in by_removed_socket(control, causes)[1]:
         raise Refused(f"{cause.socket} was removed", remedy=f"restore {cause.socket} for a retry")
     awaited = {cause.id for cause in control.store.traffic.retries.find_awaited(causes)}
@@ -684,8 +694,8 @@ def _by_missing_letter(
     return _split(calls, lambda call: call.id in lost)
 
 
-def _refuse_cancelled(control: Control, calls: Sequence[Call]) -> None:
-    if gone := by_dropped_retry(control, calls)[1]:
+def _refuse_cancelled(control: Control, gone: Sequence[Call]) -> None:
+    if gone:
         raise Refused(
             f"{gone[0].id} or its run was cancelled",
             remedy=replay_advice(

@@ -29,7 +29,7 @@ from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.inputs import ARGUMENTS
 from flowctl.model.calls.joining import JOINED_BY
-from flowctl.model.calls.messages import Message, Outgoing
+from flowctl.model.calls.messages import Message, Outgoing, Payload
 from flowctl.model.calls.replay_plans import JoinValue, ReplayPlan, Skip, repeat_id
 from flowctl.model.calls.values import Value
 from flowctl.model.cluster.access import Right
@@ -299,22 +299,15 @@ class _Planner:
         yield Skip.NO_INPUT, [call for call in left if call.id in missing]
 
 
-def plan_named(control: Control, named: Sequence[Call], *, needs_input: bool) -> ReplayPlan:
+def plan_named(control: Control, named: Sequence[Call], edited: Payload | None) -> ReplayPlan:
     """Return the plan for calls that are given by their IDs: each runs again as a new run.
 
     Raises:
         NotFound: the socket of a call is gone.
         Refused: a call cannot run again, or its input is needed but not on record.
     """
-    places = renamed_queues.present_sockets(control, named)
     for call in named:
-        reported_failures.refuse_left_steps(control, call)
-        if has_socket(call.socket):  # otherwise it is a composition
-            reported_failures.refuse_relay(call)
-            network, socket = places[call.id]
-            control.store.flows.socket(socket, network)
-        if needs_input:
-            replays.read_input(control, call)
+        replays.prepare_replay(control, call, edited)
     followed = _Planner(control, CallFilter(), named).plan()
     steps = control.store.traffic.calls.find_steps([call for call in named if not call.is_handler])
     warnings = [
