@@ -188,7 +188,8 @@ class Handle(handles.Handle[T_co]):
         try:
             summary = run_summaries.read(self._session.control, self.id)
         except NotFound:
-            summary = run_summaries.without_record(self._session.control, self.id)
+            recipient = self._pending.recipient
+            summary = run_summaries.without_record(self._session.control, self.id, recipient)
             if not summary.has_ended and self._is_unknown():
                 return run_summaries.unknown(self.id)
         self._warn_of_prefix(summary.id)

@@ -14,6 +14,7 @@ from typing import Any
 from flowctl.errors import NotFound
 from flowctl.model.addresses import address_of
 from flowctl.model.calls.calls import Call
+from flowctl.model.calls.cancellation_keys import Recipient
 from flowctl.model.calls.inputs import ARGUMENTS
 from flowctl.model.calls.messages import Message
 from flowctl.model.calls.values import JSON, Value
@@ -65,7 +66,7 @@ def read(control: Control, network: str, call_id: str) -> TaskState | None:
         if given is None:
             return None
         state = TaskState(input=_python_value(control, given))
-        is_cancelled = calls.is_dropped(control, [CallId(call_id)])
+        is_cancelled = calls.is_dropped(control, [CallId(call_id)], Recipient(network))
         return state._replace(status="FAILED", attempts=[_CANCELLED]) if is_cancelled else state
     status = _STATUSES.get(call.status, "READY")
     result = traffic.calls.result(call.id) if status == "SUCCESSFUL" else None

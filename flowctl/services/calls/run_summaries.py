@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 
+from flowctl.model.calls.cancellation_keys import ANYWHERE, Recipient
 from flowctl.model.calls.runs import RunState, RunStatus
 from flowctl.model.ids import CallId, RunId
 from flowctl.portable.tasks.run_summaries import Parts, RunSummary
@@ -21,9 +22,9 @@ def read(control: Control, call_id: str) -> RunSummary:
     return _summarize(state, parts(control, state.id))
 
 
-def without_record(control: Control, call_id: str) -> RunSummary:
+def without_record(control: Control, call_id: str, recipient: Recipient = ANYWHERE) -> RunSummary:
     """Return the summary of a run whose first call was sent, and has no record yet."""
-    if calls.is_dropped(control, [CallId(call_id)]):
+    if calls.is_dropped(control, [CallId(call_id)], recipient):
         return _summarize(RunState(id=RunId(call_id), cancelled=1), {})
     return _summarize(run_states.before_first_record(control, CallId(call_id)), {})
 

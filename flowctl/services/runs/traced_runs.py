@@ -11,6 +11,7 @@ from typing import NamedTuple
 
 from flowctl.errors import NotFound, StateDenied
 from flowctl.model.calls.calls import Call
+from flowctl.model.calls.cancellation_keys import Recipient
 from flowctl.model.calls.run_folding import Folding, Unfolding
 from flowctl.model.calls.run_nodes import (
     PAGE,
@@ -129,7 +130,8 @@ class RunReader:
         now = control.clock.monotonic()
         if self._first and now < self._first_expires_at:
             call = self._first.call
-            if call.status in TERMINAL or not calls.is_dropped(control, [call.id]):
+            recipient = Recipient(call.network, call.socket)
+            if call.status in TERMINAL or not calls.is_dropped(control, [call.id], recipient):
                 return self._first
         self._first = queued.find_first(control, self._name)
         is_queued = run_states.of_call(control, self._first.call).status not in _IN_DATABASE
