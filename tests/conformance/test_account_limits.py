@@ -13,6 +13,7 @@ from msgspec import structs, to_builtins
 
 from flowctl import exit_codes
 from flowctl.config.settings import load
+from flowctl.errors import NotFound
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Event
 from flowctl.model.calls.canvas import Parallel, Pipeline, Segment, Step
@@ -304,6 +305,13 @@ def test_the_run_of_another_network_is_not_reported_as_cancelled(team: Team, hom
             assert run_command(control, ["cancel", *option, own])[0] == 0
             code, text = run_command(control, ["cancel", *option, foreign])
             assert (code, "not found in free" in text) == (exit_codes.NOT_FOUND, True)
+        with pytest.raises(NotFound):  # as from Python and the cockpit
+            cancellations.cancel(control, foreign)
+    team.add("limits_blind", Role.OPERATOR, networks=("free",), hides_payloads=True)
+    with home.login("limits_blind") as control:
+        for option in ((), ("--run",)):
+            code, text = run_command(control, ["cancel", *option, foreign])
+            assert (code, "applies only if it is queued in free" in text) == (0, True), text
 
 
 def test_developers_delete_sockets_and_networks(team: Team, home: Home) -> None:

@@ -131,9 +131,7 @@ def _request(control: Control, name: str, *, whole: bool) -> CallId | Cancelled 
     try:
         if whole or name.startswith("run/"):
             return run_cancellations.request_open_run(control, call)
-        call_id = cancellations.request(control, call)
-        run_cancellations.report_foreign(control, "call", call_id)
-        return call_id
+        return cancellations.request(control, call)
     except Unavailable:
         raise
     except FlowError as error:
@@ -153,6 +151,8 @@ def _report(
         **record,
         "unconfirmed": list(ended.unconfirmed),
         "cleans_up": ended.cleans_up,
+        "only_in": list(ended.only_in),
+        "may_have_run": ended.may_have_run,
         "older_workers": [],  # always empty; programs may read the key
     }
     show_done(session.flags, "call", ended.id, cancelled_call(ended), document)

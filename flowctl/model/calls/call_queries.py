@@ -131,6 +131,10 @@ class Cancelled(Struct, frozen=True, kw_only=True):
     """The run had finished, so nothing was cancelled."""
     had_succeeded: bool = False
     """Its compositions had only their last `always` handlers left, and keep their results."""
+    only_in: tuple[str, ...] = ()
+    """The networks to which the cancellation applies, if the run may be in another."""
+    may_have_run: bool = False
+    """It has no record, and `track` may have excluded that of its success."""
 
     @property
     def outcome(self) -> str:
@@ -148,3 +152,7 @@ class CancelledCall(Struct, frozen=True, kw_only=True):
     """Workers that did not confirm the cancellation in time: one of them may still run the call."""
     cleans_up: bool = False
     """Whether it is a composition that still waits for the tasks of its `catch` or `always`."""
+    only_in: tuple[str, ...] = ()
+    """The networks to which the cancellation applies, if the call may be in another."""
+    may_have_run: bool = False
+    """It has no record, and `track` may have excluded that of its success."""

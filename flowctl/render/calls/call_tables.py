@@ -86,6 +86,9 @@ def _exception_text(call: Call) -> str:
     return f"{call.failure.type}: {call.failure.message}" if call.failure else ""
 
 
+_MAY_HAVE_RUN = "; it may already have run, if its processor does not record all calls (`track`)"
+
+
 def describe_cancellation(gone: Cancelled) -> str:
     """Return a sentence about the cancellation of a run and what it affects."""
     if gone.was_done:
@@ -112,13 +115,17 @@ def _describe_whole_run(gone: Cancelled) -> str:
         return _describe_unconfirmed(f"run {gone.run_id}", gone.unconfirmed) + (
             known and f" ({known})"
         )
+    if gone.only_in:
+        return _describe_unlocated(f"run {gone.run_id}", gone.only_in)
     if gone.had_succeeded:
         return (
             f"too late for the composition of run {gone.run_id}: all its steps have finished; "
             "any other calls of the run are cancelled"
         )
     text = f"run {gone.run_id} cancelled{known and f': {known}'}"
-    return text if gone.cleans_up else f"{text}; no call is left to start"
+    if gone.cleans_up:
+        return text
+    return f"{text}; no call is left to start" + (_MAY_HAVE_RUN if gone.may_have_run else "")
 
 
 def _describe_tagged(gone: Cancelled) -> str:
@@ -138,11 +145,20 @@ def cancelled_call(gone: CancelledCall) -> str:
     what = f"call {gone.id}" + (f" of {call.socket}" if call else "")
     if gone.unconfirmed:
         return _describe_unconfirmed(what, gone.unconfirmed)
+    if gone.only_in:
+        return _describe_unlocated(what, gone.only_in)
     if call and gone.cleans_up:
         return f"{what} cancelled; {_describe_clean_up(call.run_id)}"
     if call and call.status is CallStatus.CANCELLED and call.duration:
         return f"{what} cancelled while it was running"
-    return f"{what} cancelled: no worker will start it"
+    return f"{what} cancelled: no worker will start it" + (
+        _MAY_HAVE_RUN if gone.may_have_run else ""
+    )
+
+
+def _describe_unlocated(what: str, networks: Sequence[str]) -> str:
+    names = ", ".join(networks)
+    return f"{what}: cancellation requested; it applies only if it is queued in {names}"
 
 
 def _describe_unconfirmed(what: str, workers: Sequence[str]) -> str:

@@ -19,10 +19,13 @@ from msgspec.structs import replace
 from flowctl.broker.base import MAX_SEARCHED
 from flowctl.clock import SystemClock
 from flowctl.errors import BrokerUnavailable, Denied, NotFound, Refused, StateDenied
+from flowctl.model.addresses import processor_of
 from flowctl.model.calls.call_queries import Cancelled, CancelledCall
 from flowctl.model.calls.calls import Call
+from flowctl.model.calls.runs import RunStatus
 from flowctl.model.cluster.access import Right
 from flowctl.model.ids import CallId, RunId, is_id
+from flowctl.model.networks.flow import Track
 from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.services import change_log
 from flowctl.services.calls import calls
@@ -45,7 +48,7 @@ def cancel(control: Control, name: str) -> CancelledCall:
     """Cancel a call or canvas, and return the outcome.
 
     Raises:
-        NotFound: it is not even an ID.
+        NotFound: it is not even an ID, or it is in none of the account's networks.
         Refused: it has ended, or its value waits in a join.
     """
     call_id = request(control, name)
@@ -79,7 +82,10 @@ def request(control: Control, name: str, *, interrupts: bool = True) -> CallId:
     is_waiting = call is not None and call.status is CallStatus.WAITING
     try:
         record(partial(act, is_waiting=is_waiting))
-    except Refused:
+    except Refused as refusal:
+        state = call and control.store.traffic.runs.state(call.run_id)
+        if state and state.status is RunStatus.DONE:  # without the advice to cancel the run
+            raise Refused(f"{refusal.message}, and its run is done") from refusal
         if is_waiting or not any(map(_awaits_steps, control.store.traffic.calls.find([call_id]))):
             raise
         record(partial(act, is_waiting=True))  # its function has just returned a composition
@@ -118,7 +124,8 @@ def _find_queued(control: Control, name: str) -> list[Call]:
     control.may_write(Right.SEND, *control.limits())
     unsearched: set[str] | None = None
     try:
-        unsearched = _networks_with_long_queues(control)  # first: a queue may shrink meanwhile
+        if not control.networks:  # first: a queue may shrink meanwhile
+            unsearched = _networks_with_long_queues(control)
         return [queued.find_first(control, name).call]
     except (NotFound, BrokerUnavailable) as error:
         # The cancellation of a token applies to all networks, that of an account only to its own.
@@ -224,7 +231,28 @@ def run_outcome(control: Control, gone: Cancelled, silent: tuple[str, ...]) -> C
         cleans_up = _run_cleans_up(control, gone.run_id)
     else:
         cleans_up = any(_cleans_up(control, call) for call in traffic.calls.find(gone.only))
-    return replace(gone, unconfirmed=_silent_for(control, gone, silent), cleans_up=cleans_up)
+    return replace(
+        gone,
+        unconfirmed=_silent_for(control, gone, silent),
+        cleans_up=cleans_up,
+        may_have_run=_may_have_run(control, gone.run_id),
+    )
+
+
+def _may_have_run(control: Control, id_: str) -> bool:
+    """Return whether a cancelled call or run may have succeeded earlier, without a record."""
+    traffic = control.store.traffic
+    if traffic.calls.find([id_]) or traffic.runs.state(id_):
+        return False
+    untracked = {
+        (processor.network, processor.name)
+        for processor in control.store.flows.processors()
+        if processor.spec.track is not Track.ALL
+    }
+    if not untracked or stored_calls.timer_of(control, id_):
+        return False
+    sent = traffic.run_search.tagged_send(id_)
+    return sent is None or (sent.network, processor_of(sent.socket)) in untracked
 
 
 def _run_cleans_up(control: Control, run_id: RunId) -> bool:
@@ -247,6 +275,7 @@ def outcome(control: Control, call_id: CallId, silent: tuple[str, ...] = ()) -> 
     """Return what became of a call after its cancellation; `silent` is from `await_workers`.
 
     Raises:
+        NotFound: it is in none of the account's networks.
         Refused: it had started, and ended or stored its value in a join before its worker cancelled
             it.
     """
@@ -266,7 +295,41 @@ def outcome(control: Control, call_id: CallId, silent: tuple[str, ...] = ()) -> 
             ),
         )
     silent = () if call and is_over(control, call) else _silent_for(control, call_id, silent)
-    return CancelledCall(id=call_id, call=call, unconfirmed=silent, cleans_up=cleans_up)
+    return CancelledCall(
+        id=call_id,
+        call=call,
+        unconfirmed=silent,
+        cleans_up=cleans_up,
+        only_in=() if call else check_reach(control, "call", call_id),
+        may_have_run=not (call or is_held) and _may_have_run(control, call_id),
+    )
+
+
+def check_reach(control: Control, kind: str, id_: str) -> tuple[str, ...]:
+    """Return the networks of a limited account if the cancelled call or run may be in another.
+
+    The cancellation of such an account applies only to its networks.
+
+    Raises:
+        NotFound: a complete search has not found it in these. The cancellation stays stored.
+    """
+    networks = control.store.accounts.limits()
+    if not networks or control.store.traffic.runs.state(id_):
+        return ()
+    from flowctl.services.calls import queued
+
+    try:
+        queued.find_first(control, id_)
+    except BrokerUnavailable:
+        return networks
+    except NotFound as error:
+        if error.remedy == queued.UNSEARCHED or _networks_with_long_queues(control) != set():
+            return networks
+        message = f'{kind} "{id_}" not found in {", ".join(networks)}'
+        raise NotFound(
+            kind, id_, message=f"{message}, and this account cancels nothing elsewhere"
+        ) from error
+    return ()
 
 
 def _silent_for(control: Control, requested: Request, silent: Sequence[str]) -> tuple[str, ...]:

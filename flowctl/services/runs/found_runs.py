@@ -50,6 +50,7 @@ from flowctl.services.waits import waits
 from flowctl.text.formatting import clock_time
 
 ROWS = 20
+_UNTRACKED = "its processor does not record all calls (`track`)"
 _BROKER_TIMEOUT = 2.0
 _MOST_SENT = 1000
 """Calls of a run without a record that get a place."""
@@ -316,6 +317,9 @@ def place_without_record(control: Control, match: Match) -> RunPlace:
     network, socket = split_queue(queue)
     is_purged = timer and is_trash(timer.queue)
     if is_purged or calls.is_dropped(control, [run], Recipient(network, socket)):
+        if not timer and _is_untracked(control, queue):
+            why = f"it was cancelled, but may have run before: {_UNTRACKED}"
+            return RunPlace(RunStatus.UNKNOWN, network, socket, "", why)
         return RunPlace(RunStatus.CANCELLED, network, socket, run, "before it started")
     if timer or match.at > control.clock.now():  # the calls of a broadcast have other IDs
         until = f"until {clock_time(timer.due_at if timer else match.at, 'seconds')}"
@@ -325,12 +329,19 @@ def place_without_record(control: Control, match: Match) -> RunPlace:
     return _queued(control, network, socket, run)
 
 
+def _is_untracked(control: Control, queue: QueueName) -> bool:
+    network, name = split_queue(queue)
+    with suppress(NotFound):
+        return not calls.is_recorded(control, control.store.flows.socket(name, network))
+    return False
+
+
 def _why_unknown(control: Control, match: Match, queue: QueueName) -> str:
     """Return why a message without a record may not be queued; empty if it is."""
     network, name = split_queue(queue)
     try:
         if not calls.is_recorded(control, control.store.flows.socket(name, network)):
-            return "its processor does not record all calls (`track`)"
+            return _UNTRACKED
     except NotFound:
         return _removal(control, network, "socket")
     if (control.clock.now() - match.at).total_seconds() > queued.RECORDED_WITHIN:

@@ -14,7 +14,7 @@ from flowctl.errors import FlowError, NotFound, Unavailable
 from flowctl.model.calls.call_queries import Cancelled
 from flowctl.model.calls.runs import RunStatus
 from flowctl.planning import tagged_calls
-from flowctl.services.calls import calls, cancellations, queued, run_states
+from flowctl.services.calls import calls, cancellations, run_states
 from flowctl.services.control import Control
 from flowctl.services.runs import removed_failures
 
@@ -54,7 +54,7 @@ def request_open_run(control: Control, name: str) -> Cancelled:
     """Request the cancellation of a run, unless it is known to have nothing left.
 
     Raises:
-        NotFound: it is not even an ID, or `report_foreign` applies.
+        NotFound: it is not even an ID, or the run is in none of the account's networks.
     """
     control.refuse_readonly()
     with suppress(NotFound):  # its first message may be queued
@@ -63,29 +63,7 @@ def request_open_run(control: Control, name: str) -> Cancelled:
         if is_done and not tagged_calls.may_continue(state, calls.run(control, state.id)):
             return Cancelled(run_id=state.id, calls=0, values=0, canvases=0, was_done=True)
     requested = cancellations.request_run(control, name)
-    report_foreign(control, "run", name)
-    return requested
-
-
-def report_foreign(control: Control, kind: str, name: str) -> None:
-    """Raise `NotFound` after a cancellation whose target is in none of the account's networks.
-
-    The cancellation applies only to these, so a run of another network continues. It stays stored,
-    since a search can miss a message.
-    """
-    networks = control.store.accounts.limits()
-    if not networks or control.store.traffic.runs.state(name):
-        return
-    try:
-        queued.find_first(control, name)
-    except NotFound as error:
-        if error.remedy != queued.UNSEARCHED:
-            raise NotFound(
-                kind,
-                name,
-                message=f'{kind} "{name}" not found in {", ".join(networks)}, '
-                "and this account cancels nothing elsewhere",
-            ) from error
+    return replace(requested, only_in=cancellations.check_reach(control, "run", requested.run_id))
 
 
 def run_outcomes(

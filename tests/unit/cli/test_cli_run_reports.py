@@ -14,7 +14,7 @@ from flowctl.client.values import payload
 from flowctl.services.calls import calls, run_states
 from flowctl.services.waiting import ConditionState
 from tests.advice import mentions, run_command
-from tests.scoped_app import BROKEN, PLANS, entry, flow, inner, review, scatter, work
+from tests.scoped_app import BROKEN, PLANS, calls_at, entry, flow, inner, review, scatter, work
 
 __all__ = ["flow"]
 pytestmark = pytest.mark.parametrize("state_url", ["sqlite"], indirect=True)
@@ -128,3 +128,20 @@ def test_a_changing_state_is_printed_every_five_seconds_and_its_last_one_too(
         lines.check()
         tenths += 1
     assert capsys.readouterr().err.split()[1::2] == ["0", "50", "100", "120"]
+
+
+def test_a_dry_run_refuses_what_the_replay_refuses(flow: LocalFlow) -> None:
+    BROKEN.add("bad")
+    ended, failed = work.s("a").then(work).send().id, work.s("bad").then(work).send().id
+    for words in ([ended], [failed, "--input", '"b"'], [work.send("c").id, "--input", "{"]):
+        refusal = run_command(flow._control, ["replay", *words])
+        assert refusal[0] != 0
+        assert run_command(flow._control, ["replay", *words, "--dry-run"]) == refusal
+
+
+def test_the_cancellation_of_a_run_is_advised_only_while_it_has_an_effect(flow: LocalFlow) -> None:
+    PLANS["ask"] = lambda: work.s("first") | review
+    step = calls_at(inner.send("ask"), "work")[0]
+    assert "cancel --run" in run_command(flow._control, ["cancel", step.id])[1]
+    text = run_command(flow._control, ["cancel", work.send("done").id])[1]
+    assert text.endswith("there is nothing to cancel, and its run is done\n")

@@ -11,17 +11,27 @@ from flowctl.broker.base import QueueSpec
 from flowctl.config.settings import load
 from flowctl.errors import Denied, NotFound, Refused
 from flowctl.model.calls.call_queries import CancelledCall
-from flowctl.model.calls.messages import Failure, SendOptions
+from flowctl.model.calls.cancellation_keys import Recipient
+from flowctl.model.calls.messages import Failure, Payload, SendOptions
 from flowctl.model.cluster.reports import Confirmation
 from flowctl.model.ids import CallId, RunId, new_id
+from flowctl.model.networks.flow import Track
 from flowctl.model.states import CallStatus
 from flowctl.render.calls.call_tables import cancelled_call, describe_cancellation
-from flowctl.services.calls import calls, cancellations, confirmations, replays
+from flowctl.services.calls import (
+    calls,
+    cancellations,
+    confirmations,
+    queued,
+    replays,
+    run_summaries,
+)
 from flowctl.services.control import Control, open_control
 from flowctl.services.records import keys
 from flowctl.services.runs import run_cancellations
+from tests.advice import run_command
 from tests.cancellation_keys import stored_keys
-from tests.stores import apply, call, finished_commit, outgoing, shop
+from tests.stores import apply, call, finished_commit, outgoing, processor, shop
 
 
 @pytest.fixture
@@ -127,8 +137,8 @@ def test_only_a_worker_that_can_receive_the_call_is_awaited(
     confirm(control, 0)
     sent = CallId(new_id())
     if is_recorded:
-        queued = call(sent, run_id=sent, network=network, status=CallStatus.QUEUED, worker="")
-        control.store.traffic.recorder.begin([queued])
+        record = call(sent, run_id=sent, network=network, status=CallStatus.QUEUED, worker="")
+        control.store.traffic.recorder.begin([record])
     else:
         queue = f"{network}.parse.rows"
         control.broker.declare([QueueSpec(name=queue)])
@@ -190,3 +200,36 @@ def test_a_call_that_ended_before_its_worker_learned_of_it_is_not_called_cancell
     else:
         gone = cancellations.outcome(control, sent, ("w1",))
         assert cancelled_call(gone) == f"call {sent} of parse.rows cancelled while it was running"
+
+
+def test_a_stalled_worker_of_another_network_does_not_keep_a_call_queued(control: Control) -> None:
+    apply(control.store, structs.replace(shop(), name="other"))
+    confirm(control, 0)
+    for network, status in (("other", "cancelled"), ("shop", "queued")):
+        sent, queue = CallId(new_id()), f"{network}.parse.rows"
+        control.broker.declare([QueueSpec(name=queue)])
+        control.broker.publish([outgoing(sent, queue, run_id=sent)])
+        cancellations.request(control, sent)
+        assert queued.find(control, sent).call.status == status
+        summary = run_summaries.without_record(control, sent, Recipient(network, "parse.rows"))
+        assert summary.status == status
+
+
+def test_a_call_without_a_record_may_have_run_before_its_cancellation(control: Control) -> None:
+    def send(name: str, options: SendOptions) -> str:
+        socket = control.store.flows.socket(name, "shop")
+        return calls.send(control, socket, [Payload(b"1")], options)[0]
+
+    def output(*words: str) -> str:
+        return run_command(control, list(words))[1]
+
+    assert "may already" not in output("cancel", new_id())
+    processors = (*shop().processors, processor("log", "line", track=Track.NONE))
+    apply(control.store, shop(processors=processors))
+    sent = send("log.line", SendOptions(tags=("customer=ana",)))
+    for words in (["--tag", "customer=ana"], [sent]):
+        assert "it may already have run" in output("cancel", *words)
+    assert "may have run before" in output("find", "ana", "-o", "json")
+    recorded = send("parse.rows", SendOptions(tags=("customer=ben",)))
+    for unstarted in (recorded, send("log.line", SendOptions(delay=3600))):
+        assert output("cancel", unstarted).endswith("no worker will start it\n")
