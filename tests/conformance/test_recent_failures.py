@@ -2,13 +2,21 @@
 
 from __future__ import annotations
 
-from datetime import timedelta
+from contextlib import closing
+from datetime import UTC, datetime, timedelta
+from pathlib import Path
 from typing import Any
 
+from flowctl.features.monitoring.services import task_failures, usual_durations
 from flowctl.model.calls.messages import Failure
+from flowctl.model.cluster.access import Role
+from flowctl.model.cluster.fleet import LongCall
 from flowctl.model.states import CallStatus
 from flowctl.state.store import Store
 from tests import stores
+from tests.accounts import Team
+from tests.conformance.test_state_rollouts import connect
+from tests.servers.postgres import PostgresServer
 from tests.stores import NOON
 
 
@@ -40,3 +48,27 @@ def test_polls_and_interrupted_calls_do_not_count_as_retrying(store: Store) -> N
     (row,) = store.traffic.recent_failures.retrying("shop")
     assert (row.calls, row.attempts) == (2, 4)
     assert store.traffic.recent_failures.retrying("mail") == []
+
+
+def test_limited_accounts_see_the_failing_tasks_of_their_networks(
+    shared_postgres: PostgresServer, tmp_path: Path
+) -> None:
+    accounts: dict[str, tuple[Role, dict[str, Any]]] = {
+        "blind": (Role.VIEWER, {"networks": ("shop",), "hides_payloads": True}),
+        "scheduler": (Role.SCHEDULER, {}),
+        "other": (Role.VIEWER, {"networks": ("mail",)}),
+    }
+    with closing(Team(shared_postgres)) as team:
+        stores.apply(team.owner, stores.shop())
+        record(team.owner, "a", CallStatus.FAILED, "KeyError", finished_at=datetime.now(UTC))
+        record(team.owner, "b", CallStatus.RETRYING, "OSError", attempt=2)
+        for name, (role, fields) in accounts.items():
+            team.add(name, role, **fields)
+            with connect(team.url(name), tmp_path) as control:
+                seen = task_failures.read(control).values()
+                counts = [(task.calls, task.retrying, task.do_attempts_fail) for task in seen]
+                assert counts == ([] if name == "other" else [(1, 1, True)]), name
+                if name == "blind":
+                    long = LongCall(id="c", socket="parse.rows", since=NOON)
+                    processor = control.store.flows.processor("parse", "shop")
+                    assert usual_durations.longest(control, processor, long) is None

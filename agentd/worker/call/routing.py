@@ -44,7 +44,7 @@ from flowctl.model.calls.failed_tickets import (
     noticed_failure,
 )
 from flowctl.model.calls.hidden_inputs import shown_input
-from flowctl.model.calls.messages import DIVERGED, OMITTED, Failure, Gather, Message, Outgoing
+from flowctl.model.calls.messages import DIVERGED, OMITTED, POLL, Failure, Gather, Message, Outgoing
 from flowctl.model.calls.plug_messages import (
     SKIPPED,
     child_message,
@@ -484,6 +484,9 @@ def _route_poll(
     counted = structs.replace(message, polls=message.attempt)
     finished = _route_retry(route, counted, outcome, received_at, delay)
     finished.is_poll = True
+    if (failure := outcome.failure) and failure.type != POLL:  # a subclass
+        as_poll = structs.replace(failure, type=POLL, message=f"{failure.type}: {failure.message}")
+        finished.call = structs.replace(finished.call, failure=as_poll)
     # A call may poll for weeks, so only attempts 1, 2, 4, 8 and so on leave an event.
     if message.attempt.bit_count() > 1:
         finished.events = ()

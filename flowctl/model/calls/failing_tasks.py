@@ -19,6 +19,8 @@ PERIOD = timedelta(minutes=1)
 """The time for which an attempt or a call is recent."""
 _SEVERAL = 5
 """Retried or caught attempts that count although no call waits for a retry any more."""
+_REPEATED = 1.5
+"""The mean attempts of calls that wait for a retry, from which retries do not seem to help."""
 _NOT_BY_THE_TASK = ("interrupted:", "expired:")
 
 
@@ -52,6 +54,8 @@ class TaskFailures(Struct, frozen=True, kw_only=True):
     """Calls that wait for a retry after a failed attempt, however long ago that was."""
     retried: int = 0
     """The attempts that these calls have used."""
+    later_successes: int = 0
+    """Without recent successes: the successful calls since `last` has failed, up to `retrying`."""
 
     @property
     def do_attempts_fail(self) -> bool:
@@ -61,11 +65,13 @@ class TaskFailures(Struct, frozen=True, kw_only=True):
         True
         >>> TaskFailures(attempts=9, retrying=2, successes=900).do_attempts_fail
         False
+        >>> TaskFailures(attempts=900, successes=None, retrying=40, retried=43).do_attempts_fail
+        False
         """
         if self.successes is None:  # without a share, only repeated failures show something
-            return self.retried > self.retrying
+            return self.retrying > 0 and self.retried >= _REPEATED * self.retrying
         if self.retrying and not self.successes:
-            return True
+            return self.retrying > self.later_successes
         is_lasting = self.retrying > 0 or self.retried_or_caught >= _SEVERAL
         return is_lasting and self.attempts > self.successes
 

@@ -99,6 +99,8 @@ class Failure(Struct, frozen=True, kw_only=True):
         return self.step is not UNSET
 
 
+POLL = "Retry"
+"""The type of the failure in the record of a call that polls, also with a subclass of `Retry`."""
 REJECTED = "rejected"
 """The type of the failure of a call that a person or a gate has rejected."""
 RESERVED_TYPES = frozenset(

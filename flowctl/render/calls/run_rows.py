@@ -7,6 +7,7 @@ from collections.abc import Iterator
 
 from flowctl.model.addresses import address_prefix
 from flowctl.model.calls.calls import Call
+from flowctl.model.calls.messages import POLL
 from flowctl.model.calls.run_folding import is_mixed
 from flowctl.model.calls.run_nodes import NodeKind, Progress, RunNode, TracedRun
 from flowctl.model.calls.run_periods import repair_of
@@ -20,8 +21,6 @@ from flowctl.text.formatting import one_line, plural, printable
 
 _MOST_STEPS = 5
 """Of a chain in a label."""
-_POLL = "Retry"
-"""The failure of an attempt that has only requested another."""
 _WAITS = (RunStatus.APPROVAL, RunStatus.RETRYING, RunStatus.HELD, RunStatus.DELAYED)
 """A list counts the parts with these statuses."""
 
@@ -151,7 +150,7 @@ class RunWords:
         if call is None:
             return []
         text = "" if node.own_status is RunStatus.APPROVAL else self.wait(call)
-        is_poll = call.failure is not None and call.failure.type == _POLL
+        is_poll = call.failure is not None and call.failure.type == POLL
         if call.failure and not (call.fails_with_step or (is_poll and text)):
             is_repeated = call.failure.type == call.status
             text = ("" if is_repeated else f"{call.failure.type}: ") + call.failure.message

@@ -8,6 +8,7 @@ from typing import Any, NamedTuple
 from peewee import SQL, fn
 
 from flowctl.model.addresses import SocketName
+from flowctl.model.calls.messages import POLL
 from flowctl.model.calls.pointers import DEADLINE_MARK
 from flowctl.model.ids import CallId
 from flowctl.state.calls.call_conditions import HAS_OWN_FAILURE
@@ -18,7 +19,8 @@ from flowctl.state.db.traffic_tables import IS_UNFINISHED, CallRow
 MOST_READ = 5000
 """Records that one reading examines."""
 _IS_RETRYING = f"status = 'retrying' AND {IS_UNFINISHED}"
-_IS_POLL = f"(substr(error, 1, 6) = 'Retry:' AND canvas <> rtrim(canvas, '{DEADLINE_MARK}'))"
+_HAS_DEADLINE = f"canvas <> rtrim(canvas, '{DEADLINE_MARK}')"
+_IS_POLL = f"(substr(error, 1, {len(POLL) + 1}) = '{POLL}:' AND {_HAS_DEADLINE})"
 _IS_INTERRUPTED = "substr(error, 1, 12) = 'interrupted:'"
 
 

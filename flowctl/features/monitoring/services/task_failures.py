@@ -120,17 +120,20 @@ def _with_attempts(
 ) -> TaskFailures:
     successes = traffic.attempts - traffic.failed_attempts
     if known.retrying and not successes:  # the samples may be late, or missing
-        finished = CallFilter(
-            network=task[0],
-            socket=task[1],
-            status=(CallStatus.FINISHED,),
-            since=control.clock.now() - PERIOD,
-            most=1,
-        )
-        successes = control.store.traffic.calls.count(finished)
+        successes = _count_finished(control, task, control.clock.now() - PERIOD, most=1)
+        if not successes and known.last and (failed_at := known.last.finished_at):
+            later = _count_finished(control, task, failed_at, most=known.retrying)
+            known = replace(known, later_successes=later)
     return replace(
         known,
         attempts=traffic.failed_attempts,
         retried_or_caught=max(0, traffic.failed_attempts - traffic.failed),
         successes=successes if track is Track.ALL else None,
     )
+
+
+def _count_finished(control: Control, task: Task, since: datetime, *, most: int) -> int:
+    network, socket = task
+    status = (CallStatus.FINISHED,)
+    finished = CallFilter(network=network, socket=socket, status=status, since=since, most=most)
+    return control.store.traffic.calls.count(finished)

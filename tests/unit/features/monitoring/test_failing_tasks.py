@@ -61,6 +61,7 @@ KINDS = {
     "retried_often": Kind(lambda _call, _attempt: True, retries=99, wait=25),
     "retried_late": Kind(lambda _call, _attempt: True, retries=3, wait=600),
     "one_flake": Kind(lambda call, attempt: (call, attempt) == (0, 1), retries=3),
+    "one_waits": Kind(lambda call, _attempt: call == 0, retries=3, wait=600),
     "third_succeeds": Kind(lambda _call, attempt: attempt < 3, retries=3),
     "polls": Kind(lambda _call, _attempt: False, wait=100, polls=True),
 }
@@ -127,13 +128,17 @@ def source_of(name: str) -> str:
     )
 
 
+class NotYet(Retry):
+    """A poll under the user's own name."""
+
+
 def behave(name: str, context: Context, number: int) -> int:
     kind = KINDS[TASKS[name][0]]
     fails = kind.fails(number, context.attempt)
     is_last = not kind.polls and (not fails or context.attempt > kind.retries)
     ledger.entries.append(Entry(name, context.run_id, number, ledger.second, fails, is_last))
     if kind.polls:
-        raise Retry(after=kind.wait)
+        raise (NotYet if number % 2 else Retry)(after=kind.wait)
     if fails:
         error = ConnectionError("the bank is down")
         error.retry_after = kind.wait
