@@ -66,7 +66,7 @@ def test_limited_accounts_see_the_failing_tasks_of_their_networks(
             team.add(name, role, **fields)
             with connect(team.url(name), tmp_path) as control:
                 seen = task_failures.read(control).values()
-                counts = [(task.calls, task.retrying, task.do_attempts_fail) for task in seen]
+                counts = [(task.calls, task.retrying, task.has_failing_attempts) for task in seen]
                 assert counts == ([] if name == "other" else [(1, 1, True)]), name
                 if name == "blind":
                     long = LongCall(id="c", socket="parse.rows", since=NOON)

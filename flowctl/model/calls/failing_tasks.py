@@ -58,14 +58,14 @@ class TaskFailures(Struct, frozen=True, kw_only=True):
     """Without recent successes: the successful calls since `last` has failed, up to `retrying`."""
 
     @property
-    def do_attempts_fail(self) -> bool:
+    def has_failing_attempts(self) -> bool:
         """Whether most attempts fail, although retries or handlers keep their calls from failing.
 
-        >>> TaskFailures(retrying=20, retried=40).do_attempts_fail
+        >>> TaskFailures(retrying=20, retried=40).has_failing_attempts
         True
-        >>> TaskFailures(attempts=9, retrying=2, successes=900).do_attempts_fail
+        >>> TaskFailures(attempts=9, retrying=2, successes=900).has_failing_attempts
         False
-        >>> TaskFailures(attempts=900, successes=None, retrying=40, retried=43).do_attempts_fail
+        >>> TaskFailures(attempts=900, successes=None, retrying=40, retried=43).has_failing_attempts
         False
         """
         if self.successes is None:  # without a share, only repeated failures show something
@@ -77,7 +77,7 @@ class TaskFailures(Struct, frozen=True, kw_only=True):
 
     def is_failing(self, dead_letters: int) -> bool:
         """Return whether a task with so many dead letters is failing."""
-        return bool(dead_letters or self.calls or self.do_attempts_fail)
+        return bool(dead_letters or self.calls or self.has_failing_attempts)
 
 
 NO_FAILURES = TaskFailures()

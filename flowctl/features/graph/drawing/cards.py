@@ -92,7 +92,7 @@ def state(numbers: ProcessorLive) -> Fact:
         return Fact("●", ("running", "runs"), Role.GOOD)
     if numbers.rate or numbers.utilisation:
         return Fact("●", ("active",), Role.GOOD)
-    if numbers.do_attempts_fail:
+    if numbers.has_failing_attempts:
         return Fact("○", (without_rate(numbers), "no end"), Role.DIM)
     return Fact("○", ("ready" if numbers.rate is None else "idle",), Role.DIM)
 
@@ -121,7 +121,7 @@ def _processor_state(numbers: ProcessorLive) -> Fact:
 
 def without_rate(numbers: ProcessorLive) -> str:
     """Return what a processor does if no call has ended recently."""
-    if numbers.status == STALLED or numbers.do_attempts_fail:
+    if numbers.status == STALLED or numbers.has_failing_attempts:
         return "no call ends"
     return "working" if numbers.utilisation else "idle"
 
@@ -133,7 +133,7 @@ def troubles(numbers: ProcessorLive) -> Iterator[Fact]:
     if not numbers.dead_letters:
         yield from _count("✗", numbers.failures, Role.BAD, "just failed", "failed")
     if numbers.is_failing and not (numbers.dead_letters or numbers.failures):
-        wordings = ("attempts fail", "failing") if numbers.do_attempts_fail else ("failing",)
+        wordings = ("attempts fail", "failing") if numbers.has_failing_attempts else ("failing",)
         yield Fact("✗", wordings, Role.BAD)
     yield from _count("‖", numbers.paused_sockets, Role.WARN, "paused")
     if numbers.sides:

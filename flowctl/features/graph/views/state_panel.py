@@ -192,7 +192,7 @@ class Selected:
         elif numbers.failed_runs:
             text = f"{plural(numbers.failed_runs, 'run')} failed here in the last minute"
         else:
-            if numbers.do_attempts_fail:
+            if numbers.has_failing_attempts:
                 advice = "They are retried or caught, so their calls have not failed."
                 yield Note("✗", "Most attempts fail", Tone.BAD, advice, [])
             return

@@ -379,7 +379,7 @@ def task_readings(
         if alert.kind == "task"
     }
     for task, failures in tasks.items():
-        if failures.do_attempts_fail:
+        if failures.has_failing_attempts:
             text = findings.failing_attempts(*task, failures).text
             count = max(failures.attempts, failures.retried)
             readings["task", *task, "failing_attempts"] = count, text

@@ -79,7 +79,7 @@ class ProcessorLive(Struct, frozen=True, kw_only=True):
     """Calls that failed in the time range of the rates."""
     is_failing: bool = False
     """See `TaskFailures`, also for the next three; only the cards of a live graph have them."""
-    do_attempts_fail: bool = False
+    has_failing_attempts: bool = False
     failed_attempts: int = 0
     failed_runs: int = 0
     status: str = ""
@@ -169,7 +169,7 @@ def with_sum(whole: ProcessorLive, parts: Sequence[ProcessorLive]) -> ProcessorL
         measured_at=next(filter(None, (part.measured_at for part in parts)), None),
         gathers=all(part.gathers for part in parts if part.incomplete),
         is_failing=any(part.is_failing for part in parts),
-        do_attempts_fail=any(part.do_attempts_fail for part in parts),
+        has_failing_attempts=any(part.has_failing_attempts for part in parts),
         **{name: sum(getattr(part, name) for part in parts) for name in _COUNTS},
     )
 

@@ -228,7 +228,7 @@ def _with_failures(task: ProcessorLive, failures: TaskFailures) -> ProcessorLive
     return structs.replace(
         task,
         is_failing=failures.is_failing(task.dead_letters),
-        do_attempts_fail=failures.do_attempts_fail,
+        has_failing_attempts=failures.has_failing_attempts,
         failed_attempts=failures.attempts,
         failed_runs=failures.runs,
     )

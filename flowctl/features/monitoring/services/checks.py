@@ -400,7 +400,7 @@ def _failures(observation: Observation) -> Iterator[Finding]:
         for finding, count in _failed_calls(control, {task: failures}):
             if count > 1 or finding.name not in named:
                 yield finding
-        if failures.do_attempts_fail:
+        if failures.has_failing_attempts:
             yield findings.failing_attempts(*task, failures)
     yield from of_runs
 

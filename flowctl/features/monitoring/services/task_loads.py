@@ -154,7 +154,10 @@ def _verdict(numbers: ProcessorLive) -> str:
     is_halted = not numbers.running or numbers.status in (SILENT, STALLED, "error", "paused")
     verdicts = (
         (numbers.status, is_halted),
-        ("failing", numbers.do_attempts_fail),  # such attempts also use up the rate and the time
+        (
+            "failing",
+            numbers.has_failing_attempts,
+        ),  # such attempts also use up the rate and the time
         ("limited", numbers.is_rate_limited),
         (_BOTTLENECK, numbers.limiting),
         ("failing", numbers.is_failing),
