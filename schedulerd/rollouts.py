@@ -23,15 +23,8 @@ from flowctl.model.calls.runs import RunStatus
 from flowctl.model.cluster.evidence import Evidence, evidence_of
 from flowctl.model.cluster.rollouts import Rollout, RolloutState
 from flowctl.model.states import CallStatus
-from flowctl.planning.verdict import (
-    Action,
-    Decision,
-    RunningCall,
-    compare_runs,
-    decide,
-    observe,
-    observe_new_socket,
-)
+from flowctl.planning.comparisons import compare_runs, observe, observe_new_socket
+from flowctl.planning.verdict import Action, Decision, RunningCall, decide
 from flowctl.services.control import Control
 from flowctl.services.networks import canaries
 from flowctl.services.records.commit_events import batches_after

@@ -12,7 +12,7 @@ from msgspec import structs
 
 from flowctl.model.calls.call_events import Attempt
 from flowctl.model.cluster.evidence import Evidence
-from flowctl.planning import verdict
+from flowctl.planning import comparisons, verdict
 from flowctl.planning.verdict import Action, Decision
 from tests.releases import LOOK, START, attempt
 
@@ -119,11 +119,11 @@ class Release(NamedTuple):
                 while coming and coming[0][0] <= now * 1e6:
                     *_, is_of_new, one = heappop(coming)
                     if one.socket in new_sockets:
-                        verdict.observe_new_socket(evidence, one)
+                        comparisons.observe_new_socket(evidence, one)
                     else:
-                        verdict.observe(evidence, one, is_new=is_of_new)
+                        comparisons.observe(evidence, one, is_new=is_of_new)
                 ended = {run for run in evidence.open_runs if ends[run] <= now * 1e6}
-                verdict.compare_runs(evidence, ended, now)
+                comparisons.compare_runs(evidence, ended, now)
                 decision = verdict.decide(evidence, ["tasks"], (), now, new_sockets)
                 if decision.action is not Action.WAIT or look >= limit:
                     return decision, look

@@ -8,7 +8,8 @@ from typing import NamedTuple
 
 from flowctl.model.calls.call_events import Attempt
 from flowctl.model.cluster.evidence import Evidence
-from flowctl.planning.verdict import Action, Decision, compare_runs, decide, observe
+from flowctl.planning.comparisons import compare_runs, observe
+from flowctl.planning.verdict import Action, Decision, decide
 
 START = 1_800_000_000
 LOOK = 2.0

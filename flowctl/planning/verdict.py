@@ -1,23 +1,12 @@
-"""Decides from the calls of both versions whether a canary is promoted or withdrawn.
+"""Decides from the evidence of both versions whether a canary is promoted or withdrawn.
 
-Each value of one version is compared with the values of the other that ended just before it at the
-same socket, so an outage or a change of the load affects both alike. A comparison gives a score of
--1 or more, and the odds of a claim are multiplied by `1 + stake * score`. If the claim is false,
-the mean score is not positive, and the odds ever reach `n` with a probability of at most `1/n`
-(Ville's inequality), however often they are looked at. In a burst, one side can end all its calls
-before the other, which leaves few comparisons; so the total failures are compared as well, whenever
-all calls have ended.
+`comparisons.py` collects the evidence, and explains measures, claims and odds. The canary is
+withdrawn if the odds of "worse" reach `WITHDRAWAL_ODDS` in any measure, and promoted if those of
+"good enough" reach `PROMOTION_ODDS` in all that `progress` reads. A promotion also needs whole runs
+that succeed at all sockets of a processor.
 
-The run decides the side, and calls of a run tend to fail together, so a run counts once in each
-measure of a socket. The measures of its *first call* there show a broken version early. Those of
-the *whole run* follow when it has ended, and show a fault in the last round of a loop or in one
-item of a map. A promotion also needs whole runs that succeed at all sockets of a processor.
-
-The *canary* is the new version, and a *side* is one of the two versions. Each of the
-`_MEASURES` tests two *claims*: that the new version is worse, and that it is good enough. A *stake*
-is the part of the odds that one comparison risks. The canary is withdrawn if the odds of "worse"
-reach `WITHDRAWAL_ODDS` in any measure, and promoted if those of "good enough" reach
-`PROMOTION_ODDS` in all that `progress` reads.
+In a burst, one side can end all its calls before the other, which leaves few comparisons; so the
+total failures are compared as well, whenever all calls have ended.
 
 A *new socket* is one that only the canary has. It has no calls to be compared with, so its outcomes
 are judged by fixed shares.
@@ -25,28 +14,30 @@ are judged by fixed shares.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Container, Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from enum import Enum, auto
-from hashlib import blake2b
 from math import exp, log, log1p
 from typing import NamedTuple
-from zlib import crc32
 
-from msgspec import structs
-
-from flowctl.model.addresses import SocketName, processor_of
-from flowctl.model.calls.call_events import Attempt
-from flowctl.model.calls.failing_tasks import has_failed, is_judged
-from flowctl.model.cluster.charts import bucket_of
 from flowctl.model.cluster.evidence import (
     Evidence,
-    OpenRun,
-    RunCalls,
     SequentialTests,
     SideTotals,
     SocketEvidence,
 )
-from flowctl.model.states import CallStatus
+from flowctl.planning.comparisons import (
+    DURATIONS,
+    FIRST_ATTEMPTS,
+    MEASURES,
+    OUTCOMES,
+    RUN_ATTEMPTS,
+    RUN_DURATIONS,
+    RUN_OUTCOMES,
+    SLOW_CALLS,
+    TIMES_AS_OFTEN,
+    USUAL_CALLS,
+    staked,
+)
 from flowctl.text.formatting import duration, first_of, plural
 
 WITHDRAWAL_ODDS = 2000.0
@@ -54,8 +45,6 @@ WITHDRAWAL_ODDS = 2000.0
 PROMOTION_ODDS = 100.0
 SHORTEST = 30.0
 """Seconds for which the new version runs before it can be promoted."""
-WARM_UP = 10.0
-"""Seconds after the first call of the new version in which durations are not compared."""
 QUIET = 5.0
 """Seconds after the last call of a socket from which the totals of both sides are complete."""
 OVERDUE, HUNG = (5.0, 3), (60.0, 10)
@@ -68,95 +57,10 @@ TOLERATED_FAILURES, FATAL_FAILURES = 0.02, 0.5
 it is not promoted, and with certainly more than the second it is withdrawn.
 """
 
-_STAKES = (0.05, 0.2, 0.5, 0.85)
-"""The odds are the mean of those with each stake: small ones suit noisy values, large ones clear
-differences.
-"""
-_TIMES_AS_OFTEN = (2, 5, 20, 200)
-"""The stakes on more failures are the best ones for a version that fails so many times as often."""
-_PAIRS = 50
-"""The number of values that wait for a comparison."""
-_RUNS = 200
-"""The number of runs that a socket remembers."""
-_MOST_OPEN = 1000
-"""The number of open runs that are followed."""
-_PATIENCE = 20.0
-"""Seconds for which an open run delays the comparison of later ones.
-
-Failures end runs early, so in the order of their ends they would meet the successes of other runs.
-"""
 _FIRST_RUNS = 300
 """The runs of the new version that must end before a promotion, except `TOLERATED_FAILURES`."""
-_USUAL_CALLS = 50
-"""Successful calls of the old version that show its usual durations."""
-
-
 _RunCount = tuple[int, int]
 """Runs, and those of them that have failed."""
-_Gains = tuple[list[float], list[float]]
-"""Each stake times the score, for the claims that the new version is worse, and that it is good
-enough.
-"""
-
-
-def _staked(score: float) -> list[float]:
-    return [stake * score for stake in _STAKES]
-
-
-def _mean(*parts: list[float]) -> float:
-    return sum(map(sum, parts)) / sum(map(len, parts))
-
-
-def _failure_gains(test: SequentialTests) -> _Gains:
-    """Score values that are 1 for a success.
-
-    No additional failures are tolerated, and 2 % more are refused.
-    """
-    old = _mean(test.old)
-    new = _mean(test.new)
-    both = _mean(test.old, test.new)
-    # If the versions are equal, a failure falls on each of these calls with the same probability.
-    excess = (1 - new) / (1 - both) - 1 if both < 1 else 0.0
-    peers = len(test.old) / len(test.new)
-    worse = [excess * (times - 1) / (times + peers) for times in _TIMES_AS_OFTEN]
-    # Beside a version that fails often itself, a small difference would take hours to exclude.
-    refused = min(max(0.02, 0.8 * test.usual), 0.05)
-    test.usual += 0.01 * (1 - old - test.usual)
-    return worse, _staked(new - (1 - refused) * old)
-
-
-def _slow_call_gains(test: SequentialTests) -> _Gains:
-    """Score values that are 0 for an unusually slow call.
-
-    3 % more of them are tolerated, and 6 % refused.
-    """
-    old = _mean(test.old)
-    new = _mean(test.new)
-    return _staked(0.97 * old - new), _staked(new - 0.94 * old)
-
-
-def _duration_gains(test: SequentialTests) -> _Gains:
-    """Score durations: up to 1.5 times is tolerated, twice refused, and a millisecond is noise."""
-    worse = good = 0
-    for old in test.old:
-        for new in test.new:
-            worse += 1 if new > 1.5 * old and new > old + 0.001 else -1
-            good += -1 if new > 2 * old and new > old + 0.0015 else 1
-    pairs = len(test.old) * len(test.new)
-    return _staked(worse / pairs), _staked(good / pairs)
-
-
-FIRST_ATTEMPTS, OUTCOMES, DURATIONS, SLOW_CALLS = "attempts", "outcomes", "durations", "slow"
-RUN_ATTEMPTS, RUN_OUTCOMES, RUN_DURATIONS = "run attempts", "run outcomes", "run durations"
-_MEASURES: dict[str, Callable[[SequentialTests], _Gains]] = {
-    FIRST_ATTEMPTS: _failure_gains,
-    OUTCOMES: _failure_gains,
-    DURATIONS: _duration_gains,
-    SLOW_CALLS: _slow_call_gains,
-    RUN_OUTCOMES: _failure_gains,
-    RUN_ATTEMPTS: _failure_gains,
-    RUN_DURATIONS: _duration_gains,
-}
 
 
 class RunningCall(NamedTuple):
@@ -180,191 +84,6 @@ class Decision(NamedTuple):
 
     action: Action
     reason: str
-
-
-def observe(evidence: Evidence, attempt: Attempt, *, is_new: bool) -> None:
-    """Add an attempt to the evidence, in the order in which attempts ended.
-
-    A caught failure counts, since a version whose calls are all caught is still broken.
-    """
-    attempt = _without_first_poll(attempt)
-    if not is_judged(attempt):
-        return
-    is_first = attempt.attempt <= 1
-    has_ended = attempt.status != CallStatus.RETRYING
-    succeeded = not has_failed(attempt)
-    if (socket := evidence.sockets.get(attempt.socket)) is None:
-        socket = evidence.sockets[attempt.socket] = SocketEvidence(SideTotals(), SideTotals())
-    if is_first:
-        _count(socket, attempt, is_new)
-    _follow(evidence, attempt, is_new)
-    # `is_first` is the start value of the checksum: a run counts once more for its retries.
-    if not (is_first or has_ended) or _is_repeated(socket, crc32(attempt.run.encode(), is_first)):
-        return
-    if is_first:
-        side = socket.new if is_new else socket.old
-        side.runs += 1
-        side.failed_runs += not succeeded
-        _compare(socket, FIRST_ATTEMPTS, succeeded, is_new)
-    if has_ended:
-        _compare(socket, OUTCOMES, succeeded, is_new)
-    if succeeded:
-        _compare_duration(socket, attempt, is_new)
-
-
-def observe_new_socket(evidence: Evidence, attempt: Attempt) -> None:
-    """Add an attempt of a new socket; only the last one of a call counts."""
-    if attempt.status == CallStatus.RETRYING or not is_judged(attempt):
-        return
-    socket = evidence.sockets.setdefault(attempt.socket, SocketEvidence(SideTotals(), SideTotals()))
-    _count(socket, attempt, is_new=True)
-    _follow(evidence, attempt, is_new=True)
-    if not _is_repeated(socket, crc32(attempt.run.encode())):
-        socket.new.runs += 1
-        socket.new.failed_runs += attempt.status == CallStatus.FAILED
-
-
-def _follow(evidence: Evidence, attempt: Attempt, is_new: bool) -> None:
-    """Add an attempt to its open run."""
-    socket = evidence.sockets[attempt.socket]
-    # A first call that has sent nothing is its whole run.
-    is_alone = attempt.call == attempt.run and not (attempt.outputs or attempt.is_step)
-    if (run := evidence.open_runs.get(attempt.run)) is None:
-        is_sent_again = is_alone and crc32(attempt.run.encode(), 1) in socket.runs
-        if is_sent_again or not _is_followed(evidence, attempt.run):
-            return
-        run = OpenRun(is_new, evidence.new_runs, attempt.finished / 1e6)
-        evidence.open_runs[attempt.run] = run
-        evidence.new_runs += is_new
-    calls = run.sockets.setdefault(attempt.socket, RunCalls())
-    calls.has_failed_attempt |= has_failed(attempt)
-    calls.has_failed_call |= attempt.status == CallStatus.FAILED
-    if attempt.status == CallStatus.FINISHED and _is_warm(socket, attempt):
-        calls.timed += 1
-        calls.seconds += attempt.duration
-    run.has_ended = is_alone and attempt.status != CallStatus.RETRYING and not attempt.is_poll
-    if run.has_ended and len(evidence.open_runs) == 1:
-        _compare_run(evidence, evidence.open_runs.pop(attempt.run))
-    while len(evidence.open_runs) > _MOST_OPEN:
-        evidence.one_in *= 2
-        runs = evidence.open_runs.items()
-        evidence.open_runs = {id_: run for id_, run in runs if _is_followed(evidence, id_)}
-
-
-def _is_followed(evidence: Evidence, run: str) -> bool:
-    """Return whether a run is in the sample, which depends on neither its side nor its outcome."""
-    if evidence.one_in == 1:
-        return True
-    digest = blake2b(run.encode(), digest_size=8, person=b"verdict").digest()
-    return int.from_bytes(digest) % evidence.one_in == 0
-
-
-def compare_runs(evidence: Evidence, ended: Container[str], now: float) -> None:
-    """Compare the open runs that have ended, and the attempts of those that fail but continue.
-
-    All attempts of the `ended` runs must have been observed.
-    """
-    is_in_turn = True
-    for id_, run in list(evidence.open_runs.items()):
-        run.has_ended |= id_ in ended
-        is_in_turn &= run.has_ended or _has_failure(run) or now - run.seen >= _PATIENCE
-        if is_in_turn:
-            _compare_run(evidence, run)
-            if run.has_ended:
-                del evidence.open_runs[id_]
-    # Runs that join the sample lack their earlier calls, so it grows only when few are open.
-    if evidence.one_in > 1 and len(evidence.open_runs) < _MOST_OPEN // 20:
-        evidence.one_in //= 2
-
-
-def _has_failure(run: OpenRun) -> bool:
-    return any(calls.has_failed_attempt for calls in run.sockets.values())
-
-
-def _compare_run(evidence: Evidence, run: OpenRun) -> None:
-    """Compare what is certain of a run, and has not been compared yet."""
-    failed: dict[str, bool] = {}
-    for name, calls in run.sockets.items():
-        socket = evidence.sockets[name]
-        if not calls.are_attempts_compared and (run.has_ended or calls.has_failed_attempt):
-            calls.are_attempts_compared = True
-            side = socket.new if run.is_new else socket.old
-            side.whole_runs += 1
-            side.failed_whole_runs += calls.has_failed_attempt
-            _compare(socket, RUN_ATTEMPTS, not calls.has_failed_attempt, run.is_new)
-        if run.has_ended:
-            _compare(socket, RUN_OUTCOMES, not calls.has_failed_call, run.is_new)
-            if calls.timed:
-                _compare(socket, RUN_DURATIONS, calls.seconds / calls.timed, run.is_new)
-            processor = processor_of(SocketName(name))
-            failed[processor] = failed.get(processor, False) or calls.has_failed_call
-    for processor, has_failed_call in failed.items():
-        _add(_tests(evidence.processors, processor), RUN_OUTCOMES, not has_failed_call, run.is_new)
-
-
-def _is_warm(socket: SocketEvidence, attempt: Attempt) -> bool:
-    return bool(socket.first_start) and attempt.started >= socket.first_start + WARM_UP * 1e6
-
-
-def _without_first_poll(attempt: Attempt) -> Attempt:
-    """Return a first attempt that polls as one that has succeeded."""
-    is_first_poll = attempt.is_poll and attempt.attempt <= 1
-    return structs.replace(attempt, status=CallStatus.FINISHED) if is_first_poll else attempt
-
-
-def _compare_duration(socket: SocketEvidence, attempt: Attempt, is_new: bool) -> None:
-    if _is_warm(socket, attempt):
-        _compare(socket, DURATIONS, attempt.duration, is_new)
-        if socket.slow_above:
-            _compare(socket, SLOW_CALLS, attempt.duration <= socket.slow_above, is_new)
-
-
-def _count(socket: SocketEvidence, attempt: Attempt, is_new: bool) -> None:
-    side = socket.new if is_new else socket.old
-    side.calls += 1
-    socket.last_end = max(socket.last_end, attempt.started + int(attempt.duration * 1e6))
-    if is_new and not socket.first_start:
-        socket.first_start = attempt.started
-    if attempt.status != CallStatus.FINISHED:
-        side.failed += 1
-        return
-    bucket = bucket_of(attempt.duration)
-    side.durations[bucket] = side.durations.get(bucket, 0) + 1
-    if not is_new and (side.calls - side.failed) % _USUAL_CALLS == 0:
-        usual = side.percentile(95) or 0.0
-        socket.slow_above = max(2 * usual, usual + 0.01)
-
-
-def _is_repeated(socket: SocketEvidence, run: int) -> bool:
-    was_seen = socket.runs.pop(run, 0)
-    socket.runs[run] = 1
-    if len(socket.runs) > _RUNS:
-        del socket.runs[next(iter(socket.runs))]
-    return bool(was_seen)
-
-
-def _compare(socket: SocketEvidence, name: str, value: float, is_new: bool) -> None:
-    _add(_tests(socket.comparisons, name), name, value, is_new)
-
-
-def _tests(by_name: dict[str, SequentialTests], name: str) -> SequentialTests:
-    if name not in by_name:
-        by_name[name] = SequentialTests([0.0] * len(_STAKES), [0.0] * len(_STAKES))
-    return by_name[name]
-
-
-def _add(test: SequentialTests, measure: str, value: float, is_new: bool) -> None:
-    waiting = test.new if is_new else test.old
-    waiting.append(float(value))
-    if test.old and test.new:
-        worse, good = _MEASURES[measure](test)
-        for index in range(len(_STAKES)):
-            test.worse[index] += log1p(worse[index])
-            test.good[index] += log1p(good[index])
-        test.old = []
-        test.new = []
-    elif len(waiting) > _PAIRS:
-        del waiting[0]
 
 
 def _log_odds(*parts: Sequence[float]) -> float:
@@ -425,7 +144,7 @@ def _run_counts(side: SideTotals) -> tuple[_RunCount, _RunCount]:
 def _log_odds_of_fatal(runs: int, failed: int) -> float:
     """Return the logarithm of the odds that more runs fail than `FATAL_FAILURES`."""
     passed = runs - failed
-    failure, success = (_staked(score) for score in (1 / FATAL_FAILURES - 1, -1))
+    failure, success = (staked(score) for score in (1 / FATAL_FAILURES - 1, -1))
     return _log_odds(
         [failed * log1p(gain) for gain in failure],
         [passed * log1p(loss) for loss in success],
@@ -435,7 +154,7 @@ def _log_odds_of_fatal(runs: int, failed: int) -> float:
 def _faults(evidence: Evidence, running: Sequence[RunningCall], now: float) -> Iterator[str]:
     limit = log(WITHDRAWAL_ODDS * max(1, len(evidence.sockets)))
     for name, socket in evidence.sockets.items():
-        for measure in _MEASURES:
+        for measure in MEASURES:
             if (test := socket.comparisons.get(measure)) and _log_odds(test.worse) >= limit:
                 yield f"{name} {_difference(measure, socket.old, socket.new)}"
         is_busy = now - socket.last_end / 1e6 < QUIET or any(
@@ -449,7 +168,7 @@ def _faults(evidence: Evidence, running: Sequence[RunningCall], now: float) -> I
         # In an outage, calls of the old version are blocked as well.
         peers = (other for other in running if other.socket == call.socket and not other.is_new)
         of_call = evidence.sockets.get(call.socket)
-        is_known = of_call and of_call.old.calls - of_call.old.failed >= _USUAL_CALLS
+        is_known = of_call and of_call.old.calls - of_call.old.failed >= USUAL_CALLS
         if of_call and is_known and all(other.seconds * HUNG[1] < call.seconds for other in peers):
             yield (
                 f"{call.socket} hangs: a call has run for {duration(int(call.seconds))}, "
@@ -459,7 +178,7 @@ def _faults(evidence: Evidence, running: Sequence[RunningCall], now: float) -> I
 
 def _are_totals_complete(evidence: Evidence, measure: str) -> bool:
     """Return false if the totals lack runs that succeed, but count those that have failed."""
-    return measure == FIRST_ATTEMPTS or all(map(_has_failure, evidence.open_runs.values()))
+    return measure == FIRST_ATTEMPTS or all(run.has_failure for run in evidence.open_runs.values())
 
 
 def _total_log_odds(old: _RunCount, new: _RunCount) -> float:
@@ -471,7 +190,7 @@ def _total_log_odds(old: _RunCount, new: _RunCount) -> float:
     share = new_runs / max(1, old_runs + new_runs)
     failed = old_failed + new_failed
     return _log_odds(
-        [new_failed * log(times) - failed * log1p(share * (times - 1)) for times in _TIMES_AS_OFTEN]
+        [new_failed * log(times) - failed * log1p(share * (times - 1)) for times in TIMES_AS_OFTEN]
     )
 
 
@@ -540,7 +259,7 @@ def _open_runs(evidence: Evidence) -> str:
     """Return a reason to wait if the first runs of the new version may still fail."""
     first = [run for run in evidence.open_runs.values() if run.is_new and run.number < _FIRST_RUNS]
     # A run with a failure has been compared, and its retries may take hours.
-    count = sum(not (run.has_ended or _has_failure(run)) for run in first)
+    count = sum(not (run.has_ended or run.has_failure) for run in first)
     if count > TOLERATED_FAILURES * min(_FIRST_RUNS, evidence.new_runs):
         return f"waiting for the end of {plural(count, 'run')} of the new version"
     return ""

@@ -146,6 +146,7 @@ SUBJECTS = {
     "canaries": (
         "agentd/worker/intake/canary_line.py",
         "flowctl/model/cluster/rollouts.py",
+        "flowctl/planning/comparisons.py",
         "flowctl/planning/verdict.py",
         "flowctl/services/networks/canaries.py",
         "flowctl/services/networks/rollouts.py",

@@ -1,8 +1,8 @@
-"""What the calls of a rollout have shown so far; `planning/verdict.py` collects and judges it.
+"""What the calls of a rollout have shown so far; `planning/verdict.py` judges it.
 
 In a rollout, a new version of a processor runs beside the old one; these are its two *sides*.
-`planning/verdict.py` explains odds, stakes and measures. `Evidence` is stored as JSON in the row of
-the rollout.
+`planning/comparisons.py` collects the evidence, and explains odds, stakes and measures. `Evidence`
+is stored as JSON in the row of the rollout.
 """
 
 from __future__ import annotations
@@ -110,6 +110,11 @@ class OpenRun(Struct, array_like=True):
     """The end of its first attempt, in seconds since 1970."""
     sockets: dict[str, RunCalls] = {}
     has_ended: bool = False
+
+    @property
+    def has_failure(self) -> bool:
+        """Whether an attempt of the run has failed."""
+        return any(calls.has_failed_attempt for calls in self.sockets.values())
 
 
 class Evidence(Struct):

@@ -12,7 +12,8 @@ from msgspec import structs
 
 from flowctl.model.calls.call_events import Attempt
 from flowctl.model.cluster.evidence import Evidence, evidence_of
-from flowctl.planning.verdict import Action, RunningCall, decide, observe, observe_new_socket
+from flowctl.planning.comparisons import observe, observe_new_socket
+from flowctl.planning.verdict import Action, RunningCall, decide
 from tests.releases import START, Code, Version, attempt, release, traffic
 
 SOUND = Code(failures=0)
