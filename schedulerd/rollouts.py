@@ -27,6 +27,7 @@ from flowctl.planning.comparisons import compare_runs, observe, observe_new_sock
 from flowctl.planning.verdict import Action, Decision, RunningCall, decide
 from flowctl.services.control import Control
 from flowctl.services.networks import canaries
+from flowctl.services.queues import stored_calls
 from flowctl.services.records.commit_events import batches_after
 
 log = logging.getLogger(__name__)
@@ -108,7 +109,7 @@ def _ended_runs(control: Control, rollout: Rollout, evidence: Evidence) -> set[s
     states = control.store.traffic.runs.states(unknown) if unknown else {}
     busy = [state for state in states.values() if not state.is_at_rest]
     timed = [calls.call for state in busy for calls in state.waits if calls.status in _TIMED]
-    due_times = control.store.timers.due_times(timed) if timed else {}
+    due_times = stored_calls.due_times(control, timed) if timed else {}
     limit = max(rollout.deadline, control.clock.now())
     late = {call for call, due_at in due_times.items() if due_at > limit}
     return unknown - {
