@@ -165,6 +165,10 @@ class Undecided(FlowError):
     """A canary got no verdict within its time limit, and keeps its share of the runs."""
 
 
+class Warned(FlowError):
+    """A plan has warnings, and `--strict` is given."""
+
+
 class Denied(FlowError):
     """The user or component lacks permission."""
 

@@ -19,13 +19,14 @@ WITHDRAWN = 11
 UNDECIDED = 12
 DIFFERENT = 13
 UNTRIED = 14
+WARNED = 15
 TIMEOUT = 124
 INTERRUPTED = 130
 CLOSED_PIPE = 141
 
 MEANINGS = {
     OK: "success",
-    FAILED: "the command or the call failed",
+    FAILED: "the command or the call failed; wait --exit-code: no run or call succeeded",
     USAGE: "invalid command line, setting or file name",
     PARTIAL: "partial success: some objects failed",
     NOT_FOUND: "object not found",
@@ -35,10 +36,11 @@ MEANINGS = {
     UNHEALTHY: "status, doctor or alerts --exit-code found a problem",
     CHANGES: "plan --exit-code or diff --exit-code: there are changes",
     BAD_INPUT: "invalid recipe or other input",
-    WITHDRAWN: "--wait: the canary was withdrawn",
-    UNDECIDED: "--wait: the canary is undecided",
+    WITHDRAWN: "--wait or wait rollout: the canary was withdrawn",
+    UNDECIDED: "--wait or wait rollout: the canary is undecided",
     DIFFERENT: "plan --against: results differ, calls fail now, or the code cannot be loaded",
     UNTRIED: "plan --against: functions change, but too little could be compared",
+    WARNED: "plan --strict or apply --strict: there are warnings",
     TIMEOUT: "timeout",
     INTERRUPTED: "interrupted with Ctrl-C",
     CLOSED_PIPE: "the reader of stdout closed the pipe",
@@ -60,6 +62,7 @@ _CODES: tuple[tuple[type[errors.FlowError], int], ...] = (
     (errors.PublishFailed, PARTIAL),
     (errors.Withdrawn, WITHDRAWN),
     (errors.Undecided, UNDECIDED),
+    (errors.Warned, WARNED),
     (errors.TimedOut, TIMEOUT),
     (errors.CallFailed, FAILED),
 )

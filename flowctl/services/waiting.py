@@ -13,6 +13,7 @@ from flowctl.clock import Clock, until_deadline, within
 from flowctl.errors import FlowError, Refused, TimedOut
 from flowctl.system.backoff import Backoff
 from flowctl.system.polling import poll
+from flowctl.system.progress_lines import ProgressLines
 
 LONGER = "increase --timeout"
 PAUSES = Backoff(0.005, 0.1, factor=1.5)
@@ -66,8 +67,8 @@ def until(
 ) -> str:
     """Call `probe` until its condition is true, with growing pauses; return its last sentence.
 
-    `on_change` is called with every new sentence. A timeout of 0 waits for ever, or until the
-    deadline of `clock.within`.
+    `on_change` is called with new sentences, at the rate of `ProgressLines`. A timeout of 0 waits
+    for ever, or until the deadline of `clock.within`.
 
     Raises:
         TimedOut: the time is up; the message contains the last sentence.
@@ -76,6 +77,7 @@ def until(
     began = clock.monotonic()
     sentence = ""
     blocked_at = math.inf
+    lines = ProgressLines(on_change, clock.monotonic)
     for _ in poll(PAUSES._replace(cap=longest)):
         state = probe()
         now = clock.monotonic()
@@ -84,7 +86,7 @@ def until(
         if state.sentence != sentence:
             sentence = state.sentence
             blocked_at = math.inf
-            on_change(sentence)
+        lines.show(sentence)
         blocked_at = min(blocked_at, now) if state.is_blocked else math.inf
         if now - blocked_at >= state.grace:
             raise Refused(sentence, remedy=state.best_remedy())

@@ -140,6 +140,7 @@ LINES = (
     "data add shop/rows three --url https://127.0.0.1/a",
     "wait processor shop/price --for deleted --timeout 1s",
     "wait call {shop_finished}",
+    "wait call {shop_failed0} --exit-code",
     # Change
     f"scale shop/price=5 {_WAIT}",
     *(f"{verb} shop/price {_WAIT}" for verb in ("pause", "resume", "start")),
@@ -308,11 +309,6 @@ SPARES_NETWORKS = ("secret new-key", "context add", "context import")
 NARROWED = ("errors ls", "errors explain", "ls calls")
 """Listings on which each of the `SELECTIONS` that they have shows less."""
 
-WITHOUT_QUESTION = (
-    "alerts rm-channel", "context rm", "queue move", "queue rm", "schedule rm", "secret rm", "token rm",
-)  # fmt: skip
-"""Commands that accept `-y` only so that scripts can give it to every change."""
-
 ELSEWHERE = {
     "demo": "--theme",
     "dev": "--celery --django --log --theme",
@@ -322,8 +318,8 @@ ELSEWHERE = {
     "library update": "--overwrite",
     "up": "--agents --detach --slots",
     "down": "--force",
-    "plan": "--against --celery --django --sample --task --timeout",
-    "apply": "--celery --django",
+    "plan": "--against --celery --django --sample --strict --task --timeout",
+    "apply": "--celery --django --strict",
     "diff": "--celery --django",
     "export": "--from",
     "ui": "--ascii --behind-proxy --bell --certificate --command --host --key --keymap --mouse --port "

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Callable, Sequence
+from functools import partial
 from typing import Annotated
 
 import typer
@@ -48,6 +49,7 @@ from flowctl.services.calls.results import RecordedCall, recorded_outcome
 from flowctl.services.calls.stalled_calls import StallWatch
 from flowctl.services.control import Control
 from flowctl.services.networks import parameters
+from flowctl.system.progress_lines import ProgressLines
 
 call_app = command_app()
 send_app = command_app()
@@ -258,16 +260,12 @@ def _progress(
     session: Session, control: Control, pending: PendingCall, stall: StallWatch | None
 ) -> Callable[[str], None]:
     """Return a function that checks for a stall, and prints changed states after two seconds."""
-    began = control.clock.monotonic()
-    last_progress = ""
+    lines = ProgressLines(partial(print_message, session.flags), control.clock.monotonic, delay=2)
 
     def show_progress(sentence: str) -> None:
-        nonlocal last_progress
         if stall:
             stall.check_call(pending.ids[0])
-        if sentence != last_progress and control.clock.monotonic() - began > 2:
-            last_progress = sentence
-            print_message(session.flags, f"waiting: {sentence}")
+        lines.show(f"waiting: {sentence}")
 
     return show_progress
 

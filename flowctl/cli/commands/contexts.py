@@ -11,7 +11,6 @@ from msgspec import structs
 from flowctl.cli.frame.completion import complete_context
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import print_message, show_done, show_sheet, show_table
-from flowctl.cli.frame.parameters import NoPrompt
 from flowctl.cli.frame.session import read_text, session_of
 from flowctl.cli.frame.settled import settle
 from flowctl.config.contexts import DEFAULT, Context
@@ -205,7 +204,7 @@ def import_(
 
 
 @app.command(name="rm", epilog="flowctl context rm test")
-def rm(ctx: typer.Context, name: Name, _yes: NoPrompt = False) -> None:
+def rm(ctx: typer.Context, name: Name) -> None:
     """Remove a context from the configuration file; its cluster is not changed."""
     session = session_of(ctx)
     contexts.remove(session.own_settings, name)

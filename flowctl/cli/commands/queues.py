@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
+from functools import partial
 from typing import Annotated
 
 import typer
@@ -19,7 +20,7 @@ from flowctl.cli.frame.output import (
     show_pages,
     show_table,
 )
-from flowctl.cli.frame.parameters import NoPrompt, Yes
+from flowctl.cli.frame.parameters import Yes
 from flowctl.cli.frame.session import Session, session_of
 from flowctl.errors import InvalidInput
 from flowctl.model.addresses import QueueName, is_dead
@@ -33,6 +34,7 @@ from flowctl.services.queues import hidden_messages, queues
 from flowctl.services.queues import trash as bins
 from flowctl.services.queues.cancelled_runs import describe_left_out
 from flowctl.services.waits import blocked_messages
+from flowctl.system.progress_lines import ProgressLines
 from flowctl.text.formatting import plural
 
 app = command_app(group=True)
@@ -128,8 +130,10 @@ def purge(
         what = "Permanently delete" if for_good else "Move to the trash"
         session.confirm(f"{what} {plural(waiting, 'message')} of {name}?", yes=yes)
 
+        lines = ProgressLines(partial(print_message, session.flags), control.clock.monotonic)
+
         def show_progress(moved: int, total: int) -> None:
-            print_message(session.flags, f"{moved:,} of {plural(total, 'message')}")
+            lines.show(f"{moved:,} of {plural(total, 'message')}")
 
         count = queues.purge(control, name, for_good=for_good, progress=show_progress)
         _show_count(session, name, "removed", count)
@@ -148,7 +152,6 @@ def rm(
     ids: Ids = None,
     dead: Dead = False,
     for_good: ForGood = False,
-    _yes: NoPrompt = False,
 ) -> None:
     """Move single messages of a queue to the trash."""
     if not ids:
@@ -226,7 +229,6 @@ def move(
     ],
     ids: Ids = None,
     limit: Limit = 0,
-    _yes: NoPrompt = False,
 ) -> None:
     """Move messages from one queue to another."""
     session = session_of(ctx)

@@ -32,9 +32,9 @@ from flowctl.cli.frame.output import (
 )
 from flowctl.cli.frame.parameters import Celery, Django, Timeout, Wait, Yes
 from flowctl.cli.frame.session import Session, read_stdin, session_of
-from flowctl.cli.frame.settled import settle
+from flowctl.cli.frame.settled import WARNINGS, settle
 from flowctl.cli.frame.streams import write_stderr
-from flowctl.errors import InvalidInput
+from flowctl.errors import InvalidInput, Warned
 from flowctl.recipe.syntax.times import moment, seconds
 from flowctl.render.basics.table import builtin
 from flowctl.render.networks.changes import diff_text, plan_document, plan_text
@@ -42,6 +42,7 @@ from flowctl.services.control import Control
 from flowctl.services.networks import applying, recipes, rollouts, versions, withdrawn_code
 from flowctl.services.networks.recipes import Plan
 from flowctl.services.object_names import the_network
+from flowctl.text.formatting import plural
 
 if TYPE_CHECKING:
     from flowctl.model.calls.comparisons import Comparison
@@ -86,6 +87,13 @@ Within = Annotated[
 ExitCode = Annotated[
     bool,
     typer.Option("--exit-code", help=f"Exit with code {exit_codes.CHANGES} if there are changes."),
+]
+Strict = Annotated[
+    bool,
+    typer.Option(
+        "--strict",
+        help=f"Exit with code {exit_codes.WARNED} and change nothing if there are warnings.",
+    ),
 ]
 
 
@@ -134,6 +142,7 @@ def plan(
         str, typer.Option("--out", help="Save the plan to this file, for `flowctl apply --plan`.")
     ] = "",
     exit_code: ExitCode = False,
+    strict: Strict = False,
     canary: Share = None,
     against: Against = "",
     socket: NamedSockets = None,
@@ -162,6 +171,8 @@ def plan(
         if since := moment(against, control.clock.now()):
             compared = _compare(session, control, parsed, plans, since, socket, sample, timeout)
     show_plans(session, plans, compared)
+    if strict:
+        _refuse_warnings()
     if out:
         save(out, recipes.save(plans))
         option = f" --canary {canary}" if canary else ""
@@ -268,6 +279,7 @@ def apply(
     comment: Comment = "",
     canary: Share = None,
     decide_within: Within = "",
+    strict: Strict = False,
     yes: Yes = False,
     wait: Wait = False,
     timeout: Timeout = "",
@@ -292,8 +304,20 @@ def apply(
         plans = rollouts.with_canaries(control, plans, canary, seconds(decide_within))
         # With --canary, even of 0, the code of a withdrawn canary causes only a warning.
         plans = withdrawn_code.review(control, plans, may_refuse=canary is None)
+        if strict and (WARNINGS or any(planned.warnings for planned in plans)):
+            warn(session, plans)
+            _refuse_warnings()
         confirm(session, control, plans, "Apply?", yes=yes)
         carry_out(session, control.with_comment(comment), plans, wait=wait, limit=limit)
+
+
+def _refuse_warnings() -> None:
+    """Raise `Warned` if the command has given a warning."""
+    if WARNINGS:
+        raise Warned(
+            f"{plural(len(WARNINGS), 'warning')} with --strict: nothing was changed",
+            remedy="remove the cause, or omit --strict",
+        )
 
 
 def _changing(plans: Sequence[Plan]) -> list[Plan]:

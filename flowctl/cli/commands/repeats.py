@@ -66,6 +66,7 @@ from flowctl.services.networks import sockets
 from flowctl.services.records.call_selectors import selecting
 from flowctl.services.runs import removed_failures
 from flowctl.services.values.edited_inputs import with_marks
+from flowctl.system.progress_lines import ProgressLines
 from flowctl.text import texts
 from flowctl.text.formatting import harmless, plural
 
@@ -467,7 +468,8 @@ def _replay_selected(
     print_message(flags, plan_text(plan).rstrip())
     if plan.calls:
         session.confirm(f"Repeat {plural(len(plan.calls), 'call')}?", yes=yes)
-    repeats = replay_plans.carry_out(control, plan, partial(print_message, flags))
+    lines = ProgressLines(partial(print_message, flags), control.clock.monotonic)
+    repeats = replay_plans.carry_out(control, plan, lines.show)
     if repeats or is_for_programs(flags):
         _show_repeats(session, control, repeats, "replayed")
 

@@ -12,7 +12,6 @@ from flowctl.cli.frame.completion import complete_socket
 from flowctl.cli.frame.flags import Flags
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import print_message, show_done
-from flowctl.cli.frame.parameters import NoPrompt
 from flowctl.cli.frame.session import session_of
 from flowctl.errors import InvalidInput
 from flowctl.model.networks.schedule import Catchup, Overlap, Schedule
@@ -90,7 +89,7 @@ def set_(
 
 
 @app.command(name="rm", epilog="flowctl schedule rm price.refresh")
-def rm(ctx: typer.Context, socket: Name, _yes: NoPrompt = False) -> None:
+def rm(ctx: typer.Context, socket: Name) -> None:
     """Remove the schedule of a task."""
     session = session_of(ctx)
     with session.control() as control:

@@ -9,7 +9,7 @@ import typer
 from flowctl.cli.frame.batch import for_each
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import print_message, show_done, show_table
-from flowctl.cli.frame.parameters import NoPrompt, Timeout, Wait
+from flowctl.cli.frame.parameters import Timeout, Wait
 from flowctl.cli.frame.secret_input import read_secret
 from flowctl.cli.frame.session import session_of
 from flowctl.model.addresses import network_in
@@ -81,7 +81,6 @@ def rm(
             "--force", help="Delete a secret that processors use; they stop until it is set."
         ),
     ] = False,
-    _yes: NoPrompt = False,
 ) -> None:
     """Delete secrets."""
     session = session_of(ctx)

@@ -12,7 +12,7 @@ from flowctl.cli.frame.batch import for_each
 from flowctl.cli.frame.flags import OutputFormat
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import emit, print_message, show_document, show_done, show_table
-from flowctl.cli.frame.parameters import CallerSockets, NoPrompt
+from flowctl.cli.frame.parameters import CallerSockets
 from flowctl.cli.frame.session import session_of
 from flowctl.model.cluster.access import Role
 from flowctl.presenters import wording
@@ -99,7 +99,6 @@ def ls(ctx: typer.Context) -> None:
 def rm(
     ctx: typer.Context,
     names: Annotated[list[str], typer.Argument(metavar="NAME...", help="Names of tokens.")],
-    _yes: NoPrompt = False,
 ) -> None:
     """Delete tokens; requests with them are refused at once."""
     session = session_of(ctx)

@@ -5,20 +5,18 @@ from __future__ import annotations
 import re
 from collections.abc import Callable
 from functools import partial
-from math import inf
 from typing import Annotated
 
 import typer
 
-from flowctl.cli.frame.flags import Flags
+from flowctl import exit_codes
 from flowctl.cli.frame.lazy import command_app
-from flowctl.cli.frame.output import print_message, show_done
+from flowctl.cli.frame.output import print_message, show_done, warn_ignored
 from flowctl.cli.frame.parameters import Targets, Timeout
 from flowctl.cli.frame.session import session_of
-from flowctl.clock import Clock
 from flowctl.errors import InvalidInput, NotFound
 from flowctl.model.calls.calls import Call
-from flowctl.model.calls.runs import RunState
+from flowctl.model.calls.runs import RunState, RunStatus
 from flowctl.model.ids import RunId, is_id
 from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.presenters import kinds
@@ -38,7 +36,9 @@ from flowctl.text.formatting import one_line, plural
 app = command_app()
 
 _DEPTH = re.compile(r"depth<(=?)(\d+)")
-_LINE_INTERVAL = 5.0
+_ENDS = ("ready", "done")
+"""The conditions that a run, a call or a rollout meets by its end."""
+_SUCCESSES = (RunStatus.DONE, CallStatus.FINISHED, CallStatus.JOINED, CallStatus.SUPERSEDED)
 CONDITIONS = ("ready", "exists", "deleted", "empty", "depth<N", "done")
 
 
@@ -46,6 +46,7 @@ CONDITIONS = ("ready", "exists", "deleted", "empty", "depth<N", "done")
     name="wait",
     epilog=(
         "flowctl wait processor price --timeout 5m\n"
+        "flowctl wait run 3f9a1c 77b0e2 --exit-code\n"
         "flowctl wait queue price.total --for 'depth<100'"
     ),
 )
@@ -57,54 +58,77 @@ def wait(
         typer.Option("--for", help="Condition: ready, exists, deleted, empty, depth<N or done."),
     ] = "ready",
     timeout: Timeout = "",
+    exit_code: Annotated[
+        bool,
+        typer.Option(
+            "--exit-code",
+            help="Exit with code 1 if the runs or calls have failed, were cancelled or have "
+            "expired, and with 3 if they have succeeded in part.",
+        ),
+    ] = False,
 ) -> None:
     """Wait until objects are ready, or meet the condition given with --for.
 
     It ends with the reason if the condition cannot be met, as when a processor is in error.
+    For a rollout it awaits the verdict: exit code 11 if it is withdrawn, 12 if undecided.
     """
     session = session_of(ctx)
     limit = seconds(timeout)
-    probe = _probe(condition)
+    _probe(condition)  # refuses an invalid one before the cluster is opened
     targets = address(what)
+    if not (condition in _ENDS and any(kind in ("run", "call", "rollout") for kind, _ in targets)):
+        warn_ignored(session.flags, {"--exit-code": exit_code}, "without the end of a run or call")
+    statuses = []
+
+    def report(sentence: str) -> None:
+        print_message(session.flags, f"waiting: {sentence}")
+
     with session.control(timeout=limit) as control:
         for kind, name in targets:
             if not name:
                 raise InvalidInput(f"which {kind}?", remedy=f"flowctl wait {kind} NAME")
-            check: Callable[[], waiting.ConditionState] = partial(probe, control, kind, name)
-            progress = None
-            if kind == "run" and condition in ("ready", "done"):
-                progress = RunProgress(control, name)
-                check = partial(_once_recorded, control, progress.check, name)
-            elif kind == "call" and condition in ("ready", "done"):
-                check = partial(_unless_stalled, StallWatch(control), check, name)
-            reported = _ProgressLines(session.flags, control.clock, check)
-            outcome = waiting.until(reported.check, control.clock, timeout=limit)
-            document = _run_document(progress.state) if progress else {}
-            if kind == "call" and condition in ("ready", "done"):
-                document = {"status": calls.find(control, name).status}
+            if kind == "rollout" and condition in _ENDS:
+                outcome, document = _await_promotion(control, name, limit, report)
+            else:
+                outcome, document = _await(control, (kind, name), condition, limit, report)
+                statuses += [document["status"]] if document else []
             show_done(session.flags, kind, name, outcome, document)
+    if exit_code and not all(status in _SUCCESSES for status in statuses):
+        is_partial = any(status in (*_SUCCESSES, RunStatus.PARTIAL) for status in statuses)
+        raise typer.Exit(exit_codes.PARTIAL if is_partial else exit_codes.FAILED)
 
 
-class _ProgressLines:
-    """Prints the state of a wait when it has changed, at most once in `_LINE_INTERVAL`."""
+def _await(
+    control: Control,
+    target: tuple[str, str],
+    condition: str,
+    limit: float,
+    report: Callable[[str], None],
+) -> tuple[str, dict[str, object]]:
+    """Return the last state as a sentence, and the JSON keys of a run or call that has ended."""
+    kind, name = target
+    check: Callable[[], waiting.ConditionState] = partial(_probe(condition), control, kind, name)
+    until = partial(waiting.until, clock=control.clock, timeout=limit, on_change=report)
+    if kind == "run" and condition in _ENDS:
+        progress = RunProgress(control, name)
+        outcome = until(partial(_once_recorded, control, progress.check, name))
+        return outcome, _run_document(progress.state)
+    if kind == "call" and condition in _ENDS:
+        outcome = until(partial(_unless_stalled, StallWatch(control), check, name))
+        return outcome, {"status": calls.find(control, name).status}
+    return until(check), {}
 
-    def __init__(
-        self, flags: Flags, clock: Clock, check: Callable[[], waiting.ConditionState]
-    ) -> None:
-        self._flags = flags
-        self._clock = clock
-        self._check = check
-        self._sentence = ""
-        self._next_at = -inf
 
-    def check(self) -> waiting.ConditionState:
-        state = self._check()
-        now = self._clock.monotonic()
-        if not state.done and state.sentence != self._sentence and now >= self._next_at:
-            self._sentence = state.sentence
-            self._next_at = now + _LINE_INTERVAL
-            print_message(self._flags, f"waiting: {state.sentence}")
-        return state
+def _await_promotion(
+    control: Control, name: str, limit: float, report: Callable[[str], None]
+) -> tuple[str, dict[str, object]]:
+    """Return the same as `_await` for a rollout; raises as `rollouts.require_promotion` does."""
+    from flowctl.planning.rollout_reports import sentence
+    from flowctl.services.networks import rollouts  # loads the modules of plans
+
+    rollout = rollouts.await_verdict(control, rollouts.find(control, name), limit, report)
+    rollouts.require_promotion([rollout])
+    return sentence(rollout), {"status": rollout.state}
 
 
 def _run_document(state: RunState | None) -> dict[str, object]:

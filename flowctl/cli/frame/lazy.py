@@ -6,7 +6,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from functools import partial
+from functools import cache, partial
 from importlib import import_module
 from itertools import zip_longest
 from typing import Any, NamedTuple
@@ -15,7 +15,9 @@ import typer
 from typer.core import TyperCommand, TyperGroup
 
 from flowctl import exit_codes
+from flowctl.cli.frame.effects import EFFECTS, Changes
 from flowctl.cli.frame.occurrences import note_words
+from flowctl.cli.frame.settled import WARNINGS
 from flowctl.cli.frame.streams import write_stderr
 from flowctl.cli.frame.typer_internals import type_label
 
@@ -148,7 +150,32 @@ def load(place: CommandPlace, name: str) -> Any:
     command = typer.main.get_command(app)
     command.name = name
     command.help = command.help or place.help
+    _accept_yes(command, name)
     return format_help(command)
+
+
+def _accept_yes(command: Any, path: str) -> None:
+    """Give `-y` to each command that changes something without a prompt, as scripts expect."""
+    for name, subcommand in getattr(command, "commands", {}).items():
+        _accept_yes(subcommand, f"{path} {name}")
+    changes = path in EFFECTS and EFFECTS[path].changes is not Changes.NOTHING
+    if changes and not any("--yes" in parameter.opts for parameter in command.params):
+        command.params.append(_unused_yes())
+
+
+@cache
+def _unused_yes() -> Any:
+    """Return an option `-y` whose value no command receives."""
+    text = "Accepted as by other changes; there is no prompt."
+
+    def declare(yes: bool = typer.Option(False, "-y", "--yes", help=text)) -> None:
+        pass
+
+    app = command_app()
+    app.command()(declare)
+    (option,) = typer.main.get_command(app).params
+    option.expose_value = False
+    return option
 
 
 def format_help(command: Any) -> Any:
@@ -239,6 +266,7 @@ class CheckedCommand(TyperCommand):
         """Run the command."""
         from flowctl.cli.frame.given_options import checked  # help does not need it
 
+        WARNINGS.clear()
         with checked(ctx):
             return super().invoke(ctx)
 

@@ -22,7 +22,7 @@ from msgspec.structs import replace
 
 from flowctl.cli.frame.flags import Flags, OutputFormat, colorful
 from flowctl.cli.frame.output_filters import run_jq, shape_table
-from flowctl.cli.frame.settled import SETTLED, settle
+from flowctl.cli.frame.settled import SETTLED, WARNINGS, settle
 from flowctl.cli.frame.streams import is_utf8, write_stderr
 from flowctl.errors import InvalidInput
 from flowctl.regex import lazy_compile
@@ -79,6 +79,8 @@ def emit_csv(text: str) -> None:
 
 def print_message(flags: Flags, text: str) -> None:
     """Write a message to stderr, unless `--quiet` is given."""
+    if text.startswith("warning: "):
+        WARNINGS.append(text.removeprefix("warning: "))
     if not flags.quiet:
         sys.stdout.flush()
         write_stderr(text + "\n")

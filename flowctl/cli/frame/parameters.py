@@ -44,9 +44,6 @@ OfTask = Annotated[
     ),
 ]
 Yes = Annotated[bool, typer.Option("-y", "--yes", help="Skip the confirmation prompt.")]
-NoPrompt = Annotated[
-    bool, typer.Option("-y", "--yes", help="Accepted as by other changes; there is no prompt.")
-]
 Interrupt = Annotated[
     bool,
     typer.Option("--force", help="Interrupt running calls; they run again from the beginning."),

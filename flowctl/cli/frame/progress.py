@@ -1,17 +1,23 @@
-"""Progress of a run on stderr: a bar on a terminal, a line every ten seconds in a log."""
+"""Progress of a run on stderr: a bar on a terminal, occasional lines in a log."""
 
 from __future__ import annotations
 
 import sys
+from functools import partial
 from types import TracebackType
+from typing import TYPE_CHECKING
 
 from flowctl.cli.frame.flags import Flags
+from flowctl.cli.frame.output import print_message
 from flowctl.clock import Clock
-from flowctl.services.local.run_recipe import Progress
+from flowctl.system.progress_lines import ProgressLines
 from flowctl.text.formatting import duration
 
+if TYPE_CHECKING:
+    from flowctl.services.local.run_recipe import Progress
+
 _WIDTH = 30
-_LINE_EVERY = 10.0
+_FIRST_LINE = 10.0
 _BAR_EVERY = 0.1
 
 
@@ -24,6 +30,7 @@ class Progressing:
         self._bar = sys.stderr.isatty()
         self._began = clock.monotonic()
         self._shown = self._began
+        self._lines = ProgressLines(partial(print_message, flags), clock.monotonic, _FIRST_LINE)
 
     def __enter__(self) -> Progressing:
         return self
@@ -44,11 +51,12 @@ class Progressing:
     def show(self, text: str) -> None:
         """Show a line, at a limited rate."""
         now = self._clock.monotonic()
-        if self._quiet or now - self._shown < (_BAR_EVERY if self._bar else _LINE_EVERY):
-            return
-        self._shown = now
-        sys.stderr.write(f"\r{text}\x1b[K" if self._bar else f"{text}\n")
-        sys.stderr.flush()
+        if not self._bar:
+            self._lines.show(text)
+        elif not self._quiet and now - self._shown >= _BAR_EVERY:
+            self._shown = now
+            sys.stderr.write(f"\r{text}\x1b[K")
+            sys.stderr.flush()
 
 
 def line(progress: Progress, seconds: float) -> str:

@@ -7,6 +7,8 @@ output format has the form `-o json`.
 from __future__ import annotations
 
 SETTLED: set[str] = set()
+WARNINGS: list[str] = []
+"""All warnings of the command so far, also those that `--quiet` has suppressed."""
 
 
 def settle(*options: str) -> None:

@@ -59,8 +59,9 @@ def test_each_option_declares_its_effect() -> None:
         declared.setdefault(line.path, set()).update(line.names)
     for line in map(Line.parse, [*cases.LISTINGS, *cases.NARROWED]):
         declared[line.path].update(cases.SELECTIONS)
-    for path in cases.WITHOUT_QUESTION:
-        declared[path].add("--yes")
+    for path in commands():
+        if "there is no prompt" in getattr(options_of(path).get("--yes"), "help", ""):
+            declared[path].add("--yes")
     assert declared.keys() == commands().keys()
     missing = {
         f"{path} {option.opts[0]}"
@@ -80,6 +81,17 @@ def test_each_change_by_a_selection_is_compared_with_a_listing() -> None:
         if effect.changes is Changes.SELECTED and narrowing & options_of(path).keys()
     }
     assert selecting - compared == set()
+
+
+def test_each_command_that_changes_something_accepts_yes() -> None:
+    changing = [path for path, effect in EFFECTS.items() if effect.changes is not Changes.NOTHING]
+    assert [path for path in changing if not {"-y", "--yes"} <= options_of(path).keys()] == []
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("line", ["scale shop/price=5", "pause shop/price", "secret rm shop/none"])
+def test_yes_changes_nothing_about_a_command_without_a_prompt(run: Trials, line: str) -> None:
+    assert run(f"{line} -y") == run(line)
 
 
 def test_each_wait_can_be_limited() -> None:

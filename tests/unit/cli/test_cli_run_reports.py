@@ -3,16 +3,12 @@
 from __future__ import annotations
 
 import re
-from types import SimpleNamespace
 
 import pytest
 
 from flowctl import App, Composition, LocalFlow
-from flowctl.cli.commands.wait import _ProgressLines
-from flowctl.cli.frame.flags import Flags
 from flowctl.client.values import payload
 from flowctl.services.calls import calls, run_states
-from flowctl.services.waiting import ConditionState
 from tests.advice import mentions, run_command
 from tests.scoped_app import BROKEN, PLANS, calls_at, entry, flow, inner, review, scatter, work
 
@@ -118,16 +114,28 @@ def test_a_held_call_names_the_failure_ahead_of_it(flow: LocalFlow, kind: str, c
     assert second.result() == "second"
 
 
-def test_a_changing_state_is_printed_every_five_seconds_and_its_last_one_too(
-    state_url: str, capsys: pytest.CaptureFixture[str]
-) -> None:
-    tenths = 0
-    clock = SimpleNamespace(monotonic=lambda: tenths / 10)
-    lines = _ProgressLines(Flags(), clock, lambda: ConditionState(False, str(min(tenths, 120))))
-    while tenths < 600:
-        lines.check()
-        tenths += 1
-    assert capsys.readouterr().err.split()[1::2] == ["0", "50", "100", "120"]
+@pytest.mark.parametrize("kind", ["run", "call"])
+def test_wait_fails_on_request_for_work_that_has_not_succeeded(flow: LocalFlow, kind: str) -> None:
+    BROKEN.add("bad")
+    PLANS["ask"] = lambda: review.s("ask")
+    good, bad, asked = work.send("good").id, work.send("bad").id, inner.send("ask")
+    asked.cancel()
+    flow.load(orders)
+    fulfil.send("bad")  # it keeps the only place
+    expired = fulfil.options(expires="1m").send("late").id
+    flow.advance("2m")
+
+    def code(*names: str) -> int:
+        return run_command(flow._control, ["wait", kind, *names, "--exit-code", "--timeout=1s"])[0]
+
+    assert [code(name) for name in (good, bad, asked.id, expired)] == [0, 1, 1, 1]
+    assert [code(bad, good), code(good, bad), code(bad, expired)] == [3, 3, 1]
+    assert run_command(flow._control, ["wait", kind, bad])[0] == 0
+
+
+def test_the_exit_code_of_wait_needs_the_end_of_a_run_or_call(flow: LocalFlow) -> None:
+    words = ["wait", "processor", "tasks", "--for", "exists", "--exit-code"]
+    assert "warning: --exit-code has no effect" in run_command(flow._control, words)[1]
 
 
 def test_a_dry_run_refuses_what_the_replay_refuses(flow: LocalFlow) -> None:

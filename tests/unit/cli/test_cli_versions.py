@@ -134,3 +134,26 @@ def test_wrong_versions_are_explained(flowctl: Command) -> None:
     assert "flowctl versions shop" in flowctl("restore", "shop/price@9").err
     assert "different objects" in flowctl("diff", "shop@1", "shop/price@2").err
     assert flowctl("restore", "shop@1", FLOWCTL_READONLY="1").code == 6
+
+
+@pytest.mark.slow
+def test_strict_fails_for_the_warnings_of_an_upload(tmp_path: Path) -> None:
+    flowctl = Command(tmp_path / "home")
+    project = tmp_path / "project"
+    project.mkdir()
+    (project / "tasks.py").write_text("def do(x): return x\n")
+    (project / "credentials.json").write_text("{}")
+    recipe = project / "shop.yaml"
+    source = "{project: ., module: tasks}"
+    recipe.write_text(
+        f"network: shop\nprocessors:\n  price: {{source: {source}, sockets: {{do: do}}}}\n"
+    )
+    assert flowctl("plan", str(recipe), "--exit-code").code == 9
+    for words in (["plan", "--exit-code"], ["plan", "-q"], ["apply"]):
+        refused = flowctl(*words, str(recipe), "--strict")
+        assert (refused.code, "1 warning with --strict" in refused.err) == (15, True), refused
+    assert "looks like secrets" in refused.err
+    assert flowctl("show", "network", "shop").code == 4
+    (project / "credentials.json").unlink()
+    flowctl.ok("plan", str(recipe), "--strict")
+    flowctl.ok("apply", str(recipe), "--strict")

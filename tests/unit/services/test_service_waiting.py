@@ -23,9 +23,8 @@ class Steps:
 def test_each_new_status_message_is_reported_once() -> None:
     looks = iter(
         [
-            ConditionState(False, "a"),
-            ConditionState(False, "a"),
-            ConditionState(False, "b"),
+            *[ConditionState(False, "a")] * 2,
+            *[ConditionState(False, "b")] * 30,
             ConditionState(True, "c"),
         ]
     )

@@ -9,7 +9,7 @@ import typer
 from flowctl import exit_codes
 from flowctl.cli.frame.lazy import ListGroup, command_app
 from flowctl.cli.frame.output import emit, print_message, show_done, show_table
-from flowctl.cli.frame.parameters import NoPrompt, Watch
+from flowctl.cli.frame.parameters import Watch
 from flowctl.cli.frame.secret_input import read_secret
 from flowctl.cli.frame.session import read_text, session_of
 from flowctl.cli.frame.watch import watch
@@ -111,7 +111,7 @@ def set_channel(ctx: typer.Context, name: _ChannelName) -> None:
 
 
 @app.command(name="rm-channel", epilog="flowctl alerts rm-channel chat")
-def delete_channel(ctx: typer.Context, name: _ChannelName, _yes: NoPrompt = False) -> None:
+def delete_channel(ctx: typer.Context, name: _ChannelName) -> None:
     """Delete a stored channel."""
     session = session_of(ctx)
     with session.control() as control:

@@ -14,6 +14,7 @@ import typer
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import print_message, show_done, show_sheet
 from flowctl.cli.frame.parameters import Yes
+from flowctl.cli.frame.progress import Progressing
 from flowctl.cli.frame.session import Session, session_of
 from flowctl.clock import SystemClock
 from flowctl.config.settings import redact
@@ -177,20 +178,6 @@ def _input(file: str) -> Iterator[BinaryIO]:
 
 @contextmanager
 def _progress(session: Session) -> Iterator[backups.Progress]:
-    """Show the present step on one line of a terminal; it is cleared at the end."""
-    is_shown = sys.stderr.isatty() and not session.flags.quiet
-    clock = SystemClock()
-    shown_at = 0.0
-
-    def report(sentence: str) -> None:
-        nonlocal shown_at
-        if is_shown and clock.monotonic() - shown_at >= 0.1:
-            shown_at = clock.monotonic()
-            sys.stderr.write(f"\r{sentence}\x1b[K")
-            sys.stderr.flush()
-
-    try:
-        yield report
-    finally:
-        if is_shown:
-            sys.stderr.write("\r\x1b[K")
+    """Show the present step."""
+    with Progressing(session.flags, SystemClock()) as progress:
+        yield progress.show
