@@ -108,10 +108,10 @@ class Follower:
         runs = list(self._trial.sends_by_run())
         self._random.shuffle(runs)
         for run in runs:
-            if violation := self._settle(run):
+            if violation := self._follow_advice(run):
                 yield violation
 
-    def _settle(self, run: str) -> Violation | None:
+    def _follow_advice(self, run: str) -> Violation | None:
         for step in range(_MOST_COMMANDS):
             if not (before := self._troubles(run)):
                 return None

@@ -451,8 +451,8 @@ def is_dropped(
     They stay in their queues until a worker records them as cancelled. The cancellation must be at
     least `grace` seconds old.
     """
-    asked = [Cancellable(id_, recipient) for id_ in ids]
-    cancelled = control.store.traffic.cancels.find_cancelled(asked, confirmed=True).values()
+    candidates = [Cancellable(id_, recipient) for id_ in ids]
+    cancelled = control.store.traffic.cancels.find_cancelled(candidates, confirmed=True).values()
     latest = control.clock.now() - timedelta(seconds=grace)
     if not any(not grace or cancellation.at < latest for cancellation in cancelled):
         return False

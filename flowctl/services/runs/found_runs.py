@@ -154,11 +154,11 @@ def _sent_calls(control: Control, run_id: RunId) -> tuple[list[Call], list[Call]
     with suppress(StateDenied):  # an account that may only call
         unrecorded = traffic.runs.unrecorded(run_id, _MOST_SENT)
     target = cache(partial(target_of, control))
-    asked = [
+    candidates = [
         Cancellable(sent.id, Recipient(*target(sent.queue)), run_id, cleans_up=bool(sent.cleans_up))
         for sent in unrecorded
     ]
-    cancelled = traffic.cancels.find_cancelled(asked, confirmed=True)
+    cancelled = traffic.cancels.find_cancelled(candidates, confirmed=True)
     live: list[Call] = []
     dropped: list[Call] = []
     for sent in unrecorded:

@@ -36,8 +36,10 @@ def read(
     runs: dict[RunId, UnstartedRun] = {}
     with suppress(StateDenied):  # an account that may only call
         firsts = traffic.run_search.first_calls(run_ids)
-        asked = [Cancellable(first.call, Recipient(network_of(first.queue))) for first, _ in firsts]
-        cancelled = traffic.cancels.find_cancelled(asked, confirmed=True)
+        candidates = [
+            Cancellable(first.call, Recipient(network_of(first.queue))) for first, _ in firsts
+        ]
+        cancelled = traffic.cancels.find_cancelled(candidates, confirmed=True)
         for first, since in firsts:
             run_id = RunId(first.call)
             state = RunState(id=run_id, waits=(first,))

@@ -106,9 +106,9 @@ def fault_of(mention: advice.Mention, *, is_remedy: bool) -> str:
         and len(mention.path) == 1
     ):
         return ""  # its subcommand is computed
-    asks_for_help = "--help" in arguments
+    is_help = "--help" in arguments
     # A text may refer to a command by its name; a remedy only in backticks.
-    only_names = asks_for_help or not is_remedy or mention.before.endswith("`")
+    only_names = is_help or not is_remedy or mention.before.endswith("`")
     try:
         context = advice.parse([*mention.path, *(word for word in arguments if word != "--help")])
         targets = context.params.get("what")
@@ -117,7 +117,7 @@ def fault_of(mention: advice.Mention, *, is_remedy: bool) -> str:
     except InvalidInput as error:
         return error.message
     except typer.Exit:  # a group has printed its help
-        return "no subcommand" if is_remedy and not asks_for_help else ""
+        return "no subcommand" if is_remedy and not is_help else ""
     except CommandLineError as error:
         message = error_message(error)
         is_incomplete = message.startswith("Missing") or "requires an argument" in message

@@ -123,9 +123,9 @@ def test_other_tenants_are_spared_if_that_is_promised(
     monthly.send(shape)
     flow.failures()
     control = flow._control
-    asked = question(flow)
-    assert "also ends tenant=a, tenant=c" in asked
-    code, said = run_command(control, ["cancel", "--tag", "tenant=b", "--only-tagged"])
+    prompt = question(flow)
+    assert "also ends tenant=a, tenant=c" in prompt
+    code, output = run_command(control, ["cancel", "--tag", "tenant=b", "--only-tagged"])
     BROKEN.clear()
     flow.advance("1m")
     replays.retry(
@@ -133,12 +133,12 @@ def test_other_tenants_are_spared_if_that_is_promised(
     )
     flow.advance("2h")
     # The calls that a tagged call has sent are cancelled as tagged ones.
-    if "spares" in asked or ("continues" in said and shape != "sent by the tenant"):
+    if "spares" in prompt or ("continues" in output and shape != "sent by the tenant"):
         assert (code, sorted(CHARGED)) == (0, ["a", "c"])
     if code:
         assert sorted(CHARGED) == TENANTS
     # Where all have failed, no step is left that could be cancelled.
-    assert ("spares" in asked) == (SHAPES[shape][1] or broken == "abc")
+    assert ("spares" in prompt) == (SHAPES[shape][1] or broken == "abc")
 
 
 @pytest.mark.slow
