@@ -220,6 +220,10 @@ def dev(
     from flowctl.services.networks.python_flows import place_of
 
     session = session_of(ctx)
+    has_cockpit = not log and _has_terminal() and os.environ.get("TERM") != "dumb"
+    warn_ignored(
+        session.flags, {"--theme": theme and not (log or has_cockpit)}, "without a terminal"
+    )
     statuses = SimpleQueue[service.Status]()
     recipe = place_of(recipe, celery=celery or (), django=django)
     place, folder = (recipe, Path.cwd()) if recipe else projects.find(Path.cwd())
@@ -237,7 +241,7 @@ def dev(
     with suppress(KeyboardInterrupt), service.running(place, folder, report) as instance:
         session.settings = instance.settings
         hint = f"to reach it from another terminal: export {instance.variable}"
-        if log or not _has_terminal() or os.environ.get("TERM") == "dumb":
+        if not has_cockpit:
             report(service.Status(hint))
             with session.control() as control:
                 # Ends only with an interrupt, so the cockpit below is never opened.

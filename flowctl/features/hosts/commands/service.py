@@ -8,7 +8,7 @@ from typing import Annotated
 import typer
 
 from flowctl.cli.frame.lazy import command_app
-from flowctl.cli.frame.output import emit, print_message, show_table
+from flowctl.cli.frame.output import emit, is_given, print_message, show_table, warn_ignored
 from flowctl.cli.frame.parameters import Yes
 from flowctl.cli.frame.session import session_of
 from flowctl.clock import SystemClock
@@ -56,6 +56,8 @@ def install(
     names = ", ".join(systemd_units.unit_name(program) for program in selected)
     if root == Path("/"):
         session.confirm(f"Install {names} on this machine?", yes=yes)
+    else:
+        warn_ignored(session.flags, {"--enable": enable and is_given(ctx, "enable")}, "with --root")
     for file in systemd_units.install(selected, root=root, enable=enable):
         print_message(session.flags, f"wrote {file}")
     if systemd_units.PODMAN in selected and root == Path("/"):
