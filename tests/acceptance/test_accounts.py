@@ -470,6 +470,17 @@ def test_a_new_password_replaces_the_old_one(cluster: Cluster, tmp_path: Path) -
     assert person.ok("-n", "shop", "call", "price.echo", "2").out == "2\n"
 
 
+def test_single_rights_are_granted_and_revoked(cluster: Cluster, tmp_path: Path) -> None:
+    options = ("--role", "operator", "--grant", "develop", "--revoke", "send")
+    person = Person(cluster, tmp_path, "special", *options)
+    describe = ("update", "processor", "shop/idle", "--description")
+    assert person("send", "shop/price.echo", "1").code == DENIED
+    person.ok(*describe, "none")
+    cluster.flowctl("user", "update", "special", "--grant", "send", "--revoke", "develop")
+    person.ok("call", "shop/price.echo", "1")
+    assert person(*describe, "other").code == DENIED
+
+
 def test_failed_creation_leaves_no_partial_account(
     cluster: Cluster, shared_rabbit: RabbitServer, shared_postgres: PostgresServer
 ) -> None:
@@ -504,6 +515,7 @@ def test_missing_prerequisite_is_reported_before_any_change(
     closed = f"http://127.0.0.1:{free_port()}"
     done = cluster.invoke("user", "add", "early", "--management", closed)
     assert "rabbitmq-plugins enable rabbitmq_management" in done.stderr
+    assert closed.removeprefix("http://") in cluster.invoke("doctor", "--management", closed).stdout
     plain = shared_rabbit.permit("plain", configure=".*", write=".*", read=".*")
     done = cluster.invoke("user", "add", "early", env=cluster.env | {"FLOWCTL_BROKER": plain})
     assert "rabbitmqctl set_user_tags plain administrator" in done.stderr

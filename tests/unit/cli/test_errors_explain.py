@@ -145,6 +145,13 @@ def test_recorded_texts_remain_data(command: Command, value: object) -> None:
     assert "os" not in names
 
 
+def test_the_written_test_loads_the_given_recipe(command: Command, tmp_path: Path) -> None:
+    file = tmp_path / "test_recorded.py"
+    command.ok("errors", "explain", "--test", str(file), "--recipe", "other.tasks:app")
+    assert "other.tasks:app" in file.read_text()
+    assert "--recipe needs --test" in command("errors", "explain", "--recipe", "a:app").err
+
+
 def test_the_folder_of_a_written_test_is_created(command: Command, tmp_path: Path) -> None:
     file = tmp_path / "tests" / "failures" / "test_recorded.py"
     command.ok("errors", "explain", "--test", str(file))

@@ -119,6 +119,9 @@ def test_new_code_runs_beside_the_applied_one(
     assert counts(found["p.double"]) == {"same": 4}
     assert found["p.blob"]["fields"][0]["examples"][0]["after"].endswith('xb"')
     assert "pure" in found["p.mail"]["skipped"]
+    words = ("--against", "24h", "--sample", "2", "-o", "json")
+    few = flowctl("plan", write(tmp_path, {"code": code}), *words).json["items"][0]["against"]
+    assert {s["socket"]: counts(s) for s in few["sockets"]}["p.double"] == {"same": 2}
     after = control.store.traffic.calls.count(CallFilter()), (tmp_path / "mails").read_text()
     assert after == before
 

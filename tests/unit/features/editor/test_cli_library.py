@@ -37,6 +37,10 @@ def test_an_entry_is_saved_inserted_and_updated(flowctl: Command) -> None:
     assert "timeout" in flowctl.ok("library", "update", "my-parse", "--dry-run").out
     flowctl.ok("library", "update", "my-parse", "-y")
     assert "chain/parse@2" in flowctl.ok("export", "shop").out
+    flowctl.ok("update", "processor", "my-store", "--timeout", "77s")
+    update = ("library", "update", "my-store", "--dry-run")
+    assert "timeout" not in flowctl.ok(*update).out
+    assert "timeout" in flowctl.ok(*update, "--overwrite").out
     flowctl.ok("library", "delete", "chain", "-y")
     assert flowctl("library", "show", "chain").code == 4
 
