@@ -370,11 +370,7 @@ ELSEWHERE = {
 The tests of their subjects show it. Here, only the frame of the command line is tried on them.
 """
 UNTESTED = (
-    "data add --object", "demo --theme", "dev --django", "dev --log", "dev --theme", "doctor --management",
-    "errors explain --recipe", "host install --backups", "host recover --key", "host recover --recovery-key",
-    "library update --overwrite", "plan --sample", "redo --force", "resident settle --api",
-    "service install --enable", "service install --print", "ui --bell", "ui --keymap", "ui --mouse",
-    "ui --readonly", "ui --reopened", "ui --theme", "user add --grant", "user add --revoke",
-    "user update --grant", "user update --revoke",
+    "dev --django", "dev --log", "host install --backups", "host recover --key", "host recover --recovery-key",
+    "resident settle --api",
 )  # fmt: skip
 """Those of `ELSEWHERE` that no test gives on a command line. Do not add to them."""
