@@ -190,6 +190,7 @@ class SteppedRuntime:
 
     def come_to_rest(self, _trials: Sequence[Trial]) -> None:
         began = self._clock.now().timestamp()
+        self._steps = 0  # the flow was at rest; a user may give many commands that start nothing
         if self._has_changed():
             self._threads.note_move()
         while self._work() or self._let_time_pass():
