@@ -70,7 +70,9 @@ def of_wait(control: Control, name: str) -> str:
         return ""
     if not state.is_at_rest:
         unstarted = [*state.queues(RunStatus.QUEUED), *state.queues(RunStatus.HELD)]
-        return _of_queues(control, unstarted) if state.waits else _of_left_step(control, state)
+        if not state.waits:
+            return _of_left_step(control, state)
+        return _of_queues(control, unstarted) or replays.interrupted_retry_advice(control, state)
     return _of_first(control, state.awaited) or _of_open_calls(control, state)
 
 

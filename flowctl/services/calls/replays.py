@@ -16,13 +16,14 @@ tickets, for which no gather or join waits.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Sequence, Set
+from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from itertools import islice
 
 from msgspec import Struct, structs
 
-from flowctl.errors import Denied, FlowError, NotFound, PublishFailed, Refused
+from flowctl.errors import Denied, FlowError, NotFound, PublishFailed, Refused, Unavailable
 from flowctl.model.addresses import (
     NO_QUEUE,
     QueueName,
@@ -48,7 +49,7 @@ from flowctl.model.calls.messages import (
 )
 from flowctl.model.calls.pointers import Pointer, read_pointer
 from flowctl.model.calls.replay_plans import repeat_id, retry_id
-from flowctl.model.calls.runs import replayed_text
+from flowctl.model.calls.runs import RunState, RunStatus, replayed_text
 from flowctl.model.calls.tickets import late_ticket
 from flowctl.model.calls.values import Value
 from flowctl.model.cluster.access import Right
@@ -143,7 +144,7 @@ def failures(control: Control, which: Choice) -> list[Call]:
         Refused: a call that was named did not fail.
     """
     if which.names:
-        return [_require_failed(control.store.traffic.calls.get(name)) for name in which.names]
+        return [_require_failed(control, name) for name in which.names]
     limit = which.filter.limit
     failed: list[Call] = []
     most_pages = -(-max(limit, _FAR) // call_pages.ROWS)  # rounded up
@@ -237,13 +238,42 @@ def _type(call: Call) -> str:
     return call.failure.type if call.failure else ""
 
 
-def _require_failed(call: Call) -> Call:
-    if call.status is not CallStatus.FAILED:
-        raise Refused(
-            f"call {call.id} is {call.status}, it did not fail",
-            remedy=f"flowctl replay {call.id} runs it again as a new run",
-        )
-    return call
+def _require_failed(control: Control, name: str) -> Call:
+    call = control.store.traffic.calls.get(name)
+    if call.status is CallStatus.FAILED:
+        return call
+    state = control.store.traffic.runs.state(call.run_id)
+    raise Refused(
+        f"call {call.id} is {call.status}, it did not fail",
+        remedy=(state and interrupted_retry_advice(control, state))
+        or f"flowctl replay {call.id} runs it again as a new run",
+    )
+
+
+def interrupted_retries(control: Control, state: RunState) -> list[Call]:
+    """Return the calls of a run that a retry has reopened, but whose dead letters it has not sent.
+
+    An outage of the broker or the end of the command can separate these two steps.
+    """
+    traffic = control.store.traffic
+    queued = [calls.call for calls in state.waits if calls.status is RunStatus.QUEUED]
+    interrupted: list[Call] = []
+    for network, name in by_socket(control, traffic.calls.find(queued)):
+        with suppress(NotFound, Denied):  # the socket was removed, or its payloads are hidden
+            socket = control.store.flows.socket(name, network)
+            letters = queues.all_messages(control, dead_queue(socket.queue))
+            of_run = {letter.id: letter for letter in letters if letter.run_id == state.id}
+            reopened = traffic.retries.find_requeued(list(of_run))
+            interrupted += [_failed(socket, of_run[id_]) for id_ in of_run if id_ in reopened]
+    return interrupted
+
+
+def interrupted_retry_advice(control: Control, state: RunState) -> str:
+    """Return how to complete the `interrupted_retries` of a run; empty if none is known."""
+    with suppress(Unavailable):
+        if interrupted_retries(control, state):
+            return f"a retry was interrupted; complete it: flowctl errors retry --run {state.id}"
+    return ""
 
 
 def read_input(control: Control, call: Call) -> Value:

@@ -312,7 +312,9 @@ def _detached_steps(control: Control, calls: Sequence[Call]) -> list[CallId]:
         return []
     breakages = traffic.retries.breakages(causes=[step.id for step in steps])
     awaited = {breakage.cause for breakage in breakages} - traffic.retries.find_omitted(steps)
-    return [step.id for step in steps if step.id not in awaited and not step.is_handler]
+    detached = [step.id for step in steps if step.id not in awaited and not step.is_handler]
+    reopened = traffic.retries.find_requeued(detached)  # by a retry that was interrupted
+    return [id_ for id_ in detached if id_ not in reopened]
 
 
 def composing_calls(control: Control, steps: Sequence[Call]) -> list[Call]:

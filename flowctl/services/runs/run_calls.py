@@ -22,13 +22,16 @@ _MOST = 100_000
 def failed(control: Control, name: str) -> list[Call]:
     """Return the failures without a retry of a run, given as for `run_states.read`.
 
+    A retry that was interrupted does not count.
+
     Raises:
         NotFound: there is no such run.
         Refused: it has none.
     """
     state = run_states.read(control, name)
     which = replays.Choice(filter=CallFilter(run_id=state.id, limit=_MOST))
-    if not (calls := replays.failures(control, which)):
+    calls = replays.failures(control, which) + replays.interrupted_retries(control, state)
+    if not calls:
         raise Refused(
             f"run {state.id[:12]} has no failed call to retry: its status is {state.status}",
             remedy="list those that have: flowctl ls runs --status failed",

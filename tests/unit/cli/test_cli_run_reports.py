@@ -6,8 +6,9 @@ import re
 
 import pytest
 
-from flowctl import App, Composition, LocalFlow
+from flowctl import App, Composition, LocalFlow, parallel
 from flowctl.client.values import payload
+from flowctl.errors import BrokerUnavailable
 from flowctl.services.calls import calls, run_states
 from tests.advice import mentions, run_command
 from tests.scoped_app import BROKEN, PLANS, calls_at, entry, flow, inner, review, scatter, work
@@ -153,3 +154,31 @@ def test_the_cancellation_of_a_run_is_advised_only_while_it_has_an_effect(flow: 
     assert "cancel --run" in run_command(flow._control, ["cancel", step.id])[1]
     text = run_command(flow._control, ["cancel", work.send("done").id])[1]
     assert text.endswith("there is nothing to cancel, and its run is done\n")
+
+
+@pytest.mark.parametrize(
+    ("plan", "is_all"), [("call", False), ("step", False), ("step", True), ("map", False)]
+)
+def test_a_retry_that_an_outage_has_interrupted_is_completed_as_advised(
+    flow: LocalFlow, monkeypatch: pytest.MonkeyPatch, plan: str, is_all: bool
+) -> None:
+    def lose_connection(*_: object, **__: object) -> int:
+        raise BrokerUnavailable("no connection")
+
+    control = flow._control
+    BROKEN.add("bad")
+    PLANS["step"] = lambda: work.s("bad") | work
+    PLANS["map"] = lambda: parallel(work.s("bad"), work.s("bad"), work.s("good"))
+    other = work.send("bad").id
+    run = (work.send("bad") if plan == "call" else inner.send(plan)).id
+    BROKEN.clear()
+    with monkeypatch.context() as outage:
+        outage.setattr(control.broker, "move", lose_connection)
+        assert run_command(control, ["errors", "retry", run])[0] != 0
+    for words in (["errors", "retry", run], ["-q", "wait", "run", run, "--timeout", "0.01s"]):
+        (advised,) = mentions(run_command(control, words)[1])
+        assert advised.words == ["errors", "retry", "--run", run]
+    assert run_command(control, ["errors", "retry", "--all"] if is_all else advised.words)[0] == 0
+    flow.resume()
+    assert run_states.read(control, run).status == "done"
+    assert run_states.read(control, other).status == ("done" if is_all else "failed")
