@@ -23,7 +23,15 @@ from itertools import islice
 
 from msgspec import Struct, structs
 
-from flowctl.errors import Denied, FlowError, NotFound, PublishFailed, Refused, Unavailable
+from flowctl.errors import (
+    BrokerUnavailable,
+    Denied,
+    FlowError,
+    NotFound,
+    PublishFailed,
+    Refused,
+    Unavailable,
+)
 from flowctl.model.addresses import (
     NO_QUEUE,
     QueueName,
@@ -554,10 +562,21 @@ def _send_from_records(
             message = _as_same_call(control, call, message)
         if message.id != call.id and not once:  # simultaneous retries run once
             message = structs.replace(message, id=retry_id(call.id), keyed=True)
-        _send(control, socket, as_late(message, around))
-        if message.id != call.id:
+        if message.id == call.id:
+            _send_reopened(control, socket, as_late(message, around))
+        else:
+            _send(control, socket, as_late(message, around))
             note(control, "sent again", [(call, AS_NEW_CALL + message.id)])
         yield repeat_of(call, message)
+
+
+def _send_reopened(control: Control, socket: Socket, message: Message) -> None:
+    """Send the only message of a reopened call; in an outage, leave that to the scheduler."""
+    try:
+        _send(control, socket, message)
+    except BrokerUnavailable:
+        backlog.wait_for_room(control, [Outgoing(queue=socket.queue, message=message).as_repeat()])
+        raise
 
 
 def repeat_of(old: Call, message: Message) -> Repeat:

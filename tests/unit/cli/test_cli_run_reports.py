@@ -9,6 +9,7 @@ import pytest
 from flowctl import App, Composition, LocalFlow, parallel
 from flowctl.client.values import payload
 from flowctl.errors import BrokerUnavailable
+from flowctl.model.addresses import QueueName
 from flowctl.services.calls import calls, run_states
 from tests.advice import mentions, run_command
 from tests.scoped_app import BROKEN, PLANS, calls_at, entry, flow, inner, review, scatter, work
@@ -156,15 +157,16 @@ def test_the_cancellation_of_a_run_is_advised_only_while_it_has_an_effect(flow: 
     assert text.endswith("there is nothing to cancel, and its run is done\n")
 
 
+def lose_connection(*_: object, **__: object) -> int:
+    raise BrokerUnavailable("no connection")
+
+
 @pytest.mark.parametrize(
     ("plan", "is_all"), [("call", False), ("step", False), ("step", True), ("map", False)]
 )
 def test_a_retry_that_an_outage_has_interrupted_is_completed_as_advised(
     flow: LocalFlow, monkeypatch: pytest.MonkeyPatch, plan: str, is_all: bool
 ) -> None:
-    def lose_connection(*_: object, **__: object) -> int:
-        raise BrokerUnavailable("no connection")
-
     control = flow._control
     BROKEN.add("bad")
     PLANS["step"] = lambda: work.s("bad") | work
@@ -182,3 +184,20 @@ def test_a_retry_that_an_outage_has_interrupted_is_completed_as_advised(
     flow.resume()
     assert run_states.read(control, run).status == "done"
     assert run_states.read(control, other).status == ("done" if is_all else "failed")
+
+
+def test_the_scheduler_completes_the_interrupted_retry_of_a_step_without_a_dead_letter(
+    flow: LocalFlow, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    control = flow._control
+    BROKEN.add("bad")
+    handle = (work.s("bad") | work).send()
+    assert control.broker.remove(
+        QueueName("scopes.tasks.work.dead"), calls_at(handle, "work")[0].id
+    )
+    BROKEN.clear()
+    with monkeypatch.context() as outage:
+        outage.setattr(control.broker, "publish", lose_connection)
+        assert run_command(control, ["errors", "retry", handle.id])[0] != 0
+    flow.advance("1s")
+    assert run_states.read(control, handle.id).status == "done"
