@@ -21,6 +21,8 @@ from contextlib import contextmanager, suppress
 from select import POLLIN, poll  # bound before eventlet removes them
 from typing import Any, NamedTuple
 
+from .forking import DESCRIPTORS, Forker
+from .import_watch import ImportWatch
 from .interrupts import CANCEL, DUMP_STACK, TIMEOUT
 from .process import TOKEN_VARIABLE, lift
 from .values import encode, scan
@@ -30,7 +32,6 @@ _WAIT_SECONDS = 3.0
 """For which beat waits until another executor begins its import."""
 _PAUSE = 0.05
 _REQUEST_BYTES = 1 << 18
-_DESCRIPTORS = 4
 
 
 class BeatRequest(NamedTuple):
@@ -58,29 +59,44 @@ class BeatRequest(NamedTuple):
 class ImportOffer:
     """The listening socket of an executor that imports; without a path, it offers nothing."""
 
-    def __init__(self, path: str = "") -> None:
-        self._path = path
+    def __init__(self, setup: dict[str, Any]) -> None:
+        """In the fork for beat, `setup` is changed to that of beat."""
+        self._setup = setup
+        path = self._path = setup.get("shared_import", "")
         self._listener: socket.socket | None = None
         if path:
             with suppress(OSError):
                 self._listener = _listen(path)
 
-    @property
-    def has_request(self) -> bool:
-        """Whether the executor of beat waits."""
+    def answer(self, forker: Forker, watch: ImportWatch) -> bool:
+        """End the offer; fork beat if it waits and nothing is in the way, and return True in it."""
+        is_accepted = self._has_request() and _suits_beat(forker.wire, watch)
+        request = self._take_request() if is_accepted else None
+        self.close()
+        if request is None:
+            return False
+        if forker.fork(request.token, request.descriptors) is not None:
+            request.connection.close()
+            return False
+        request.confirm()
+        self._setup.update(request.setup)
+        forker.begin_executor()
+        return True
+
+    def _has_request(self) -> bool:
         if self._listener is None:
             return False
         poller = poll()
         poller.register(self._listener, POLLIN)
         return bool(poller.poll(0))
 
-    def take_request(self) -> BeatRequest | None:
+    def _take_request(self) -> BeatRequest | None:
         """Return the waiting request; None if it is incomplete."""
         assert self._listener is not None
         with suppress(OSError, StopIteration):  # `scan` raises that if the sender has ended
             connection, _ = self._listener.accept()
             connection.settimeout(_WAIT_SECONDS)
-            body, descriptors, _, _ = socket.recv_fds(connection, _REQUEST_BYTES, _DESCRIPTORS)
+            body, descriptors, _, _ = socket.recv_fds(connection, _REQUEST_BYTES, DESCRIPTORS)
             token, setup = scan(body.decode(), 0)[0]
             return BeatRequest(connection, token, descriptors, setup)
         return None
@@ -93,6 +109,13 @@ class ImportOffer:
             os.unlink(self._path)
         self._listener.close()
         self._listener = None
+
+
+def _suits_beat(wire: Wire, watch: ImportWatch) -> bool:
+    from .fork_obstacles import has_temporary_folder
+
+    # Unlike its executors, beat may outlive this process.
+    return not (wire.has_data or watch.obstacles() or has_temporary_folder())
 
 
 def _listen(path: str) -> socket.socket:
