@@ -12,10 +12,12 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from contextlib import suppress
 
+from flowctl.config.cluster_use import OLD_SENDER_GUARD
 from flowctl.config.contexts import DEFAULT
 from flowctl.config.settings import Settings, known_contexts, load, redact
 from flowctl.errors import FlowError
 from flowctl.model.networks.flow import ProcessorSpec, SourceKind
+from flowctl.text import environments
 
 _OF_FILES = ("FLOWCTL_CONFIG", "FLOWCTL_DATA", "FLOWCTL_LOGS", "FLOWCTL_RUN", "FLOWCTL_CACHE")
 _SELECTING = {*_OF_FILES, "FLOWCTL_HOME", "FLOWCTL_CONTEXT", "FLOWCTL_STATE", "FLOWCTL_BROKER"}
@@ -53,6 +55,16 @@ def for_processor(
     """Return the variables that a processor gets; none if its `declared` ones select a cluster."""
     is_isolated = spec.container.image or spec.run_as
     return dict(offered) if not is_isolated and _SELECTING.isdisjoint(declared) else {}
+
+
+def of_environment(network: str) -> dict[str, str]:
+    """Return the variables that keep all senders in a task in the environment of its network.
+
+    They replace declared ones: a developer's `.env` must not redirect the tasks of production.
+    """
+    if environment := environments.environment_of(network):
+        return dict([(environments.VARIABLE, environment), OLD_SENDER_GUARD])
+    return {environments.VARIABLE: environments.PRODUCTION}
 
 
 def _context_names(settings: Settings) -> list[str]:

@@ -14,6 +14,7 @@ from flowctl.model.cluster.access import Right, Token
 from flowctl.model.ids import CallId, is_id
 from flowctl.services.access import tokens
 from flowctl.services.calls.known_access import KnownAccess
+from flowctl.text.environments import covers
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,7 +69,7 @@ def check(token: Token, right: Right, network: str) -> None:
         Denied: its role lacks the right.
         NotFound: it is limited to other networks.
     """
-    if token.networks and network not in token.networks:
+    if token.networks and not covers(token.networks, network):
         raise NotFound("network", network)
     if not token.may(right, network):
         raise Denied(

@@ -49,6 +49,7 @@ from flowctl.services.calls.streams import StreamReader, is_stream
 from flowctl.services.cluster import health
 from flowctl.services.control import Control
 from flowctl.services.networks import renamed_queues, sockets
+from flowctl.services.object_names import scope
 from flowctl.services.outages import sending
 from flowctl.services.records import send_warnings
 from flowctl.services.runs import tagged_cancellations
@@ -148,7 +149,8 @@ class CallHandlers:
 
         Tokens contain the present, full name of a socket; senders may use a former or short one.
         """
-        address = address_of(request.path_params["network"], request.path_params["socket"])
+        network = scope(self._session.control, request.path_params["network"])
+        address = address_of(network, request.path_params["socket"])
         try:
             present = self._full_address(address)
         except InvalidInput:  # other tokens do not learn which tasks have the name

@@ -31,6 +31,7 @@ from flowctl.render.calls.found_runs import found_runs
 from flowctl.services.calls import failures, replays
 from flowctl.services.control import Control
 from flowctl.services.logs import logs, remote_logs
+from flowctl.services.object_names import scope
 from flowctl.services.queues import queues
 from flowctl.services.records.call_selectors import selecting
 from flowctl.services.records.tagged_lines import with_tags
@@ -183,6 +184,7 @@ def scope_control(control: Control, token: Token, network: str) -> Control:
         Denied: the token does not include the right to read.
         NotFound: it is limited to other networks.
     """
+    network = network and scope(control, network)
     # Without a network, only the role is checked.
     check(token, Right.READ, network or next(iter(token.networks), ""))
     control = control.limit_to(token)

@@ -9,6 +9,7 @@ from flowctl.broker.base import Broker, Depth, Envelope, QueuePosition
 from flowctl.errors import NotFound
 from flowctl.model.addresses import QueueName, network_of
 from flowctl.model.calls.messages import Message
+from flowctl.text.environments import covers
 
 
 class ScopedBroker:
@@ -79,7 +80,7 @@ class ScopedBroker:
         return self._broker.delete_all([self._require_visible(queue) for queue in queues])
 
     def _visible(self, queues: Iterable[QueueName]) -> list[QueueName]:
-        return [name for name in queues if network_of(name) in self._networks]
+        return [name for name in queues if covers(self._networks, network_of(name))]
 
     def _require_visible(self, queue: QueueName) -> QueueName:
         if not self._visible([queue]):

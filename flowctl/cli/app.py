@@ -64,6 +64,15 @@ Context = Annotated[
         autocompletion=_contexts,
     ),
 ]
+Environment = Annotated[
+    str,
+    typer.Option(
+        "--environment",
+        metavar="NAME",
+        help="Use the copies of apps in this environment, such as staging "
+        "(default: FLOWCTL_ENVIRONMENT, or production).",
+    ),
+]
 Confirm = Annotated[
     str,
     typer.Option(
@@ -91,6 +100,7 @@ def root(
         OutputFormat, typer.Option("-o", "--output", help="Output format.")
     ] = OutputFormat.TABLE,
     network: Network = "",
+    environment: Environment = "",
     context: Context = "",
     confirm: Confirm = "",
     quiet: Annotated[
@@ -134,6 +144,7 @@ def root(
         filter=filter_,
         jq=jq,
         context=context,
+        environment=environment,
         confirm=confirm,
     )
     ctx.obj = Session(flags)

@@ -9,6 +9,7 @@ settings name is used. Otherwise it is the one that has the task, and of several
   network that is named after `title`.
 - *copy*: another network with more than half of the tasks of the home, such as staging. Having the
   task does not make it a candidate.
+- Networks of other environments are never candidates, unless the settings name one in full.
 - *report*: the name of its application, which the workers of a network store once they have loaded
   it. A choice that needs a missing report is *undecided*, and waits for it.
 """
@@ -39,6 +40,7 @@ from flowctl.portable.celery.names import (
 from flowctl.services.control import current_revision
 from flowctl.services.networks.sockets import of_applications
 from flowctl.services.outages import LastKnown, needing_database
+from flowctl.text.environments import environment_of, in_environment, original_of
 
 _REPORT_TIMEOUT = 30.0
 _REPORT_PAUSE = 0.25
@@ -167,7 +169,7 @@ class ApplicationCluster(ABC, Generic[App]):
         named, title = self.names(app)
         if named or os.environ.get("FLOWCTL_NETWORK"):
             return
-        if not _is_undecided(self._networks(), title, parent, task):
+        if not _is_undecided(self._by_original(self._networks()), title, original_of(parent), task):
             return
         from flowctl.system.polling import poll  # few senders need it
 
@@ -176,8 +178,18 @@ class ApplicationCluster(ABC, Generic[App]):
         for _ in poll(_REPORT_PAUSE, timeout=self._report_due - now):
             applied = self._read(None)  # a report changes no revision
             self._last.answers[self.framework] = applied
-            if not _is_undecided(applied.networks, title, parent, task):
+            networks = self._by_original(applied.networks)
+            if not _is_undecided(networks, title, original_of(parent), task):
                 return
+
+    def _by_original(self, networks: Applications) -> Applications:
+        """Return the networks of the sender's environment, by their names in production."""
+        environment = self.session.settings.environment_name
+        return {
+            original_of(name): sockets
+            for name, sockets in networks.items()
+            if environment_of(name) == environment
+        }
 
     def _choose(self, networks: Applications, app: App, task: str) -> str:
         named, title = self.names(app)
@@ -185,15 +197,22 @@ class ApplicationCluster(ABC, Generic[App]):
         # A network in a file of settings is meant for commands; the tasks of all networks read it.
         if not named and (os.environ.get("FLOWCTL_NETWORK") or parent not in networks):
             named = self.session.settings.network
-        if named in networks:
+        environment = self.session.settings.environment_name
+        if (named := in_environment(named, environment)) in networks:
             return named
+        networks = self._by_original(networks)
         if named or not networks:
-            place = f'network "{named}"' if named else "this cluster"
+            whole = f"environment {environment}" if environment else "this cluster"
+            place = f'network "{named}"' if named else whole
             remedy = (
                 f"run `flowctl apply --{self.framework} MODULE`, or check `flowctl config view`"
             )
             message = f"no {self.framework.title()} application is applied in {place}; {remedy}"
             raise NotFound("network", named, message=message, remedy=remedy)
+        chosen = self._choose_by_task(networks, title, original_of(parent), task)
+        return in_environment(chosen, environment)
+
+    def _choose_by_task(self, networks: Applications, title: str, parent: str, task: str) -> str:
         home = _home(networks, title, parent)
         candidates = _with_task(networks, task, home) or list(networks)
         if _is_undecided(networks, title, parent, task):

@@ -43,6 +43,7 @@ from flowctl.services.networks import (
 from flowctl.services.records import call_selectors
 from flowctl.services.runs import found_runs, replay_plans, tagged_cancellations
 from flowctl.services.waits import waits
+from flowctl.text.environments import in_environment
 
 if TYPE_CHECKING:
     from flowctl.model.calls.causes import Explanation
@@ -461,7 +462,8 @@ class Flow:
 
     def _refuse_other(self, recipe: recipes.Recipe) -> None:
         network = self._session.settings.network
-        if network and recipe.spec.name != network:
+        name = in_environment(recipe.spec.name, self._session.settings.environment_name)
+        if network and name != network:
             raise InvalidInput(
                 f"{recipe.source} is for network {recipe.spec.name}, this flow is {network}",
                 remedy="apply it with a Flow of that name, or of none",

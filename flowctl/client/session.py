@@ -27,6 +27,7 @@ from flowctl.services.control import Control, current_revision, open_control
 from flowctl.services.maintenance import database
 from flowctl.services.networks import sockets
 from flowctl.services.outages import LastKnown, needing_database
+from flowctl.text.environments import address_in
 
 FRESH = 1.0
 """Seconds for which a socket is cached."""
@@ -186,7 +187,7 @@ class ClientSession(ProcessBound):
             control = opening.enter_context(open_control(self.settings, name="flowctl-client"))
             database.make_ready(control, allow_older=True)
             self._connections = opening.pop_all()
-        return control.for_user("python")
+        return control.in_environment().for_user("python")
 
     def close(self) -> None:
         """Close the connections; sent calls continue."""
@@ -202,4 +203,6 @@ class ClientSession(ProcessBound):
     def address(self, name: str) -> str:
         """Return the name of a processor or socket with its network."""
         network = self.settings.network
-        return address_of(network, name) if network and not has_network(name) else name
+        if has_network(name):
+            return address_in(name, self._control.environment if self._control else "")
+        return address_of(network, name) if network else name

@@ -179,7 +179,12 @@ def _find(
         from flowctl.authoring.apps import place_of_app
 
         remedy = f"run `flowctl apply {place_of_app(task.app)}`"
-        message = f"the task {address_of(task.app.name, task.socket)} is not applied; {remedy}"
+        place = ""
+        if environment := session.settings.environment_name:
+            remedy = f"run `flowctl --environment {environment} apply {place_of_app(task.app)}`"
+            place = f" in environment {environment}"
+        address = address_of(task.app.name, task.socket)
+        message = f"the task {address} is not applied{place}; {remedy}"
         raise NotFound("socket", task.socket, message=message, remedy=remedy) from error
 
 

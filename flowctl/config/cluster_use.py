@@ -10,6 +10,11 @@ from collections.abc import Callable
 PARENT_NETWORK = "FLOWCTL_PARENT_NETWORK"
 """In a task and the programs that it starts: its network, for an application that runs in several.
 """
+OLD_SENDER_GUARD = ("FLOWCTL_PRODUCTION", "(a sender in an environment needs flowctl 0.8.0)")
+"""A variable of the tasks of copies, which this release ignores.
+
+Earlier releases would send to production. They reject this value instead, and print it.
+"""
 observers: list[Callable[[bool], None]] = []
 """Called by `note_use`; one that raises prevents the use."""
 local_flows: list[object] = []

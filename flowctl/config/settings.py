@@ -20,6 +20,7 @@ from msgspec import Struct
 
 from flowctl.config import installed_cluster, passwords, toml_source
 from flowctl.config.addresses import broker_address, state_address
+from flowctl.config.cluster_use import OLD_SENDER_GUARD, PARENT_NETWORK
 from flowctl.config.contexts import (
     DEFAULT,
     Context,
@@ -30,8 +31,9 @@ from flowctl.config.contexts import (
 )
 from flowctl.config.credentials import SERVERS, check_required, find_credentials, read_secret
 from flowctl.config.paths import Paths, find_paths
-from flowctl.errors import InvalidInput, Misconfigured
+from flowctl.errors import InvalidInput, Misconfigured, Refused
 from flowctl.regex import lazy_compile
+from flowctl.text import environments
 
 LINE = "command line"
 DEFAULTS = {
@@ -79,6 +81,8 @@ class Settings:
     """
     network: str = ""
     """Network of commands that name none."""
+    environment_name: str = ""
+    """Environment of commands and senders; empty for production. No file sets it."""
     agent: str = field(default_factory=socket.gethostname)
     """Name of the agent of this host. Default: the host name."""
     log_level: str = "info"
@@ -129,6 +133,7 @@ class Settings:
         inherited = {} if self.readonly else {"FLOWCTL_READONLY": ""}
         return inherited | {
             "FLOWCTL_CONTEXT": DEFAULT,
+            environments.VARIABLE: environments.PRODUCTION,  # daemons serve all environments
             "FLOWCTL_STATE": self.state,
             "FLOWCTL_BROKER": self.broker,
             "FLOWCTL_DATA": str(self.paths.data),
@@ -149,6 +154,7 @@ class Settings:
         """Return environment variables that make another `flowctl` of this user behave the same."""
         return self.environment() | {
             "FLOWCTL_CONTEXT": self.context,
+            environments.VARIABLE: self.environment_name or environments.PRODUCTION,
             "FLOWCTL_CONFIG": str(self.paths.config),
         }
 
@@ -172,10 +178,13 @@ def load(
         name: value.strip() if name.startswith("FLOWCTL_") else value  # such as the CR of Windows
         for name, value in (os.environ if environ is None else environ).items()
     }
+    environ = dict(environ.items() - {OLD_SENDER_GUARD})
+    environment, chosen_by = _choose_environment(environ, overrides or {})
     sources = _read_sources(environ, overrides or {}, given)
     context = sources.context
     paths = sources.paths
     values, origin = _gather(sources)
+    origin["environment"] = chosen_by
     check_required(values, environ)
     if (
         uses_host
@@ -193,7 +202,8 @@ def load(
         broker=passwords.renew_url(
             paths.passwords, _address("broker", broker, origin, broker_address)
         ),
-        network=values["network"],
+        network=environments.in_environment(values["network"], environment),
+        environment_name=environment,
         agent=values["agent"] or socket.gethostname(),
         log_level=_one_of(("debug", "info", "warning", "error"), "log_level", values, origin),
         log_format=_one_of(("auto", "text", "json", "journal"), "log_format", values, origin),
@@ -209,6 +219,33 @@ def load(
         config=Path(context.home) / "config.toml" if context and context.home else paths.config,
         origin=origin,
     )
+
+
+def _choose_environment(
+    environ: Mapping[str, str], overrides: Mapping[str, str]
+) -> tuple[str, str]:
+    """Return the environment and its origin. A task of a copy cannot choose another one.
+
+    Raises:
+        InvalidInput: the name is empty or invalid.
+        Refused: the command line of such a task names another one.
+    """
+    parent = environ.get(PARENT_NETWORK, "")
+    of_task = environments.environment_of(parent)
+    if given := overrides.get("environment"):
+        chosen = environments.parse(given, "--environment")
+        if of_task and chosen != of_task:
+            raise Refused(
+                f"a task of {parent} cannot use {environments.title_of(chosen)}",
+                remedy="omit --environment",
+            )
+        return chosen, LINE
+    if of_task:
+        return of_task, f"environment {PARENT_NETWORK}"
+    if (text := environ.get(environments.VARIABLE)) is not None:
+        chosen = environments.parse(text, environments.VARIABLE)
+        return chosen, f"environment {environments.VARIABLE}"
+    return "", "default"
 
 
 def known_contexts(config: Path) -> dict[str, Context]:

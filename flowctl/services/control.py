@@ -30,6 +30,7 @@ from flowctl.model.cluster.access import DAEMONS, Account, Right, Role, Token
 from flowctl.model.cluster.journal import Author
 from flowctl.model.ids import new_id
 from flowctl.services import priority_broker, requested_queues
+from flowctl.text import environments
 
 if TYPE_CHECKING:
     from flowctl.broker.base import Broker
@@ -88,6 +89,8 @@ class Control:
     """
     is_remote: bool = False
     """Whether the user is on another machine, and must not use this one's programs and keys."""
+    environment: str = ""
+    """The environment that it is limited to, and in which it resolves names; empty for none."""
 
     @property
     def who(self) -> str:
@@ -108,17 +111,31 @@ class Control:
 
     @property
     def networks(self) -> tuple[str, ...]:
-        """The networks that the token is limited to; empty means all."""
-        return self.token.networks if self.token else ()
+        """The limits of the token within the environment; empty means all networks."""
+        return environments.narrowed(self.token.networks if self.token else (), self.environment)
+
+    def in_environment(self, name: str | None = None) -> Control:
+        """Return this control for an environment, by default that of its settings.
+
+        It finds and changes only the networks of that environment. Interfaces call this, and
+        daemons never do.
+        """
+        name = self.settings.environment_name if name is None else name
+        if not name:
+            return self
+        limited = replace(self, environment=name)
+        store = self.store.limit_to(limited.networks, hides_logins=self.token is not None)
+        return replace(limited, store=store)
 
     def limit_to(self, token: Token) -> Control:
         """Return this control with the rights and networks of a token."""
         if not token.networks:
             return replace(self, token=token)
-        selected = self.settings.network if self.settings.network in token.networks else ""
-        selected = token.networks[0] if len(token.networks) == 1 else selected
-        settings = replace(self.settings, network=selected)
-        store = self.store.limit_to(token.networks)
+        limits = environments.narrowed(token.networks, self.environment)
+        selected = self.settings.network
+        selected = selected if environments.covers(limits, selected) else ""
+        settings = replace(self.settings, network=environments.only_network(limits) or selected)
+        store = self.store.limit_to(limits)
         return replace(self, token=token, settings=settings, store=store)
 
     def for_user(self, interface: str, command: str = "") -> Control:
@@ -146,8 +163,9 @@ class Control:
         return cast("Broker", ScopedBroker(self.lazy_broker.enter(), self.networks))
 
     def limits(self) -> tuple[str, ...]:
-        """Return the networks that the token or the account is limited to; empty means all."""
-        return self.networks or self.store.accounts.limits()
+        """Return the limits of the token or account within the environment; empty means all."""
+        own = (self.token and self.token.networks) or self.store.accounts.limits()
+        return environments.narrowed(own, self.environment)
 
     def may_write(self, right: Right = Right.ADMINISTER, *networks: str) -> None:
         """Check that the user may make a change that needs a right in these networks, or in all.
@@ -160,6 +178,7 @@ class Control:
 
     def may_send(self, network: str, socket: str) -> None:
         """Check that the user may call a socket; raises as `may_write` does."""
+        self._check_environment([network])
         try:
             self.may_write(Right.SEND, network)
         except Denied:
@@ -191,7 +210,17 @@ class Control:
                 ),
             )
 
+    def _check_environment(self, networks: Sequence[str]) -> None:
+        for network in networks if self.environment else ():
+            if (other := environments.environment_of(network)) != self.environment:
+                raise Denied(
+                    f"environment {self.environment} is selected, but this concerns "
+                    f"{network or 'the whole cluster'}",
+                    remedy=f"add --environment {other or environments.PRODUCTION}",
+                )
+
     def _check_right(self, right: Right, networks: Sequence[str]) -> None:
+        self._check_environment(networks)
         for network in networks:
             if self.token is not None and not self.token.may(right, network):
                 raise Denied(

@@ -16,10 +16,21 @@ from flowctl.services.access import accounts
 from flowctl.services.calls import calls
 from flowctl.services.cluster import fleet, processors, running_calls
 from flowctl.services.control import Control
-from flowctl.services.networks import affected, network_edits, networks, plugs, recipes, sockets
+from flowctl.services.networks import (
+    affected,
+    environment_removal,
+    network_edits,
+    networks,
+    plugs,
+    recipes,
+    sockets,
+)
 from flowctl.services.queues import backlog, queues
 from flowctl.services.records import call_changes
 from flowctl.text.formatting import first_of, plural
+
+ENVIRONMENT = "environment"
+"""A kind that only `delete` has, since it is only a part of the names of networks."""
 
 
 @dataclass(frozen=True)
@@ -71,6 +82,19 @@ def _network(control: Control, name: str, *, purge: bool, force: bool) -> Deleti
 
     warnings = list(_lasting_losses(control, name, purge=purge))
     return Deletion(f"{words.network} {name} with everything in it", carry_out, warnings=warnings)
+
+
+def _environment(control: Control, name: str, *, purge: bool, force: bool) -> Deletion:
+    copies = environment_removal.find_copies(control, name)
+
+    def carry_out() -> Iterator[str]:
+        yield from environment_removal.remove(control, copies, purge=purge)
+        yield f"environment {name} deleted"
+
+    warning = "this cannot be undone: calls, versions, secrets and webhooks are deleted too"
+    return Deletion(
+        f"environment {name} with {first_of(copies, 10)}", carry_out, warnings=[warning]
+    )
 
 
 def _lasting_losses(control: Control, network: str, *, purge: bool) -> Iterator[str]:
@@ -154,6 +178,7 @@ def _call(control: Control, name: str, *, purge: bool, force: bool) -> Deletion:
 
 _PREPARE: dict[str, Callable[..., Deletion]] = {
     "network": _network,
+    ENVIRONMENT: _environment,
     "processor": partial(_part, "processor", processors.find, network_edits.without_processor),
     "socket": partial(_part, "socket", sockets.find, network_edits.without_socket),
     "plug": partial(_part, "plug", plugs.find, network_edits.without_plug),

@@ -1,4 +1,7 @@
-"""Names of objects: `name` in the selected network, or `network/name`."""
+"""Names of objects: `name` in the selected network, or `network/name`.
+
+In an environment, `scope` turns the name of a network into that of its copy.
+"""
 
 from __future__ import annotations
 
@@ -10,6 +13,12 @@ from flowctl.errors import FlowError, InvalidInput, NotFound
 from flowctl.model.addresses import has_network, split_name
 from flowctl.model.networks.naming import nearest
 from flowctl.services.control import Control
+from flowctl.text.environments import (
+    environment_of,
+    in_environment,
+    no_copy,
+    originals_first,
+)
 from flowctl.text.formatting import first_of
 
 if TYPE_CHECKING:
@@ -32,12 +41,12 @@ def split(control: Control, text: str) -> NameInNetwork:
     network, name = split_name(text)
     if not name or (has_network(text) and not network) or "/" in network:
         raise InvalidInput(f'"{text}" is not a name', remedy="write NAME or APP/NAME")
-    return NameInNetwork(network or control.settings.network, name)
+    return NameInNetwork(scope(control, network), name)
 
 
 def scope(control: Control, network: str = "") -> str:
     """Return the network that a listing is limited to; empty means all."""
-    return network or control.settings.network
+    return in_environment(network, control.environment) or control.settings.network
 
 
 def has_only_gathers(control: Control, network: str) -> bool:
@@ -58,6 +67,8 @@ def words(control: Control, network: str = "") -> Words:
 
 def missing_network(control: Control, name: str, near: str) -> NotFound:
     """Return the error for a network that does not exist."""
+    if control.environment and environment_of(name) == control.environment:
+        return no_copy(name)
     noun = words(control).network
     return NotFound("network", name, near=near, noun=noun, remedy=f"flowctl ls {noun}s")
 
@@ -79,6 +90,7 @@ def the_network(control: Control, network: str = "") -> str:
     if named := scope(control, network):
         return named
     known = [existing.name for existing in control.store.flows.networks()]
+    known = originals_first(known, str)
     if len(known) == 1:
         return known[0]
     if not known:

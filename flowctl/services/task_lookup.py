@@ -20,6 +20,7 @@ from flowctl.model.networks.naming import nearest
 from flowctl.model.networks.words import OF_APPS, OF_RECIPES
 from flowctl.services.control import Control
 from flowctl.services.object_names import missing_network, words
+from flowctl.text.environments import environment_of, no_copy, originals_first
 from flowctl.text.formatting import first_of, with_article
 
 
@@ -41,6 +42,7 @@ def named(control: Control, network: str, name: str) -> Socket | None:
             for socket in of_processors
             if sizes[socket.network] == 1 and socket.spec.name != name
         ]
+    candidates = originals_first(candidates, lambda socket: socket.network)
     _refuse_several(name, [socket.address for socket in candidates])
     return next(iter(candidates), None)
 
@@ -87,6 +89,9 @@ def missing_task(control: Control, network: str, name: str, error: NotFound) -> 
     if not (sockets or network or has_socket(name)):
         remedy = "apply your app first: flowctl apply MODULE:APP"
         return NotFound("socket", name, noun="task", remedy=remedy)
+    if environment_of(network) and not sockets:
+        message = f'task "{name}" not found: {no_copy(network).message}'
+        return NotFound("socket", name, message=message, remedy=no_copy(network).remedy)
     if network and not sockets and words(control) == OF_APPS:
         return _in_unknown_app(control, network, name)
     if error.kind != "socket" or words(control, network) == OF_RECIPES:

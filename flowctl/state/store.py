@@ -58,6 +58,7 @@ if TYPE_CHECKING:
     from flowctl.state.calls.waits import Waits
     from flowctl.state.calls.worker_reports import WorkerReports
     from flowctl.state.db.change_notifications import ChangeListener
+    from flowctl.state.db.copy_erasure import CopyErasure
     from flowctl.state.db.database import Database
     from flowctl.state.disk_space import DiskSpace
     from flowctl.state.fleet.fleet import Fleets
@@ -225,7 +226,7 @@ class Store:
         self._clock = clock
         self._passwords = passwords
         self._shared = shared
-        self._limited: dict[tuple[str, ...], Store] = {}
+        self._limited: dict[tuple[tuple[str, ...], bool], Store] = {}
 
     flows: Flows = _repository("state.networks.flows", "Flows")
     """The desired state: networks, processors, sockets, plugs."""
@@ -283,6 +284,8 @@ class Store:
     """Dumps of all tables."""
     sent_messages: SentMessages = _repository("state.requests.sent_messages", "SentMessages")
     """Messages that are sent while a backup is made."""
+    erasure: CopyErasure = _repository("state.db.copy_erasure", "CopyErasure")
+    """What deleted copies in environments have left."""
     secrets: Secrets = _repository("state.networks.secret", "Secrets")
     """Encrypted secrets of functions."""
     project_files: ProjectFiles = _repository("state.networks.project_files", "ProjectFiles")
@@ -306,17 +309,19 @@ class Store:
         """Calls, results, outbox, joins and cancellations."""
         return Traffic(self._database, self.opening)
 
-    def limit_to(self, networks: Sequence[str]) -> Store:
+    def limit_to(self, networks: Sequence[str], *, hides_logins: bool = True) -> Store:
         """Return a store with the same connections that finds only objects of these networks.
 
-        Agents, hosts and schedulers belong to no network and are found.
+        Agents, hosts and schedulers belong to no network and are found. Accounts and tokens are
+        found only without `hides_logins`.
         """
+        _ = self._database.compiler  # first: the driver decides what peewee imports
         from flowctl.state.db.network_scope import ScopedDatabase
 
-        scope = tuple(sorted(networks))
+        scope = tuple(sorted(networks)), hides_logins
         if scope not in self._limited:
             limited = Store(self._url, self._clock)
-            limited.__dict__["_database"] = ScopedDatabase(self._database, scope)
+            limited.__dict__["_database"] = ScopedDatabase(self._database.unlimited, *scope)
             self._limited[scope] = limited
         return self._limited[scope]
 

@@ -136,7 +136,7 @@ class Cockpit(App[None], inherit_bindings=False):
         with open_control(
             settings, name="flowctl ui", clock=self.clock, connect_timeout=CONNECT_TIMEOUT
         ) as control:
-            unlimited = replace(control, is_remote=self.is_remote)
+            unlimited = replace(control.in_environment(), is_remote=self.is_remote)
             yield unlimited.limit_to(self.options.token) if self.options.token else unlimited
 
     @property
@@ -198,7 +198,7 @@ class Cockpit(App[None], inherit_bindings=False):
 
     def _settings_of(self, name: str) -> Settings:
         environ = {**self.environ, "FLOWCTL_CONFIG": str(self.settings.paths.config)}
-        return load(environ, {"context": name})
+        return load(environ, {"context": name, "environment": self.settings.environment_name})
 
     def threads_of(self, name: str) -> ThreadPool:
         """Return threads for the cluster of another context; the caller closes them.

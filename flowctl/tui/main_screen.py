@@ -255,6 +255,11 @@ class MainScreen(Screen[None], inherit_bindings=False):
             first=view.first_hints,
         )
 
+    def _all_copies(self) -> str:
+        """Return the selected environment as the header shows it; empty for production."""
+        environment = self.cockpit.settings.environment_name
+        return environment and f"environment {environment}"
+
     def _header_state(self) -> header.State:
         cockpit = self.cockpit
         view = self.view
@@ -262,7 +267,7 @@ class MainScreen(Screen[None], inherit_bindings=False):
         words = self.words
         return header.State(
             trail=[place.crumb_in(words) for place in trail],
-            network=self.network,
+            network=self.network or self._all_copies(),
             noun=words.network,
             tabs=tabs(cockpit, self.active(), trail[0].view),
             readonly=cockpit.readonly,

@@ -146,7 +146,12 @@ def test_a_call_in_a_container(shop: Shop) -> None:
     assert shop.wait(sent) == {
         "contained": True,
         "user": 65534,
-        "variables": ["FLOWCTL_EXECUTOR", "FLOWCTL_FILES", "FLOWCTL_PARENT_NETWORK"],
+        "variables": [
+            "FLOWCTL_ENVIRONMENT",
+            "FLOWCTL_EXECUTOR",
+            "FLOWCTL_FILES",
+            "FLOWCTL_PARENT_NETWORK",
+        ],
         "pin": 11,
     }
     output = shop.flowctl("show", "call", sent)

@@ -159,6 +159,13 @@ def own_network_is_harmless(run: Trials, line: Line) -> Iterator[str]:
             yield f"-n shop is not harmless: {selected.err}"
 
 
+def environment_limits(run: Trials, line: Line) -> Iterator[str]:
+    """An environment without copies protects all networks."""
+    changed = run(line.text("--environment staging")).removed
+    if any("'shop" in row or "'depot" in row for row in changed if not row.startswith("file ")):
+        yield "--environment changes production"
+
+
 def filter_selects(run: Trials, line: Line) -> Iterator[str]:
     """A filter that matches nothing lists nothing, and nothing existing is changed with it."""
     usual, filtered = run(line.text()), run(line.text("--filter nonesuch=1"))
@@ -297,7 +304,7 @@ def _calls_in(text: str) -> set[str]:
 
 Law = Callable[[Trials, Line], Iterator[str]]
 OF_EACH_LINE: tuple[Law, ...] = (line_works, own_options_act)
-OF_CHANGES: tuple[Law, ...] = (network_limits, filter_selects)
+OF_CHANGES: tuple[Law, ...] = (network_limits, environment_limits, filter_selects)
 """The laws whose violation can change the wrong things."""
 OF_OUTPUT: tuple[Law, ...] = (
     repeats_act,

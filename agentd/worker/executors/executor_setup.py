@@ -228,7 +228,9 @@ def start_process(
     if gpus is None:
         return None
     env = variables.values | gpus.variables(is_contained=bool(spec.container.image))
-    env |= cluster_variables.for_processor(spec, identity.cluster_variables, env)
+    env |= cluster_variables.for_processor(
+        spec, identity.cluster_variables, env
+    ) | cluster_variables.of_environment(identity.network)
     options = ProcessOptions(identity.python, env, user, spec.container.image, spec.memory)
     try:
         launch, scratch = _launcher(options, spec, identity)

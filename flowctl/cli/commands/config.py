@@ -15,6 +15,7 @@ from flowctl.cli.frame.session import Session, session_of
 from flowctl.config.adaptor_urls import redact_url
 from flowctl.config.settings import DEFAULTS, redact
 from flowctl.render.basics.table import values_table
+from flowctl.text.environments import PRODUCTION
 
 app = command_app(group=True)
 info_app = command_app()
@@ -27,7 +28,7 @@ def view(ctx: typer.Context) -> None:
     session = session_of(ctx)
     rows = [
         (name, _value(session, name), session.settings.origin[name])
-        for name in (*DEFAULTS, "context")
+        for name in (*DEFAULTS, "context", "environment")
     ]
     for name, value in _paths(session.settings.paths).items():
         variables = filter(os.environ.get, (f"FLOWCTL_{name.upper()}", "FLOWCTL_HOME"))
@@ -48,6 +49,8 @@ def path(ctx: typer.Context) -> None:
 
 def _value(session: Session, name: str) -> str:
     """Return a setting as text, without passwords."""
+    if name == "environment":
+        return session.settings.environment_name or PRODUCTION
     value = getattr(session.settings, name)
     if isinstance(value, tuple):
         return " ".join(map(redact_url if name == "adaptors" else redact, value))

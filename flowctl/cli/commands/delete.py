@@ -23,11 +23,12 @@ from flowctl.cli.frame.streams import write_stderr
 from flowctl.errors import InvalidInput
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.recipe.syntax.times import moment
-from flowctl.render.basics.kinds import address, plural_of
+from flowctl.render.basics.kinds import address
 from flowctl.render.networks.changes import plan_text
 from flowctl.services import deletions, operations
 from flowctl.services.calls import calls
 from flowctl.services.control import Control
+from flowctl.services.deletions import ENVIRONMENT
 from flowctl.services.networks import recipes
 from flowctl.services.records import call_changes
 from flowctl.text.formatting import plural
@@ -35,13 +36,14 @@ from flowctl.text.formatting import plural
 app = command_app()
 
 _WITHOUT_QUEUES = ("call", "scheduler", "agent")
-_NEVER_FORCED = ("call", "scheduler")
+_NEVER_FORCED = ("call", "scheduler", ENVIRONMENT)
 
 Targets = Annotated[
     list[str],
     typer.Argument(
         metavar="KIND [NAME]...",
-        help="Kind (app, processor, socket, plug, deployment, call, agent or scheduler) and names.",
+        help="Kind (app, environment, processor, socket, plug, deployment, call, agent or "
+        "scheduler) and names.",
         autocompletion=complete_address,
     ),
 ]
@@ -54,7 +56,11 @@ Force = Annotated[
 ]
 
 
-@app.command(name="delete", epilog=("flowctl delete app shop\nflowctl delete calls --before 30d"))
+@app.command(
+    name="delete",
+    epilog="flowctl delete app shop\nflowctl delete environment pr-17 --purge\n"
+    "flowctl delete calls --before 30d",
+)
 def delete(
     ctx: typer.Context,
     what: Targets,
@@ -74,13 +80,14 @@ def delete(
         ),
     ] = "",
 ) -> None:
-    """Delete apps, recorded calls, agents or schedulers, or parts of a recipe.
+    """Delete apps, environments, recorded calls, agents or schedulers, or parts of a recipe.
 
     The parts are processors, sockets, plugs and deployments. To delete a task of an app, remove it
-    from the code and apply the app.
+    from the code and apply the app. An environment is deleted with all its copies and their
+    history, which cannot be undone.
     """
     session = session_of(ctx)
-    targets = address(what)
+    targets = _environments(session, what) or address(what)
     # An empty ID, as from an unset variable, must not select all calls.
     is_all_calls = targets == [("call", "")] and len(what) == 1 and "/" not in what[0]
     if not is_all_calls:
@@ -90,7 +97,7 @@ def delete(
             "--purge": purge and kind in _WITHOUT_QUEUES,
             "--force": force and kind in _NEVER_FORCED,
         }
-        warn_ignored(session.flags, unused, f"on {plural_of(kind)}")
+        warn_ignored(session.flags, unused, f"on {kind}s")
     with session.control() as control:
         if is_all_calls:
             now = control.clock.now()
@@ -113,6 +120,18 @@ def delete(
         for_each(list(by_name), delete_object)
 
 
+def _environments(session: Session, what: list[str]) -> list[tuple[str, str]]:
+    """Return the targets of `delete environment [NAME]...`; none for any other kind."""
+    if what[0].lower().removesuffix("s") != ENVIRONMENT:
+        return []
+    if session.flags.network:
+        raise InvalidInput(
+            "-n cannot limit the deletion of an environment: nothing was changed",
+            remedy="omit -n, or use `flowctl delete app`",
+        )
+    return [(ENVIRONMENT, name) for name in what[1:] or [session.settings.environment_name]]
+
+
 def _check_named(targets: list[tuple[str, str]], *, has_filters: bool) -> None:
     """Check that each target names one object, and that no filter is expected to spare it."""
     for kind, name in targets:
@@ -121,7 +140,8 @@ def _check_named(targets: list[tuple[str, str]], *, has_filters: bool) -> None:
         if kind == "task":
             remedy = f"remove it from the code and apply; in a recipe: flowctl delete socket {name}"
             raise InvalidInput("cannot delete a task", remedy=remedy)
-        operations.find("delete", kind)
+        if kind != ENVIRONMENT:
+            operations.find("delete", kind)
     if has_filters:
         raise InvalidInput(
             "--before, --since and --processor select calls; they do not apply to named objects",

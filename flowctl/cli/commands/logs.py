@@ -102,6 +102,8 @@ def logs(
             network=scope(control),
             tags=selector(tag),
         )
+        if control.environment:
+            log_filter = _of_copy(control, log_filter, names or [])
         around = around or context
         near = ContextFilter(service.matcher(log_filter), around if grep else 0)
         # Lines around a match are only known if the hosts send all lines.
@@ -111,6 +113,12 @@ def logs(
             _show(session.flags, control, read_filter, hosts, near, limit=limit, follow=follow)
         finally:
             hosts.end()
+
+
+def _of_copy(control: Control, log_filter: service.Filter, names: list[str]) -> service.Filter:
+    """Return a filter for the workers of one copy; daemons log about all environments."""
+    network = next(filter(None, (split_name(name)[0] for name in names)), log_filter.network)
+    return service.restrict_filter(control, replace(log_filter, network=network, only_workers=True))
 
 
 def _full_name(control: Control, word: str) -> str:

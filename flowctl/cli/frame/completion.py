@@ -93,12 +93,12 @@ def read_names(ctx: typer.Context, names: Callable[[Control], list[str]]) -> lis
 
     try:
         with open_control(load(overrides=_selection(ctx)), connect_timeout=1.0) as control:
-            return names(control)
+            return names(control.in_environment())
     except FlowError:
         return []
 
 
 def _selection(ctx: typer.Context) -> dict[str, str]:
-    """Return the context and network given on the command line."""
+    """Return the context, network and environment given on the command line."""
     options = ctx.find_root().params
-    return {name: options.get(name) or "" for name in ("context", "network")}
+    return {name: options.get(name) or "" for name in ("context", "network", "environment")}

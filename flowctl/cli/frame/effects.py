@@ -168,6 +168,12 @@ NAMES_A_NETWORK = frozenset(
 )
 """Commands whose first argument, if it is a single word, is a network."""
 
+IN_ANY_ENVIRONMENT = frozenset(
+    ["init", "up", "report", "backup", "db init", "db dump"]
+    + [f"context {verb}" for verb in ("add", "import", "use", "rm")]
+)
+"""Commands without networks that change nothing of production; an environment refuses others."""
+
 NARROWING = frozenset(
     [
         "--network",
@@ -186,7 +192,17 @@ NARROWING = frozenset(
 )
 """Options without which a command concerns more objects, or those of the default cluster."""
 SELECTING = NARROWING.union(
-    ["--limit", "--django", "--plan", "--into", "--from", "--to", "--root", "--arg"]
+    [
+        "--environment",
+        "--limit",
+        "--django",
+        "--plan",
+        "--into",
+        "--from",
+        "--to",
+        "--root",
+        "--arg",
+    ]
 )
 """Options that choose the objects of a command, or what it sends."""
 NAMING = frozenset({"--file", "--plan", "--celery", "--django"})

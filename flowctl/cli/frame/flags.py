@@ -54,6 +54,7 @@ class Flags(Struct, frozen=True):
     jq: str = ""
     """A jq expression that filters the JSON output."""
     context: str = ""
+    environment: str = ""
     confirm: str = ""
     """The name of the context, which confirms a change in production."""
 
@@ -71,6 +72,7 @@ VALUED = frozenset(
         "--filter",
         "--jq",
         "--context",
+        "--environment",
         "--confirm",
     ]
 )

@@ -21,6 +21,7 @@ from flowctl.regex import lazy_compile
 from flowctl.render.basics.kinds import is_kind, kind_of, plural_of
 from flowctl.services.calls import named_networks
 from flowctl.services.control import Control, open_control
+from flowctl.text.environments import environment_of
 from flowctl.text.formatting import first_of
 
 _SHARED_KINDS = ("node", "agent", "scheduler", "channel")
@@ -85,10 +86,11 @@ def check_recipes(
     if not session.flags.network:
         return
     if others := named_networks.others(control, changed):
+        switch = f"--environment {environment_of(session.flags.network) or session.flags.network}"
         raise InvalidInput(
             f"-n selects {session.flags.network}, but this would change {first_of(others)}: "
             "nothing was changed",
-            remedy=f"omit -n, or write the name {session.flags.network} into the app or recipe",
+            remedy="omit -n" if control.environment else f"omit -n; for a copy, use {switch}",
         )
     warn_of_others(session, named_networks.others(control, unchanged))
 
@@ -121,22 +123,28 @@ def _shared_kind(ctx: typer.Context, command: str, words: list[str]) -> str:
     return kind_of(head) if has_kinds or is_for_agents else ""
 
 
-def _naming_words(ctx: typer.Context, command: str) -> Iterator[str]:
-    """Yield the arguments and the values of options that may name objects."""
+def naming_parameters(ctx: typer.Context) -> Iterator[tuple[str, bool]]:
+    """Yield the parameters that may name objects, each with whether it is an argument."""
     for parameter in ctx.command.params:
         name = parameter.name or ""
         is_argument = parameter.param_type_name == "argument"
         if name not in _NO_NAMES if is_argument else name in _NAMING_OPTIONS:
-            value = ctx.params[name]
-            for word in filter(None, value if isinstance(value, list | tuple) else [value]):
-                if isinstance(word, int):
-                    yield f"change/{word}"
-                elif is_argument and command in effects.NAMES_A_NETWORK and "/" not in word:
-                    yield "" if Path(word).is_file() else f"network/{word}"
-                elif name == "into":
-                    yield f"network/{word}"
-                elif "/" not in word or not Path(word).exists():
-                    yield word
+            yield name, is_argument
+
+
+def _naming_words(ctx: typer.Context, command: str) -> Iterator[str]:
+    """Yield the arguments and the values of options that may name objects."""
+    for name, is_argument in naming_parameters(ctx):
+        value = ctx.params[name]
+        for word in filter(None, value if isinstance(value, list | tuple) else [value]):
+            if isinstance(word, int):
+                yield f"change/{word}"
+            elif is_argument and command in effects.NAMES_A_NETWORK and "/" not in word:
+                yield "" if Path(word).is_file() else f"network/{word}"
+            elif name == "into":
+                yield f"network/{word}"
+            elif "/" not in word or not Path(word).exists():
+                yield word
 
 
 def _check_names(session: Session, command: str, words: list[str], control: Control) -> None:

@@ -6,6 +6,7 @@ line counts: defaults from a context or the environment apply where they can, wi
 
 from __future__ import annotations
 
+import os
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
@@ -21,8 +22,10 @@ from flowctl.cli.frame.occurrences import Given, given_options, is_leading
 from flowctl.cli.frame.output import print_message, warn_ignored
 from flowctl.cli.frame.session import Session, session_of
 from flowctl.cli.frame.settled import SETTLED
+from flowctl.config.cluster_use import PARENT_NETWORK
 from flowctl.errors import InvalidInput
 from flowctl.render.basics.kinds import is_kind
+from flowctl.text.environments import VARIABLE
 
 _UNDECLARED = Effect(Changes.ALL, Network.UNUSED, Prints.LISTING)
 _CHANGING = (Changes.SELECTED, Changes.ALL)
@@ -49,6 +52,10 @@ def checked(ctx: typer.Context) -> Iterator[None]:
     _check_rows(session.flags, effect, given, command)
     _check_confirmation(session)
     _check_combinations(session.flags, given, command)
+    if _may_have_environment(given):
+        from flowctl.cli.frame import given_environment  # other command lines do not need it
+
+        given_environment.enter(ctx, command, effect, given)
     if session.flags.network:
         from flowctl.cli.frame import given_network  # other command lines do not need it
 
@@ -61,6 +68,11 @@ def checked(ctx: typer.Context) -> Iterator[None]:
             _warn_of_unused(session.flags, given, _SETTLED_BY_USE, f"on this use of `{command}`")
         raise
     _warn_of_unused(session.flags, given, _SETTLED_BY_USE, f"on this use of `{command}`")
+
+
+def _may_have_environment(given: Sequence[Given]) -> bool:
+    has_variable = VARIABLE in os.environ or PARENT_NETWORK in os.environ
+    return has_variable or any(one.is_among(["--environment"]) for one in given)
 
 
 def _last(given: Sequence[Given], name: str) -> str:

@@ -37,12 +37,23 @@ class Session:
     flags: Flags
     on_open: Callable[[Control], None] | None = None
     """Called once, when the command first opens the cluster."""
+    is_for_cluster: bool = False
+    """Whether the command ignores the environment, since its objects belong to no network."""
+
+    @property
+    def _overrides(self) -> dict[str, str]:
+        flags = self.flags
+        return {
+            "network": flags.network,
+            "context": flags.context,
+            "environment": flags.environment,
+        }
 
     @cached_property
     def settings(self) -> Settings:
         """The settings, overridden by the command line."""
         settle("--context")
-        return load(overrides={"network": self.flags.network, "context": self.flags.context})
+        return load(overrides=self._overrides)
 
     @cached_property
     def own_settings(self) -> Settings:
@@ -51,8 +62,7 @@ class Session:
         Unlike `settings`, they never default to the cluster that `host install` set up on this
         host, which not every user may open.
         """
-        overrides = {"network": self.flags.network, "context": self.flags.context}
-        return load(overrides=overrides, uses_host=False)
+        return load(overrides=self._overrides, uses_host=False)
 
     @contextmanager
     def control(
@@ -81,14 +91,15 @@ class Session:
             if prepare:
                 prepare(control)
             database.make_ready(control, allow_newer=allow_newer, allow_older=allow_older)
+            limited = control if self.is_for_cluster else control.in_environment()
             if on_open := self.on_open:
                 self.on_open = None
-                on_open(control)
+                on_open(limited)
             typed = os.fsencode(shlex.join(["flowctl", *sys.argv[1:]]))
             try:
-                yield control.for_user("cli", typed.decode(errors="replace"))
+                yield limited.for_user("cli", typed.decode(errors="replace"))
             except NotFound as error:
-                raise object_names.reworded(control, error) from error.__cause__
+                raise object_names.reworded(limited, error) from error.__cause__
 
     @contextmanager
     def control_for_send(self, timeout: float = 0.0) -> Iterator[Control]:

@@ -7,6 +7,8 @@ from enum import StrEnum
 
 from msgspec import Struct
 
+from flowctl.text.environments import covers
+
 
 class Right(StrEnum):
     """A right of an account or token."""
@@ -73,7 +75,7 @@ class Account(Struct, frozen=True, kw_only=True):
     name: str
     role: Role
     networks: tuple[str, ...] = ()
-    """Networks that it is limited to; empty means all."""
+    """Networks that it is limited to, or patterns of copies; empty means all."""
     sockets: tuple[str, ...] = ()
     """Those that a caller may call, as `network/processor.socket`."""
     granted: tuple[Right, ...] = ()
@@ -100,7 +102,7 @@ class Account(Struct, frozen=True, kw_only=True):
 
     def may(self, right: Right, network: str = "") -> bool:
         """Return whether it has a right in a network; without a network, in all of them."""
-        return right in self.rights and (not self.networks or network in self.networks)
+        return right in self.rights and (not self.networks or covers(self.networks, network))
 
 
 class Token(Struct, frozen=True, kw_only=True):
@@ -109,7 +111,7 @@ class Token(Struct, frozen=True, kw_only=True):
     name: str
     role: Role
     networks: tuple[str, ...]
-    """Networks that it is limited to; empty means all."""
+    """Networks that it is limited to, or patterns of copies; empty means all."""
     sockets: tuple[str, ...] = ()
     """Those that a caller may call, as `network/processor.socket`."""
     created_by: str
@@ -130,4 +132,4 @@ class Token(Struct, frozen=True, kw_only=True):
         >>> token.may(Right.READ, "shop"), token.may(Right.SEND, "shop"), token.may(Right.READ)
         (True, False, False)
         """
-        return right in RIGHTS[self.role] and (not self.networks or network in self.networks)
+        return right in RIGHTS[self.role] and (not self.networks or covers(self.networks, network))

@@ -27,8 +27,10 @@ from flowctl.model.addresses import address_of, socket_prefix
 from flowctl.model.cluster.access import DAEMONS, LIMITED, RIGHTS, Account, Right, Role
 from flowctl.recipe.syntax.scalars import NAME
 from flowctl.services import change_log
+from flowctl.services.access import callers
 from flowctl.services.control import Control, current_user
 from flowctl.services.queues import queues
+from flowctl.text import environments
 from flowctl.text.formatting import first_of
 
 if TYPE_CHECKING:
@@ -365,7 +367,7 @@ def context_of(control: Control, account: Account, password: str) -> Context:
         name=settings.context if settings.context != DEFAULT else account.name,
         state=with_login(settings.state, account.name, password),
         broker=with_login(settings.broker, account.name, password, **options),
-        network=account.networks[0] if len(account.networks) == 1 else "",
+        network=environments.only_network(account.networks),
         production=settings.production,
     )
 
@@ -399,8 +401,7 @@ def _users(control: Control, management: str) -> RabbitAccounts:
 
 def _check(control: Control, account: Account) -> None:
     """Check that the networks of an account exist, and that its role supports its limits."""
-    for network in account.networks:
-        control.store.flows.network(network)
+    callers.check_limits(control, account.networks)
     if account.networks and account.role in DAEMONS:
         raise InvalidInput(
             f"an account with the role {account.role} cannot be limited to networks",

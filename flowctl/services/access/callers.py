@@ -13,6 +13,7 @@ from flowctl.model.cluster.access import Account, Role, Token
 from flowctl.services import task_lookup
 from flowctl.services.control import Control
 from flowctl.services.object_names import split
+from flowctl.text.environments import check_pattern, is_pattern
 
 Login = TypeVar("Login", Account, Token)
 
@@ -35,6 +36,20 @@ def limited_to(control: Control, login: Login, names: Sequence[str]) -> Login:
         raise InvalidInput("a caller needs tasks", remedy="add --task APP/TASK")
     addresses = [_address(control, name) for text in names for name in text.split(",")]
     return _with_sockets(login, addresses)
+
+
+def check_limits(control: Control, limits: Sequence[str]) -> None:
+    """Check the networks to which a token or an account is to be limited.
+
+    Raises:
+        NotFound: a network does not exist.
+        InvalidInput: a pattern is invalid.
+    """
+    for limit in limits:
+        if is_pattern(limit):
+            check_pattern(limit)
+        else:
+            control.store.flows.network(limit)
 
 
 def _address(control: Control, text: str) -> Address:

@@ -76,7 +76,8 @@ def _former_logins(control: Control, network: str) -> list[str]:
 
     There are none if the user is limited to this name, and so continues the network.
     """
-    return [] if control.limits() else accounts.accounts_limited_to(control, network)
+    is_limited = (control.token and control.token.networks) or control.store.accounts.limits()
+    return [] if is_limited else accounts.accounts_limited_to(control, network)
 
 
 def _remove(control: Control, network: str) -> list[Account]:

@@ -42,8 +42,7 @@ def add(
         )
     if not re.fullmatch(NAME, name):
         raise InvalidInput(f'invalid name "{name}"', remedy="use letters, digits, - and _")
-    for network in networks:
-        control.store.flows.network(network)
+    callers.check_limits(control, networks)
     now = control.clock.now()
     secret = PREFIX + secrets.token_urlsafe(32)
     token = Token(

@@ -17,7 +17,7 @@ from flowctl.recipe.load.new_names import with_name, with_own_steps
 from flowctl.services import object_names
 from flowctl.services.cluster import processors
 from flowctl.services.control import Control
-from flowctl.services.networks import network_edits, recipes
+from flowctl.services.networks import environment_plans, network_edits, recipes
 from flowctl.services.object_names import split
 
 
@@ -75,7 +75,8 @@ def copy_processor(control: Control, address: str, target: str) -> Copied:
 def copy_network(control: Control, name: str, target: str) -> Copied:
     """Copy a network with its processors, inner plugs and deployments.
 
-    Settings of agents are not copied: they apply to all networks.
+    Settings of agents are not copied: they apply to all networks. A target such as `shop--staging`
+    is a copy in an environment, whose schedules are paused.
 
     Raises:
         NotFound: there is no such network.
@@ -84,6 +85,7 @@ def copy_network(control: Control, name: str, target: str) -> Copied:
     """
     control.refuse_readonly()
     source = control.store.flows.spec(name)
+    target = object_names.scope(control, target)
     control.may_write(Right.DEVELOP, target)
     if any(network.name == target for network in control.store.flows.networks()):
         noun = object_names.words(control, target).network
@@ -93,8 +95,10 @@ def copy_network(control: Control, name: str, target: str) -> Copied:
     links = tuple(plug_name(plug) for plug in source.plugs if links_networks(plug))
     desired = structs.replace(source, name=target, processors=copies, plugs=inner, agents=())
     planned = network_edits.edit(control, target, lambda _empty: desired, may_create=True)
+    environment_plans.check_needed(control, [planned.recipe])
     recipes.apply(control, planned, "copy")
-    return structs.replace(_copy_report(control, target, "", desired.processors, {}), links=links)
+    report = _copy_report(control, target, "", planned.recipe.spec.processors, {})
+    return structs.replace(report, links=links)
 
 
 def _copy_report(

@@ -29,6 +29,7 @@ from flowctl.regex import lazy_compile
 from flowctl.services.control import Control
 from flowctl.system.polling import poll
 from flowctl.text.approval_links import hide_links
+from flowctl.text.environments import covers
 from flowctl.text.formatting import first_of
 from flowctl.text.terminal_text import final_text, without_sequences
 
@@ -166,10 +167,12 @@ def restrict_filter(control: Control, log_filter: Filter) -> Filter:
         return log_filter
     network = log_filter.network or control.settings.network
     if not network:
-        raise InvalidInput(
-            f"there are several networks: {first_of(control.networks)}", remedy="add -n NETWORK"
-        )
-    if network not in control.networks:
+        names = [visible.name for visible in control.store.flows.networks()] or control.networks
+        if len(names) > 1:
+            remedy = "add -n NETWORK"
+            raise InvalidInput(f"there are several networks: {first_of(names)}", remedy=remedy)
+        network = names[0]
+    if not covers(control.networks, network):
         raise NotFound("network", network)
     # Earlier lines are those of another network with this name.
     starts = (log_filter.since, control.store.flows.name_taken_at(network))
@@ -181,7 +184,7 @@ def visible(control: Control, lines: Iterable[Line]) -> list[Line]:
     return [
         line
         for line in lines
-        if not control.networks or line.call_id or network_of(line.source) in control.networks
+        if not control.networks or line.call_id or covers(control.networks, network_of(line.source))
     ]
 
 

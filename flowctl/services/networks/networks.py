@@ -56,12 +56,18 @@ def hosts(control: Control, name: str) -> dict[str, list[tuple[str, str]]]:
 
 
 def delete(
-    control: Control, name: str, *, purge: bool = False, force: bool = False
+    control: Control,
+    name: str,
+    *,
+    purge: bool = False,
+    force: bool = False,
+    together: Sequence[str] = (),
 ) -> dict[str, int]:
     """Delete a network with everything in it, and return the number of deleted rows by table.
 
     `purge` also deletes its calls, events and queues, and moves waiting messages to the trash,
     whose calls stay on record as cancelled; `force` leaves the messages in their queues.
+    It may be needed by the networks in `together`, which the caller deletes too.
 
     Raises:
         Refused: messages wait in its queues, and neither option is given.
@@ -69,7 +75,7 @@ def delete(
     control.may_write(Right.DEVELOP, name)
     names = queues.of_topology(topology(control, name))
     if purge:
-        _check_deletable(control, name)
+        check_deletable(control, name, together)
         orphans = [row.name for row in orphaned_queues.rows(control, name, names)]
         names += queues.count_waiting(control, orphans)
         # First, because this can be undone: if the command is interrupted here, the network still
@@ -88,7 +94,7 @@ def delete(
             name,
             "delete",
             f"flowctl delete network {name}" + (" --purge" if purge else ""),
-            lambda: control.store.flows.delete_network(name, purge=purge),
+            lambda: control.store.flows.delete_network(name, purge=purge, together=together),
             changes=diff(control.store.flows.spec(name), None),
         )
 
@@ -100,13 +106,13 @@ def delete(
     return gone
 
 
-def _check_deletable(control: Control, name: str) -> None:
+def check_deletable(control: Control, name: str, together: Sequence[str] = ()) -> None:
     """Refuse a network that is locked or needed by another, before its queues are purged."""
     if control.author is not None:
         changed = differences(diff(control.store.flows.spec(name), None))
         entry = change_log.entry_of(control, "delete", "", name, changed)
         control.store.journal.check_locks(entry)
-    control.store.flows.refuse_needed(name)
+    control.store.flows.refuse_needed(name, together)
 
 
 def _nonempty_queues(control: Control, names: Sequence[QueueName]) -> Sequence[QueueName]:

@@ -28,11 +28,32 @@ def keep(
 
     `resumed` are the sockets whose recipe has `paused: false`.
     """
-    known = {processor.name: processor for processor in present.processors}
     unmentioned = (
         _scheduled_sockets(present, paused=True) & _scheduled_sockets(spec, paused=False)
     ) - {*resumed}
     paused = unmentioned - _recipe_pauses(control, spec.name, unmentioned)
+    notes = [
+        f"the schedule of {name} stays paused: "
+        f"flowctl schedule resume {address_of(spec.name, name)}"
+        for name in sorted(paused)
+    ]
+    return _with_state(spec, present, paused), notes
+
+
+def of_copy(
+    spec: NetworkSpec, present: NetworkSpec | None, resumed: Collection[str]
+) -> NetworkSpec:
+    """Do the same as `keep` for a copy in an environment, whose new schedules are paused.
+
+    A schedule runs only if it runs already, or is among `resumed`.
+    """
+    present = present or NetworkSpec(name=spec.name)
+    running = _scheduled_sockets(present, paused=False).union(resumed)
+    return _with_state(spec, present, _scheduled_sockets(spec, paused=False) - running)
+
+
+def _with_state(spec: NetworkSpec, present: NetworkSpec, paused: set[str]) -> NetworkSpec:
+    known = {processor.name: processor for processor in present.processors}
     processors = tuple(
         replace(
             processor,
@@ -41,12 +62,7 @@ def keep(
         )
         for processor in spec.processors
     )
-    notes = [
-        f"the schedule of {name} stays paused: "
-        f"flowctl schedule resume {address_of(spec.name, name)}"
-        for name in sorted(paused)
-    ]
-    return replace(spec, processors=processors), notes
+    return replace(spec, processors=processors)
 
 
 def _concurrency(spec: ProcessorSpec, present: ProcessorSpec | None) -> int:

@@ -52,6 +52,7 @@ from flowctl.services.daemons.host_limits import usable_cores
 from flowctl.services.networks import (
     affected,
     comments,
+    environment_plans,
     operating_state,
     refused_processors,
     renamed_queues,
@@ -63,6 +64,7 @@ from flowctl.services.sources.env_files import EnvFiles
 from flowctl.services.sources.planned_code import Origin, PlannedCode
 from flowctl.services.sources.project_code import ProjectCode
 from flowctl.text import texts
+from flowctl.text.environments import environment_of, in_environment
 
 if TYPE_CHECKING:
     from flowctl.recipe.load.applications import Discover
@@ -359,6 +361,7 @@ def plan(
     Raises:
         Refused: the code of a processor does not exist.
     """
+    recipe = environment_plans.as_copy(control, recipe)
     stored, revision = since or _present(control, recipe.spec.name)
     recipe = _with_new_applications(control, recipe, stored, origin, warns=warns)
     extensions.check_names(control, recipe.spec, stored, recipe.source)
@@ -397,7 +400,11 @@ def _with_kept_parts(
 ) -> tuple[NetworkSpec, list[str]]:
     """Return a network with the state of operation and the pages that it keeps, and notes."""
     notes: list[str] = []
-    if stored and origin is not Origin.EDIT:
+    if environment_of(spec.name) and (
+        origin is Origin.RECIPE or (origin is Origin.EDIT and not stored)
+    ):
+        spec = operating_state.of_copy(spec, stored, recipe.resumed)
+    elif stored and origin is not Origin.EDIT:
         spec, notes = operating_state.keep(control, spec, stored, recipe.resumed)
     if stored and origin is Origin.RECIPE and not (recipe.has_pages or spec.pages):
         spec = msgspec.structs.replace(spec, pages=stored.pages)
@@ -495,7 +502,7 @@ def present(control: Control, name: str) -> tuple[NetworkSpec, int]:
 
 def find_applied(control: Control, name: str) -> NetworkSpec | None:
     """Return the network of a name, if there is one."""
-    return _present(control, name)[0]
+    return _present(control, in_environment(name, control.environment))[0]
 
 
 def _present(control: Control, name: str) -> Present:
@@ -577,6 +584,7 @@ def check(control: Control, planned: Plan) -> None:
     of its queues may belong to another application.
     """
     control.may_write(Right.DEVELOP, planned.changes.network)
+    environment_plans.check(control, planned)
     check_links(control, planned.changes)
     check_engines(control, planned.recipe.spec)
     foreign_queues.check(control, planned.changes)
@@ -625,6 +633,7 @@ def reload(control: Control, content: bytes, source: str = "FILE") -> list[Plan]
     plans = []
     for old in saved:
         spec = validate(old.recipe.spec, source=source)
+        environment_plans.check_saved(control, spec, source)
         recipe = Recipe(spec=spec, source=old.recipe.source, resumed=old.recipe.resumed)
         fresh = plan(control, recipe, origin=Origin.VERSION)
         if fresh.revision != old.revision:

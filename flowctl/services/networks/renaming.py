@@ -25,7 +25,7 @@ from flowctl.services import change_log
 from flowctl.services.access import accounts, former_rights
 from flowctl.services.cluster import processors
 from flowctl.services.control import Control
-from flowctl.services.networks import network_edits, renamed_queues, renamed_uses
+from flowctl.services.networks import environment_plans, network_edits, renamed_queues, renamed_uses
 
 KIND = "name"
 """The kind of the difference that the change log stores for a new name."""
@@ -73,6 +73,7 @@ def rename_network(control: Control, old: str, new: str) -> str:
     control.store.flows.network(old)
     control.may_write(Right.DEVELOP, old, new)
     _check_name(new)
+    environment_plans.check_renaming(old, new)
     notes = former_rights.warnings(control, new)
     former_rights.end(control, new)
     _carry_out(control, new, "network", old, new)

@@ -30,6 +30,7 @@ from flowctl.model.networks.naming import nearest
 from flowctl.services import change_log, task_lookup
 from flowctl.services.control import Control
 from flowctl.services.object_names import scope, split
+from flowctl.text.environments import environment_of, original_of, originals_first
 
 if TYPE_CHECKING:
     from flowctl.model.calls.call_queries import CallFilter
@@ -109,6 +110,7 @@ def _find_by_processor(control: Control, address: str) -> Socket:
     network, name = split(control, address)
     if not has_socket(name):
         of_processor = control.store.sockets.matching(network=network, processor=name)
+        of_processor = originals_first(of_processor, attrgetter("network"))
         if len(of_processor) == 1:
             return of_processor[0]
         if of_processor:
@@ -131,13 +133,24 @@ def _find_by_processor(control: Control, address: str) -> Socket:
 def find_target(control: Control, address: str) -> Socket:
     """Return the socket for a send, as `find` does; a former address leads to the present one."""
     try:
-        return find(control, address)
+        return _refuse_unnamed_copy(control, address, find(control, address))
     except NotFound as error:
         if (present := present_address(control, address)) == address:
             raise
         with suppress(NotFound):
             return find(control, present)
         raise error from None
+
+
+def _refuse_unnamed_copy(control: Control, address: str, socket: Socket) -> Socket:
+    """Return a socket, unless a sender of production would reach a copy by a short name."""
+    environment = environment_of(socket.network)
+    if not environment or control.networks or split(control, address).network:
+        return socket
+    if not control.store.sockets.matching(network=original_of(socket.network)):
+        return socket
+    message = f'"{address}" exists only in environment {environment}'
+    raise NotFound("socket", address, message=message, remedy=f"add --environment {environment}")
 
 
 def present_address(control: Control, address: str) -> str:
@@ -190,7 +203,8 @@ def of_function(control: Control, module: str, task: str, network: str = "") -> 
         for processor in control.store.flows.processors(named)
     }
     known = []
-    for socket in sorted(control.store.flows.sockets(named), key=attrgetter("network", "name")):
+    sockets = originals_first(control.store.flows.sockets(named), attrgetter("network"))
+    for socket in sorted(sockets, key=attrgetter("network", "name")):
         other, _, function = socket.spec.task.rpartition(":")
         place = other or modules.get((socket.network, socket.processor), "")
         if function == task and module in (place, place.partition(":")[0]):
@@ -242,6 +256,7 @@ def task(control: Control, address: str) -> tuple[Task, list[Socket]]:
     ]
     if not users and has_socket(name):  # its function has another name, or is not loaded
         users = control.store.sockets.matching(network=network, name=name)
+    users = originals_first(users, attrgetter("network"))
     owners = sorted({address_of(user.network, user.processor) for user in users})
     if len(owners) > 1:
         raise InvalidInput(

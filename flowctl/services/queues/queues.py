@@ -53,6 +53,7 @@ from flowctl.services.queues.letter_origins import origin_finder
 from flowctl.services.queues.orphaned_queues import LEFT
 from flowctl.system.backoff import Backoff
 from flowctl.system.polling import poll
+from flowctl.text.environments import in_environment, originals_first
 from flowctl.text.formatting import plural
 
 MOST_KNOWN = 2_000
@@ -176,8 +177,10 @@ def find(control: Control, word: str, *, dead: bool = False) -> QueueName:
     """
     rows = rows_of(control, "")
     network, name = split_name(word)
-    network = network or control.settings.network
+    network = scope(control, network)
     queue = QueueName(name)
+    if any(row.network == in_environment(network_of(queue), control.environment) for row in rows):
+        queue = _in_environment(control, queue)
     allowed = [row for row in rows if row.role == "dead" or not dead]
     names = (queue, dead_queue(queue)) if dead else (queue,)
     exact = [row.name for row in allowed if row.name in names]
@@ -195,7 +198,12 @@ def find(control: Control, word: str, *, dead: bool = False) -> QueueName:
     may_be_task = is_unknown and suffix in ("", "dead")
     if may_be_task and (task := task_lookup.named(control, network, short_name)):
         return dead_queue(task.queue) if dead or suffix else task.queue
-    return _only_match(exact or owned, word, known)
+    return _only_match(exact or originals_first(owned, network_of), word, known)
+
+
+def _in_environment(control: Control, queue: QueueName) -> QueueName:
+    network, dot, rest = queue.partition(".")
+    return QueueName(f"{in_environment(network, control.environment)}.{rest}") if dot else queue
 
 
 def _only_match(matches: Sequence[QueueName], requested: str, known: Sequence[str]) -> QueueName:

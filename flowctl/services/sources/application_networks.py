@@ -15,6 +15,7 @@ from flowctl.model.networks.flow import Source
 from flowctl.portable.celery.names import OTHER_TASKS
 from flowctl.services.control import Control
 from flowctl.services.sources.probes import Description
+from flowctl.text.environments import environment_of, in_environment
 from flowctl.text.formatting import first_of
 
 
@@ -54,9 +55,12 @@ def choose(control: Control, source: Source, description: Description) -> Networ
         name for name, other in applied.items() if 2 * len(other.tasks & tasks) > len(other.tasks)
     }
     running |= certain
+    environment = control.environment or environment_of(control.settings.network)
+    running = {name for name in running if environment_of(name) == environment}
     history = control.store.renaming.history()
 
     def present(name: str) -> str:
+        name = in_environment(name, control.environment)
         renamed = name_in_prefix(history.present(queue_prefix(name)))
         return renamed if renamed in running and name not in existing else name
 

@@ -45,14 +45,15 @@ LANGUAGE sql STABLE SECURITY DEFINER ROWS 2 COST 1 SET search_path = @schema, pg
     ), ends AS (
         SELECT name, at AS until FROM changes WHERE new = ''
         UNION SELECT name, 9223372036854775807 FROM changes
-        UNION SELECT unnest(flowctl_networks()), 9223372036854775807
+        UNION SELECT replace(unnest(flowctl_networks()), '\_', '_'), 9223372036854775807
+        UNION SELECT name, 9223372036854775807 FROM network WHERE name LIKE ANY (flowctl_networks())
     ), periods AS (
         SELECT name, COALESCE(lag(until) OVER (PARTITION BY name ORDER BY until), -1) AS since, \
             until FROM ends
     )
     SELECT * FROM periods
     WHERE rtrim(flowctl_present_name(name || '.', until), '.') \
-        = ANY ((SELECT flowctl_networks())::text[])
+        LIKE ANY ((SELECT flowctl_networks())::text[])
 $$;
 
 -- The periods in which these names meant deleted networks. None for daemons, \

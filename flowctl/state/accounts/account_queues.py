@@ -30,7 +30,8 @@ BEGIN
     NEW.requester := session_user;
     NEW.body := request::text;  -- what was checked: without repeated keys
     IF cardinality(queues) = 0 OR places && '{flowctl,amq}' \
-        OR NOT places <@ COALESCE(flowctl_networks(), places)
+        OR EXISTS (SELECT 1 FROM unnest(places) AS place \
+            WHERE place NOT LIKE ALL (flowctl_networks()))
         OR NOT (flowctl_may('operate') \
             OR act IN ('declare', 'move', 'delete', 'empty') AND flowctl_may('develop')
             OR act = 'declare' AND flowctl_may('send'))

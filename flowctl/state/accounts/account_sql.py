@@ -10,9 +10,10 @@ The SQL of this folder is a template: `_fill_template` replaces names such as `@
 each line that ends with a backslash to the next. The database stores a hash of the result as its
 version, so any change, even of white space, makes the next migration install everything again.
 
-For a role without an account, `flowctl_may` is always true. `flowctl_networks` is NULL unless the
-account is limited to networks, and `flowctl_sockets` unless it is a *caller*, which may only call
-these sockets. `flowctl_grant` gives an account the privileges that `db/catalogue.py` declares.
+For a role without an account, `flowctl_may` is always true. `flowctl_networks` has patterns for
+LIKE, and is NULL unless the account is limited to networks. `flowctl_sockets` is NULL unless it is
+a *caller*, which may only call these sockets.
+`flowctl_grant` gives an account the privileges that `db/catalogue.py` declares.
 """
 
 from __future__ import annotations
@@ -37,7 +38,7 @@ from flowctl.state.accounts import (
     account_triggers,
 )
 from flowctl.state.accounts.account_rules import RULES, payloads_of
-from flowctl.state.db import account_payloads
+from flowctl.state.db import account_payloads, copy_erasure
 from flowctl.state.db.database import Database
 
 LOCK = "LOCK TABLE account IN SHARE ROW EXCLUSIVE MODE;"
@@ -63,7 +64,9 @@ CREATE OR REPLACE FUNCTION flowctl_networks() RETURNS text[]
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = @schema, pg_temp AS $$
 BEGIN
     RETURN (
-        SELECT ARRAY(SELECT jsonb_array_elements_text(networks::jsonb)) FROM account
+        SELECT ARRAY(
+            SELECT replace(replace(jsonb_array_elements_text(networks::jsonb), '_', '\_'), '*', '%')
+        ) FROM account
         WHERE name = session_user::text AND networks <> '[]'
     );
 END
@@ -118,7 +121,7 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = @schema, pg_temp AS $$
         UNION ALL SELECT 'token ' || name, networks FROM token
     ) AS logins
     WHERE networks::jsonb ? wanted AND flowctl_may('develop') \
-        AND COALESCE(wanted = ANY (flowctl_networks()), TRUE)
+        AND COALESCE(wanted LIKE ANY (flowctl_networks()), TRUE)
     ORDER BY login
 $$;
 
@@ -220,6 +223,7 @@ _REMOVED = "".join(
     (
         account_triggers.REMOVED,
         account_history.REMOVED,
+        copy_erasure.REMOVED,
         account_queues.REMOVED,
         account_hosts.REMOVED,
         account_names.REMOVED,
@@ -339,6 +343,7 @@ def _statements() -> str:
             account_payloads.FUNCTIONS,
             account_triggers.FUNCTIONS,
             account_history.FUNCTIONS,
+            copy_erasure.FUNCTIONS,
             account_queues.FUNCTIONS,
             *_table_policies(),
             *account_triggers.triggers(),

@@ -14,6 +14,7 @@ from flowctl.model.cluster.access import Account, Right, Role, Token
 from flowctl.state.db import rows, tables
 from flowctl.state.db.database import Repository, reading, representable, writing
 from flowctl.state.db.stored_forms import moment, read_json
+from flowctl.text.environments import is_pattern
 
 T = TypeVar("T")
 
@@ -73,6 +74,17 @@ class Accounts(Repository):
         # Without an account this needs no further query; the limits of one may have changed.
         account = self.cached and self.current()
         return account.networks if account else ()
+
+    def limited_networks(self) -> tuple[str, ...]:
+        """Return `limits` with the existing networks in place of the patterns that cover them."""
+        limits = self.limits()
+        if not any(map(is_pattern, limits)):
+            return limits
+        covered = (name for (name,) in rows.select(self.database, [tables.NetworkRow.name]))
+        return (
+            tuple(dict.fromkeys([*covered, *(name for name in limits if not is_pattern(name))]))
+            or limits
+        )
 
     @cached_property
     def cached(self) -> Account | None:

@@ -43,7 +43,7 @@ def drop(database: Database, keys: Sequence[str]) -> None:
     """
     from flowctl.state.accounts.accounts import Accounts  # only now: few workers need them
 
-    networks = Accounts(database).limits()
+    networks = Accounts(database).limited_networks()
     written = [in_network(network, key) for key in keys for network in networks] or keys
     now = micros(database.clock.now())
     insert_new(database, "dropped", ("id", "at"), [(key, now) for key in written])

@@ -128,7 +128,7 @@ class WorkerReports(Repository):
         from flowctl.state.accounts.accounts import Accounts  # only now: workers do not need them
 
         live, expired = self._confirmations()
-        allowed_networks = Accounts(self.database).limits()  # empty means all
+        allowed_networks = Accounts(self.database).limited_networks()  # empty means all
         responding = [
             (worker, network, confirmed)
             for (network, _), (worker, _, confirmed) in live.items()

@@ -8,7 +8,7 @@ names of their time, so a name counts only within its *period* (`accounts/accoun
 from __future__ import annotations
 
 NETWORKS = "((SELECT flowctl_networks())::text[])"
-"""The networks of the present account; NULL if it is not limited. Evaluated once per statement."""
+"""The limits of the present account for LIKE; NULL if it has none. Evaluated once per statement."""
 HOSTS = "((SELECT flowctl_hosts())::text[])"
 """The hosts of the present account; NULL if it may write for all. Evaluated once per statement."""
 SOCKETS = "((SELECT flowctl_sockets())::text[])"
@@ -50,12 +50,12 @@ def if_limited(condition: str) -> str:
 
 def in_networks(column: str) -> str:
     """Return the condition that a column names a network of the account."""
-    return if_limited(f"{column} = ANY ({NETWORKS})")
+    return if_limited(f"{column} LIKE ANY ({NETWORKS})")
 
 
 def begins(column: str) -> str:
     """Return the condition that a full name such as `shop.price.total` is in these networks."""
-    return if_limited(f"split_part({column}, '.', 1) = ANY ({NETWORKS})")
+    return if_limited(f"split_part({column}, '.', 1) LIKE ANY ({NETWORKS})")
 
 
 def refers(column: str, table: str, key: str) -> str:
@@ -71,7 +71,7 @@ def mentions_none(texts: str) -> str:
     return if_limited(
         f"NOT EXISTS (SELECT 1 FROM {texts} AS found (text),"
         r" regexp_matches(found.text, '([\w-]+)/[\w-]+\.[\w-]', 'g') AS named"
-        f" WHERE named[1] <> ALL ({NETWORKS}))"
+        f" WHERE named[1] NOT LIKE ALL ({NETWORKS}))"
     )
 
 

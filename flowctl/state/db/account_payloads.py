@@ -24,7 +24,7 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = @schema, pg_temp AS $$
     SELECT CASE WHEN flowctl_hides_payloads()
         THEN regexp_replace(failure, ',"(input|details)":.*', '}') ELSE failure END
     FROM call WHERE id = call_id COLLATE "C" AND failure IS NOT NULL AND NOT flowctl_is_of_deleted(id)
-        AND COALESCE(rtrim(flowctl_present_name(network || '.', at), '.') = ANY (flowctl_networks()), TRUE)
+        AND COALESCE(rtrim(flowctl_present_name(network || '.', at), '.') LIKE ANY (flowctl_networks()), TRUE)
 $$;
 
 -- Whether rights suffice to read whole messages: whoever can send or move them needs no link to pass an approval.
@@ -50,7 +50,7 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = @schema, pg_temp AS $$
         THEN regexp_replace(canvas, '"(args|named)":"([^"\\]|\\.)*"', '"\1":""', 'g')
         ELSE flowctl_visible_text(canvas) END
     FROM canvas WHERE id = canvas_id COLLATE "C" AND NOT flowctl_is_of_deleted(id)
-        AND (flowctl_networks() IS NULL OR canvas::json ->> 'network' = ANY (flowctl_networks()))
+        AND (flowctl_networks() IS NULL OR canvas::json ->> 'network' LIKE ANY (flowctl_networks()))
 $$;
 
 CREATE OR REPLACE FUNCTION flowctl_visible_message(source text, socket text, message text) RETURNS text
@@ -61,7 +61,7 @@ DECLARE
 BEGIN
     IF flowctl_hides_payloads() THEN
         RAISE insufficient_privilege USING MESSAGE = 'permission denied for table ' || source;
-    ELSIF split_part(socket, '.', 1) <> ALL (flowctl_networks()) THEN
+    ELSIF split_part(socket, '.', 1) NOT LIKE ALL (flowctl_networks()) THEN
         RETURN NULL;
     END IF;
     visible := translate(encode(decode(visible, 'escape'), 'base64'), E'\n', '');
@@ -94,7 +94,7 @@ BEGIN
         RAISE insufficient_privilege USING MESSAGE = 'permission denied for table value_chunk';
     ELSIF flowctl_networks() IS NOT NULL AND NOT EXISTS (
         SELECT 1 FROM stored_value JOIN network ON position(network.id IN networks) > 0
-        WHERE stored_value.id = wanted COLLATE "C" AND network.name = ANY (flowctl_networks())
+        WHERE stored_value.id = wanted COLLATE "C" AND network.name LIKE ANY (flowctl_networks())
     ) THEN
         RETURN NULL;
     END IF;

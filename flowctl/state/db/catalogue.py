@@ -77,6 +77,10 @@ _OF_HOSTS = "network = '' AND kind IN ('agent', 'node', 'scheduler')"
 """Events and alerts about hosts and schedulers, which serve all networks."""
 
 
+def _visible_logins(reader: Reader) -> str:
+    return _no_rows(reader) if reader.hides_logins else ""
+
+
 def _no_rows(_reader: Reader) -> str:
     return "1 = 0"
 
@@ -134,7 +138,7 @@ TOKEN = Declaration(
         writes={"administer": _ALL, "api": "SELECT"},
         author="created_by",
     ),
-    scope=_no_rows,
+    scope=_visible_logins,
     renaming=ByCode("accounts/tokens.py", "Its networks and sockets are lists in JSON."),
     deletion=_LIMITS_STAY,
     retention=_HAS_NO_AGE,
@@ -150,7 +154,7 @@ ACCOUNT = Declaration(
         writes={"administer": _ALL},
         author="created_by",
     ),
-    scope=_no_rows,
+    scope=_visible_logins,
     renaming=ByCode("accounts/account_triggers.py", "Developers may not change accounts."),
     deletion=_LIMITS_STAY,
     retention=_HAS_NO_AGE,
@@ -357,7 +361,9 @@ NAME_CHANGE = Declaration(
     network=InColumn(),
     rights=Rights(
         # Whoever has a name now also reads who left it.
-        rows=if_limited(f"ARRAY[network, split_part(old, '.', 1)]::text[] && {NETWORKS}"),
+        rows=if_limited(
+            f"network LIKE ANY ({NETWORKS}) OR split_part(old, '.', 1) LIKE ANY ({NETWORKS})"
+        ),
         writes={"develop": "INSERT, UPDATE (network)"},
         checks=in_networks("network"),
         # Messages follow a new name, so both must be the writer's.
@@ -893,7 +899,7 @@ def _visible_owners(reader: Reader) -> str:
     return f"(queue = '' OR {reader.has_prefix('queue')})"
 
 
-_OF_WORKER = rf"substring(worker FROM '[.]([^.]+)[.][^.]+[.]worker[.]\d') = ANY ({NETWORKS})"
+_OF_WORKER = rf"substring(worker FROM '[.]([^.]+)[.][^.]+[.]worker[.]\d') LIKE ANY ({NETWORKS})"
 """The name of a worker contains its network."""
 _END_CLAIM = "UPDATE (queue, message)"
 CALL_OWNER = Declaration(
@@ -939,7 +945,7 @@ CALL_START = Declaration(
     backup=ByCode("backup/restoring.py", "The runs with waiting messages are marked."),
 )
 
-_HAS_OWN_PREFIX = f"split_part(id, ':', 1) = ANY ({NETWORKS})"
+_HAS_OWN_PREFIX = f"split_part(id, ':', 1) LIKE ANY ({NETWORKS})"
 _MESSAGE_MAY_ARRIVE = Kept("The cancelled message may still arrive.")
 _MAY_DROP = (
     "flowctl_may('send') OR position('/' IN id) > 0 OR EXISTS (SELECT 1 FROM call"
@@ -1050,7 +1056,7 @@ A sender starts a canvas, workers continue it, the scheduler fails it when a ste
 deleted with its calls.
 """
 _HAS_OWN_EXIT = if_limited(
-    f"split_part(canvas::json ->> 'exit', '.', 1) = ANY ({NETWORKS} || ARRAY[''])"
+    f"split_part(canvas::json ->> 'exit', '.', 1) LIKE ANY ({NETWORKS} || ARRAY[''])"
 )
 _HAS_OWN_STEPS = mentions_none(
     "(SELECT step #>> '{}' FROM jsonb_path_query(canvas::jsonb, 'lax $.program.**.socket') AS step)"
@@ -1063,7 +1069,7 @@ CANVAS = Declaration(
     payloads=Payloads(("canvas",), future_input="canvas"),
     rights=Rights(
         rows=if_limited(
-            f"canvas::json ->> 'network' = ANY ({NETWORKS}) AND NOT flowctl_is_of_deleted(id)"
+            f"canvas::json ->> 'network' LIKE ANY ({NETWORKS}) AND NOT flowctl_is_of_deleted(id)"
         ),
         writes=_CANVAS_WRITES,
         checks=f"{_HAS_OWN_EXIT}) AND ({_HAS_OWN_STEPS}",  # the policy adds the outer parentheses
@@ -1291,9 +1297,9 @@ SAMPLE = Declaration(
     rights=Rights(
         rows=if_limited(
             "CASE kind"
-            f" WHEN 'queue' THEN split_part(object, '.', 1) = ANY ({NETWORKS})"
-            f" WHEN 'processor' THEN split_part(object, '/', 1) = ANY ({NETWORKS})"
-            f" WHEN 'network' THEN object = ANY ({NETWORKS})"
+            f" WHEN 'queue' THEN split_part(object, '.', 1) LIKE ANY ({NETWORKS})"
+            f" WHEN 'processor' THEN split_part(object, '/', 1) LIKE ANY ({NETWORKS})"
+            f" WHEN 'network' THEN object LIKE ANY ({NETWORKS})"
             " WHEN 'worker' THEN EXISTS (SELECT 1 FROM worker WHERE worker.name = object)"
             " ELSE TRUE END"
         ),
@@ -1323,7 +1329,7 @@ JOURNAL = Declaration(
     network=InColumn(),
     rights=Rights(
         rows=if_limited(
-            f"network = ANY ({NETWORKS}) AND NOT is_of_deleted"
+            f"network LIKE ANY ({NETWORKS}) AND NOT is_of_deleted"
             " OR (network = '' AND who = session_user::text)"
         ),
         writes={
@@ -1463,7 +1469,7 @@ ALERT = Declaration(
     table=traffic_tables.AlertRow,
     network=InColumn(),
     rights=Rights(
-        rows=if_limited(f"network = ANY ({NETWORKS}) OR network = ''"),
+        rows=if_limited(f"network LIKE ANY ({NETWORKS}) OR network = ''"),
         writes={"scheduler": "INSERT, DELETE"},
     ),
     scope=_visible_alerts,

@@ -28,6 +28,7 @@ from flowctl.state.db.table_life import (
     OfCall,
     Unfiltered,
 )
+from flowctl.text.environments import is_pattern
 
 _CHANGES_OF_NETWORKS = (
     "SELECT seq, at, old, new FROM name_change"
@@ -103,9 +104,10 @@ class ScopedDatabase:
     It shares the connections of the database that it limits.
     """
 
-    def __init__(self, database: Database, networks: Sequence[str]) -> None:
+    def __init__(self, database: Database, networks: Sequence[str], hides_logins: bool) -> None:
         self._database = database
         self._networks = tuple(networks)
+        self._hides_logins = hides_logins
         self._is_sqlite = database.driver.name == "SQLite"
         self.compiler = database.driver.compiler(self.execute)
 
@@ -124,7 +126,7 @@ class ScopedDatabase:
         if is_locking or not sql.startswith("SELECT"):
             return sql
         spans = self._spans() if _reads_records(sql) else ()
-        return limit_select(sql, Reader(self._networks, spans, self._is_sqlite))
+        return limit_select(sql, Reader(self._networks, spans, self._is_sqlite, self._hides_logins))
 
     def _spans(self) -> tuple[Span, ...]:
         """Return the names that the networks have had, each with its period."""
@@ -133,7 +135,8 @@ class ScopedDatabase:
             for seq, at, old, new in self._database.execute(_CHANGES_OF_NETWORKS).fetchall()
         ]
         history = NameHistory(changes)
-        return tuple(span for name in self._networks for span in history.spans(queue_prefix(name)))
+        names = (name for name in self._networks if not is_pattern(name))
+        return tuple(span for name in names for span in history.spans(queue_prefix(name)))
 
     def rows(self, query: Any) -> list[tuple[Any, ...]]:
         """Execute a peewee query and return its rows as tuples of values."""

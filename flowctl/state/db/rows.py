@@ -42,6 +42,7 @@ from flowctl.state.db.drivers import Rows
 from flowctl.state.db.fields import TextColumn, clean, micros, moment
 from flowctl.state.db.tables import CounterRow, NetworkRow, Table, columns, table_name
 from flowctl.text.approval_links import hide_links
+from flowctl.text.environments import originals_first
 
 S = TypeVar("S", bound=Struct)
 
@@ -161,6 +162,8 @@ def find(
     matches = load(database, struct, table, *within(table, name=name, network=network))
     if not matches:
         raise NotFound(kind, name, near=_nearest(database, table, name, network))
+    if len(matches) > 1:
+        matches = originals_first(matches, lambda match: cast("Any", match).network)
     if len(matches) > 1:
         places = ", ".join(sorted(cast("Any", match).network for match in matches))
         raise InvalidInput(

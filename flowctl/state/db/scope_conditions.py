@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
+from itertools import filterfalse
 from typing import NamedTuple
 
 from flowctl.model.addresses import name_in_prefix
 from flowctl.model.networks.name_history import Span
 from flowctl.state.db.fields import micros
+from flowctl.text.environments import is_pattern
 
 IS_NOT_OF_DELETED = (
     "NOT EXISTS (SELECT 1 FROM deleted_network AS deleted"
@@ -20,9 +22,11 @@ class Reader(NamedTuple):
     """Whoever reads only some networks."""
 
     networks: tuple[str, ...]
+    """Names, or patterns of copies."""
     spans: tuple[Span, ...]
     """The names that these networks have had, each with its period."""
     is_sqlite: bool
+    hides_logins: bool = True
 
     def table(self, name: str) -> str:
         """Return the SQL name of a whole table."""
@@ -31,12 +35,27 @@ class Reader(NamedTuple):
 
     def has_network(self, column: str = "network") -> str:
         """Return the condition that a column has the name of one of the networks."""
-        return f"{column} IN ({_quoted(self.networks)})"
+        names = [name for name in self.networks if not is_pattern(name)]
+        tests = [f"{column} IN ({_quoted(names)})"] if names else []
+        tests += self._pattern_tests(column)
+        return tests[0] if len(tests) == 1 else f"({' OR '.join(tests)})"
+
+    def _pattern_tests(self, expression: str) -> list[str]:
+        """Return for each pattern the condition that it covers the network in an expression."""
+        patterns = filter(is_pattern, self.networks)
+        if self.is_sqlite:
+            return [f"{expression} GLOB {_quoted([pattern])}" for pattern in patterns]
+        regexes = (f"^{pattern.replace('*', '.*')}$" for pattern in patterns)
+        return [f"{expression} ~ {_quoted([regex])}" for regex in regexes]
 
     def has_prefix(self, column: str, separator: str = ".") -> str:
         """Return the condition that a column begins with one of the networks and a separator."""
-        tests = []
-        for network in self.networks:
+        tests = self._pattern_tests(
+            f"substr({column}, 1, instr({column}, '{separator}') - 1)"
+            if self.is_sqlite
+            else f"split_part({column}, '{separator}', 1)"
+        )
+        for network in filterfalse(is_pattern, self.networks):
             prefix = network + separator
             tests.append(f"substr({column}, 1, {len(prefix)}) = {_quoted([prefix])}")
         return f"({' OR '.join(tests)})"
@@ -44,7 +63,7 @@ class Reader(NamedTuple):
     def has_record(self) -> str:
         """Return the condition that a record's `network` meant one of the networks at `at`."""
         lasting_names = []
-        tests = []
+        tests = self._pattern_tests("network")  # a renamed network stays in its environment
         for span in self.spans:
             if span.since or span.until:
                 tests.append(_is_within(span))

@@ -11,7 +11,7 @@ recipe.
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from functools import cache
 from types import MappingProxyType
 
@@ -161,13 +161,14 @@ def users(database: Database, network: str) -> list[str]:
     return sorted({user for user, spec in rows if spec.network == network})
 
 
-def refuse_used(database: Database, network: str) -> None:
-    """Refuse to delete a network while others use it as a processor.
+def refuse_used(database: Database, network: str, ignored: Collection[str] = ()) -> None:
+    """Refuse to delete a network while others than `ignored` use it as a processor.
 
     Raises:
         Refused: there is such a network.
     """
-    if user_names := _visible(database, users(database.unlimited, network)):
+    others = [user for user in users(database.unlimited, network) if user not in ignored]
+    if user_names := _visible(database, others):
         raise Refused(
             f"network {network} cannot be deleted: {user_names[0]} uses it as a processor",
             remedy=f"remove it from {user_names[0]} first",

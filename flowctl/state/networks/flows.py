@@ -8,7 +8,7 @@ an older plan fail (`expect`). A `receipt` does the same for one processor; None
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from datetime import datetime
 from typing import Any
 
@@ -257,13 +257,18 @@ class Flows(Repository):
         return apply_changes.write_comments(self.database, network, comments)
 
     @snapshot
-    def refuse_needed(self, network: str) -> None:
-        """Raise `Refused` if another network has a plug to this one, or uses it as a processor."""
-        network_links.refuse_linked(self.database, network)
-        embedded_networks.refuse_used(self.database, network)
+    def refuse_needed(self, network: str, together: Collection[str] = ()) -> None:
+        """Raise `Refused` if another network has a plug to this one, or uses it as a processor.
+
+        The networks in `together` are deleted with it, and do not count.
+        """
+        network_links.refuse_linked(self.database, network, ignored=together)
+        embedded_networks.refuse_used(self.database, network, together)
 
     @writing
-    def delete_network(self, name: str, *, purge: bool = False) -> dict[str, int]:
+    def delete_network(
+        self, name: str, *, purge: bool = False, together: Collection[str] = ()
+    ) -> dict[str, int]:
         """Delete a network with all its objects; with `purge` also its calls and events.
 
         Raises:
@@ -272,7 +277,7 @@ class Flows(Repository):
         """
         bump_revision(self.database)
         self.network(name)
-        self.refuse_needed(name)
+        self.refuse_needed(name, together)
         counts = network_deletion.delete_network(self.database, name, purge=purge)
         # An account that is limited to networks cannot write events of none.
         leaves_nothing = purge and not self._has_limited_account()

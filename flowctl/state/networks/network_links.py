@@ -7,7 +7,7 @@ Each belongs to one of them, whose recipe contains it. In its row, the columns `
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from typing import cast
 
 from msgspec import structs
@@ -142,14 +142,18 @@ def _outer_end(spec: PlugSpec) -> Address:
     return Address(spec.target if leaves_network(spec) else spec.source)
 
 
-def refuse_linked(database: Database, network: str, name: str = "") -> None:
-    """Refuse to remove a network or a socket that has plugs of other networks.
+def refuse_linked(
+    database: Database, network: str, name: str = "", ignored: Collection[str] = ()
+) -> None:
+    """Refuse to remove a network or a socket that has plugs of other networks than `ignored`.
 
     Raises:
         Refused: there is such a plug.
     """
     address = address_of(network, name)
     for plug in links(database):
+        if plug.network in ignored:
+            continue
         for end in (plug.spec.source, plug.spec.target):
             if end == address or end.startswith(socket_prefix(address) if name else address):
                 raise _refusal(database, plug, f"connects {end} with another network")

@@ -79,6 +79,8 @@ def in_shell(command: str, settings: Settings) -> str:
         return command
     if settings.production and rest.endswith(" -y"):
         rest = f"{rest.removesuffix('-y')}--confirm {settings.context}"
+    if settings.environment_name:
+        head = f"{head} --environment {settings.environment_name}"
     # A switch in the cockpit has the same origin as `--context`; the shell knows of neither.
     chosen_here = settings.origin.get("context") == LINE
     return f"{head} --context {settings.context} {rest}" if chosen_here else f"{head} {rest}"

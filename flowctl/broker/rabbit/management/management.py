@@ -8,6 +8,7 @@ from __future__ import annotations
 import ssl
 from collections.abc import Iterable
 from http import HTTPStatus
+from itertools import filterfalse
 from typing import Any
 from urllib.parse import quote, unquote, urlencode, urlsplit
 
@@ -25,6 +26,7 @@ from flowctl.model.cluster.access import Account, Role
 from flowctl.model.cluster.servers import BrokerNode
 from flowctl.portable.formats import json_values
 from flowctl.portable.http_requests import http_exchange
+from flowctl.text.environments import is_pattern
 
 PORTS = {"amqp": ("http", 15672), "amqps": ("https", 15671)}
 TIMEOUT = 20.0
@@ -145,7 +147,7 @@ class RabbitAccounts:
         """
         if reserved := RESERVED.intersection(account.networks):
             raise InvalidInput(f"an account cannot be limited to network {min(reserved)}")
-        for network in account.networks:
+        for network in filterfalse(is_pattern, account.networks):
             exchange = network_exchange(queue_prefix(network))
             self._request("PUT", "exchanges", self._vhost, exchange, json=_DIRECT)
         for queue in queues_of(account):  # one that is missing is bound when it is declared

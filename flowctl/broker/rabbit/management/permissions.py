@@ -60,7 +60,7 @@ def permissions_of(account: Account) -> Permissions:
         names = (*queues, *map(socket_exchange, queues), PROBE)
         write = _pattern(*(f"{re.escape(name)}$" for name in names))
         return Permissions(configure=NOTHING, write=write, read=NOTHING)
-    network = f"({'|'.join(map(re.escape, account.networks))})" if account.networks else _ANY
+    network = f"({'|'.join(map(_network_pattern, account.networks))})" if account.networks else _ANY
     sending = (rf"{re.escape(NETWORK)}{network}$", rf"{re.escape(PROBE)}$")
     return Permissions(
         configure=NOTHING,
@@ -69,6 +69,10 @@ def permissions_of(account: Account) -> Permissions:
         write=_pattern(rf"{network}\.", *(sending if Right.SEND in account.rights else ())),
         read=NOTHING,
     )
+
+
+def _network_pattern(limit: str) -> str:
+    return re.escape(limit).replace(r"\*", "[^.]*")
 
 
 def queues_of(account: Account) -> list[QueueName]:

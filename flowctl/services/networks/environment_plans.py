@@ -1,0 +1,148 @@
+"""Plans for copies in environments: their names, and the checks that keep environments apart."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import TYPE_CHECKING
+
+from msgspec.structs import replace
+
+import flowctl
+from flowctl.errors import InvalidInput, NotFound, Refused
+from flowctl.model.addresses import address_of
+from flowctl.model.cluster.releases import is_older
+from flowctl.model.networks.flow import NetworkSpec, SocketSpec
+from flowctl.model.states import AgentStatus
+from flowctl.recipe.load import environment_copies
+from flowctl.services.control import Control
+from flowctl.text import environments
+from flowctl.text.environments import environment_of, title_of
+from flowctl.text.formatting import first_of
+
+if TYPE_CHECKING:
+    from flowctl.services.networks.recipes import Plan, Recipe
+
+_LONGEST_NAME = 63
+_FIRST_RELEASE = "0.8.0"
+"""Agents of earlier releases do not keep the programs that tasks start in their environment."""
+
+
+def as_copy(control: Control, recipe: Recipe) -> Recipe:
+    """Return a recipe for the selected environment, or for the one in the name of its network.
+
+    Raises:
+        InvalidInput: the name of the copy would be too long.
+        Refused: its name is in another environment than the selected one.
+    """
+    name = environments.in_environment(recipe.spec.name, control.environment)
+    if not (environment := environment_of(name)):
+        return recipe
+    if control.environment not in ("", environment):
+        raise Refused(
+            f"environment {control.environment} is selected, but the name {name} is in "
+            f"environment {environment}",
+            remedy=f"write the name {environments.original_of(name)} into the app or recipe",
+        )
+    if len(name) > _LONGEST_NAME:
+        raise InvalidInput(
+            f"the name {name} has more than {_LONGEST_NAME} characters",
+            remedy="choose a shorter name for the environment",
+        )
+    spec = environment_copies.as_copy(recipe.spec, environment, _named_before(control, name))
+    warnings = recipe.warnings
+    if spec.agents and control.environment:
+        warnings += (f"`agents` is ignored in {name}: these settings apply to all networks",)
+        spec = replace(spec, agents=())
+    # The text has the names of production.
+    return replace(recipe, spec=spec, text="", warnings=warnings)
+
+
+def _named_before(control: Control, network: str) -> set[str]:
+    """Return the networks that an applied one names.
+
+    One that had `--` in its name before there were environments keeps its links to production.
+    """
+    try:
+        return environment_copies.named_networks(control.store.flows.spec(network))
+    except NotFound:
+        return set()
+
+
+def check_needed(control: Control, recipes: Sequence[Recipe]) -> None:
+    """Check that the copies exist which the copies among some recipes name.
+
+    Raises:
+        NotFound: one is neither applied nor among the recipes.
+    """
+    copies = [recipe.spec for recipe in recipes if environment_of(recipe.spec.name)]
+    if not copies:
+        return
+    known = {network.name for network in control.store.flows.networks()}
+    known |= {spec.name for spec in copies}
+    for spec in copies:
+        for name in sorted(environment_copies.named_networks(spec) - known):
+            if environment_of(name) == environment_of(spec.name):
+                error = environments.no_copy(name)
+                message = f"{error.message}, but {environments.original_of(spec.name)} needs it"
+                raise NotFound("network", name, message=message, remedy=error.remedy)
+
+
+def check_saved(control: Control, spec: NetworkSpec, file: str) -> None:
+    """Raise `Refused` for a saved plan that was not made in the selected environment."""
+    environment = environment_of(spec.name)
+    if control.environment not in ("", environment):
+        raise Refused(
+            f"{file} is a plan for {title_of(environment)}, not for {control.environment}",
+            remedy=f"make the plan with --environment {control.environment}",
+        )
+
+
+def check(control: Control, planned: Plan) -> None:
+    """Raise `Refused` for a plan that links two environments, or needs newer agents."""
+    spec = planned.recipe.spec
+    environment = environment_of(spec.name)
+    named = environment_copies.named_networks(spec)
+    if others := {name for name in named if environment_of(name) != environment}:
+        for other in sorted(others - _named_before(control, spec.name)):
+            raise Refused(
+                f"{spec.name} cannot be connected with {other}, "
+                f"which is in {title_of(environment_of(other))}",
+                remedy=f"name {environments.original_of(other)} without an environment",
+            )
+    if environment and planned.changes.new:
+        _check_agents(control)
+
+
+def _check_agents(control: Control) -> None:
+    old = [
+        agent.name
+        for agent in control.store.fleet.agents()
+        if agent.status is not AgentStatus.STOPPED and is_older(agent.version, _FIRST_RELEASE)
+    ]
+    if old:
+        raise Refused(
+            f"environments need flowctl {_FIRST_RELEASE} on all hosts; older: {first_of(old)}",
+            remedy=f"upgrade them to {flowctl.__version__}: flowctl host upgrade",
+        )
+
+
+def check_renaming(old: str, new: str) -> None:
+    """Raise `Refused` if a new name would move a network, with its messages, to a copy or back."""
+    if environment_of(old) != environment_of(new):
+        raise Refused(
+            f"a new name cannot move {old} to {title_of(environment_of(new))}",
+            remedy=f"copy it instead: flowctl copy network {old} {new}",
+        )
+
+
+def notes(planned: Plan) -> Iterator[str]:
+    """Yield which new schedules of a copy are paused."""
+    network = planned.changes.network
+    if not environment_of(network):
+        return
+    for change in planned.changes.of("socket"):
+        is_new = not (isinstance(change.before, SocketSpec) and change.before.schedule)
+        schedule = change.after.schedule if isinstance(change.after, SocketSpec) else None
+        if is_new and schedule and schedule.paused:
+            address = address_of(network, change.name)
+            yield f"the schedule of {change.name} is paused: flowctl schedule resume {address}"

@@ -1,0 +1,100 @@
+"""Remove an environment: all its copies, with everything that `undo` would need."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+
+from flowctl.errors import InvalidInput, NotFound, Refused, TimedOut
+from flowctl.model.addresses import network_of
+from flowctl.model.cluster.access import Right
+from flowctl.model.networks.naming import nearest
+from flowctl.services.control import Control
+from flowctl.services.networks import networks
+from flowctl.services.queues import backlog, orphaned_queues, queues
+from flowctl.system.polling import poll
+from flowctl.text import environments
+from flowctl.text.formatting import first_of
+
+_WORKER_TIMEOUT = 120.0
+"""Seconds to wait for the workers of the deleted copies, which finish their running calls."""
+
+
+def find_copies(control: Control, text: str) -> list[str]:
+    """Return the copies in an environment, also deleted ones that have left something.
+
+    Raises:
+        InvalidInput: the name is invalid, or that of production.
+        NotFound: the environment has none.
+        Denied: another environment is selected, or the user may not delete a copy.
+    """
+    if not (environment := environments.parse(text, "delete environment")):
+        raise InvalidInput("production cannot be deleted", remedy="flowctl delete app NAME")
+    if control.environment not in ("", environment):
+        raise InvalidInput(
+            f"environment {control.environment} is selected, not {environment}",
+            remedy=f"add --environment {environment}",
+        )
+    known = {
+        name: environments.environment_of(name) for name in control.store.erasure.known_networks()
+    }
+    if not (copies := sorted(name for name in known if known[name] == environment)):
+        near = nearest(environment, set(known.values()))
+        raise NotFound("environment", environment, near=near, remedy="flowctl ls apps")
+    control.may_write(Right.DEVELOP, *copies)
+    return copies
+
+
+def remove(control: Control, copies: Sequence[str], *, purge: bool) -> Iterator[str]:
+    """Remove the copies of `find_copies`, and yield a sentence for each step.
+
+    After an interruption, a second call completes the removal.
+
+    Raises:
+        Refused: messages wait and `purge` is not set, or a copy is locked; nothing was changed.
+        TimedOut: calls of the copies still run.
+    """
+    present = [
+        network.name for network in networks.list_networks(control) if network.name in copies
+    ]
+    for name in present:
+        networks.check_deletable(control, name, together=copies)
+        if not purge:
+            names = queues.of_topology(networks.topology(control, name))
+            waiting = backlog.count_left_by_removal(control, names)
+            networks.refuse_while_waiting(waiting, name, "add --purge to drop them")
+    for name in present:
+        networks.delete(control, name, purge=True, together=copies)
+        yield f"{name} deleted"
+    yield from _await_workers(control, copies)
+    for name in copies:
+        left = {row.name for row in orphaned_queues.rows(control, name, ())}
+        trash = (trash.queue for trash in control.store.journal.trash())
+        left.update(queue for queue in trash if network_of(queue) == name)
+        backlog.delete_queues(control, sorted(left))
+        control.store.erasure.erase(name)
+        control.store.project_files.delete_unused(name)
+    _end_rights(control, copies)
+
+
+def _await_workers(control: Control, copies: Sequence[str]) -> Iterator[str]:
+    def running() -> list[str]:
+        return list(filter(control.store.erasure.has_workers, copies))
+
+    if not (names := running()):
+        return
+    yield f"waiting for the workers of {first_of(names)} to end"
+    if all(running() for _ in poll(0.2, timeout=_WORKER_TIMEOUT)):
+        raise TimedOut(
+            f"calls of {first_of(names)} still run, so their records were kept",
+            remedy="run this command again when they have ended",
+        )
+
+
+def _end_rights(control: Control, copies: Sequence[str]) -> None:
+    """End the rights of the tokens and accounts that name a copy, if the user may change them."""
+    from flowctl.services.access import former_rights
+
+    for name in copies:
+        with suppress(Refused):
+            former_rights.end(control, name)
