@@ -11,7 +11,7 @@ of both, and `flowctl/planning/verdict.py` decides from it.
 from __future__ import annotations
 
 import logging
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from datetime import datetime
 
 from flowctl.errors import Conflict, FlowError
@@ -19,11 +19,16 @@ from flowctl.model.addresses import processor_of
 from flowctl.model.calls.call_events import Attempt, parse_mark, unpack
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call, Event
-from flowctl.model.calls.runs import RunStatus
+from flowctl.model.calls.runs import RunState, RunStatus
 from flowctl.model.cluster.evidence import Evidence, evidence_of
 from flowctl.model.cluster.rollouts import Rollout, RolloutState
 from flowctl.model.states import CallStatus
-from flowctl.planning.comparisons import compare_runs, observe, observe_new_socket
+from flowctl.planning.comparisons import (
+    compare_runs,
+    observe,
+    observe_failed_runs,
+    observe_new_socket,
+)
 from flowctl.planning.verdict import Action, Decision, RunningCall, decide
 from flowctl.services.control import Control
 from flowctl.services.networks import canaries
@@ -84,7 +89,9 @@ def _compare(control: Control, rollout: Rollout, evidence: Evidence) -> Decision
     # First, so that a call which ends meanwhile is among the running or the ended ones.
     now = control.clock.now()
     running = list(_running(control, rollout, now))
-    ended = _ended_runs(control, rollout, evidence)
+    unknown = {id_ for id_, run in evidence.open_runs.items() if not run.has_ended}
+    states = list(control.store.traffic.runs.states(unknown).values())
+    ended = unknown - _continuing_runs(control, rollout, states)
     is_complete = False
     begin = parse_mark(evidence.mark) if evidence.mark else control.store.events.mark()
     for mark, event in batches_after(control, begin, rollout.network):
@@ -94,27 +101,26 @@ def _compare(control: Control, rollout: Rollout, evidence: Evidence) -> Decision
             for attempt in unpack(event.note).attempts:
                 if _counts(attempt, rollout):
                     _observe(evidence, attempt, rollout)
+    if is_complete:
+        failed = (state.id for state in states if state.failed or state.omitted or state.caught)
+        observe_failed_runs(evidence, failed)
     compare_runs(evidence, ended if is_complete else (), now.timestamp())
     processors = sorted(rollout.previous)
     decision = decide(evidence, processors, running, now.timestamp(), rollout.new_sockets)
     return decision if is_complete or decision.action is Action.WITHDRAW else None
 
 
-def _ended_runs(control: Control, rollout: Rollout, evidence: Evidence) -> set[str]:
-    """Return the open runs from which no further call is expected within the time limit.
+def _continuing_runs(control: Control, rollout: Rollout, states: Iterable[RunState]) -> set[str]:
+    """Return the runs from which a further call is expected within the time limit.
 
-    They have ended, or wait for a person, or for a delay or a retry that ends after that limit.
+    The others have ended, or wait for a person, or for a delay or retry that ends after that limit.
     """
-    unknown = {id_ for id_, run in evidence.open_runs.items() if not run.has_ended}
-    states = control.store.traffic.runs.states(unknown) if unknown else {}
-    busy = [state for state in states.values() if not state.is_at_rest]
+    busy = [state for state in states if not state.is_at_rest]
     timed = [calls.call for state in busy for calls in state.waits if calls.status in _TIMED]
     due_times = stored_calls.due_times(control, timed) if timed else {}
     limit = max(rollout.deadline, control.clock.now())
     late = {call for call, due_at in due_times.items() if due_at > limit}
-    return unknown - {
-        state.id for state in busy if not state.waits or {c.call for c in state.waits} - late
-    }
+    return {state.id for state in busy if not state.waits or {c.call for c in state.waits} - late}
 
 
 def _observe(evidence: Evidence, attempt: Attempt, rollout: Rollout) -> None:

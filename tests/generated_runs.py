@@ -20,6 +20,9 @@ FETCH = "tasks.fetch"
 SECONDS = 0.05
 """The median duration of a call."""
 
+UNREPORTED = {"misses its deadline": "deadline: 1s", "expires": "expired: after 1s"}
+"""The errors with which a step fails its run before it starts, so that no attempt reports them."""
+
 
 class Shape(NamedTuple):
     """The calls of a run."""
@@ -44,7 +47,7 @@ class Fault(NamedTuple):
 
     share: float
     kind: str = "fails"
-    """`fails`, `is caught`, `is retried`, `is retried for an hour` or `is slow`."""
+    """`fails`, `times out`, `is caught`, `is retried`, `is retried for an hour`, `is slow`, or one of `UNREPORTED`."""
     place: str = "last"
     """`first`, `last` or `any`."""
 
@@ -64,13 +67,17 @@ def attempts_of(random: Random, run: str, at: float, shape: Shape, fault: Fault)
         made = _call(run, at, socket, seconds * (30 if kind == "is slow" else 1), kind)
         attempts += [structs.replace(one, call=f"{run}.{number}", is_step=True) for one in made]
         if not shape.is_parallel:
-            if kind == "fails":
+            if kind == "fails" or kind in UNREPORTED:
                 break
             at = made[-1].finished / 1e6 - START + shape.pause
     return attempts
 
 
 def _call(run: str, at: float, socket: str, seconds: float, kind: str) -> list[Attempt]:
+    if kind == "times out":
+        return [structs.replace(attempt(run, at, "failed", 1.0, socket), error="timeout: after 1s")]
+    if kind in UNREPORTED:
+        return [structs.replace(attempt(run, at, "failed", 1.0, socket), error=UNREPORTED[kind])]
     if kind in ("fails", "is caught"):
         failed = attempt(run, at, "failed", seconds, socket)
         return [structs.replace(failed, is_caught=kind == "is caught")]
@@ -112,17 +119,23 @@ class Release(NamedTuple):
         new_sockets = [FETCH] if self.is_fetch_new else []
         coming: list[tuple[int, int, bool, Attempt]] = []
         ends: dict[str, int] = {}
+        failed: set[str] = set()
         order = count()
         for at, is_new, attempts in self.runs(seed):
             while at >= look:
                 now = START + look
                 while coming and coming[0][0] <= now * 1e6:
                     *_, is_of_new, one = heappop(coming)
+                    if one.status == "failed":
+                        failed.add(one.run)
+                    if one.error in UNREPORTED.values():
+                        continue
                     if one.socket in new_sockets:
                         comparisons.observe_new_socket(evidence, one)
                     else:
                         comparisons.observe(evidence, one, is_new=is_of_new)
                 ended = {run for run in evidence.open_runs if ends[run] <= now * 1e6}
+                comparisons.observe_failed_runs(evidence, failed & evidence.open_runs.keys())
                 comparisons.compare_runs(evidence, ended, now)
                 decision = verdict.decide(evidence, ["tasks"], (), now, new_sockets)
                 if decision.action is not Action.WAIT or look >= limit:

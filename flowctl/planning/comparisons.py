@@ -19,7 +19,7 @@ item of a map.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Container
+from collections.abc import Callable, Container, Iterable
 from hashlib import blake2b
 from math import log1p
 from zlib import crc32
@@ -176,7 +176,8 @@ def _follow(evidence: Evidence, attempt: Attempt, is_new: bool) -> None:
     """Add an attempt to its open run."""
     socket = evidence.sockets[attempt.socket]
     # A first call that has sent nothing is its whole run.
-    is_alone = attempt.call == attempt.run and not (attempt.outputs or attempt.is_step)
+    has_more = attempt.outputs or attempt.links or attempt.is_step
+    is_alone = attempt.call == attempt.run and not has_more
     if (run := evidence.open_runs.get(attempt.run)) is None:
         is_sent_again = is_alone and crc32(attempt.run.encode(), 1) in socket.runs
         if is_sent_again or not _is_followed(evidence, attempt.run):
@@ -223,6 +224,18 @@ def compare_runs(evidence: Evidence, ended: Container[str], now: float) -> None:
     # Runs that join the sample lack their earlier calls, so it grows only when few are open.
     if evidence.one_in > 1 and len(evidence.open_runs) < _MOST_OPEN // 20:
         evidence.one_in //= 2
+
+
+def observe_failed_runs(evidence: Evidence, failed: Iterable[str]) -> None:
+    """Add that open runs have failed, also if no attempt of the rollout's processors has.
+
+    A missed deadline, an expired step or a failure at another processor counts at the first socket
+    of the run. The attempts of these runs so far must have been observed.
+    """
+    for run in filter(None, map(evidence.open_runs.get, failed)):
+        if not any(calls.has_failed_call for calls in run.sockets.values()):
+            first = next(iter(run.sockets.values()))
+            first.has_failed_attempt = first.has_failed_call = True
 
 
 def _compare_run(evidence: Evidence, run: OpenRun) -> None:

@@ -7,7 +7,7 @@ from itertools import product
 import pytest
 
 from flowctl.planning.verdict import Action
-from tests.generated_runs import FETCH, SHAPES, Fault, Release
+from tests.generated_runs import FETCH, SHAPES, UNREPORTED, Fault, Release
 
 SOUND = Fault(0)
 FAILURES = ("fails", "is caught", "is retried", "is retried for an hour")
@@ -20,6 +20,18 @@ def test_a_fault_in_every_run_withdraws(shape: str, kind: str, place: str) -> No
     decision, _ = Release(SHAPES[shape], SOUND, Fault(1, kind, place), rate=5).judge(1)
     assert decision.action is Action.WITHDRAW, decision.reason
     assert decision.reason.startswith(FETCH)
+
+
+@pytest.mark.parametrize(("shape", "kind"), list(product(SHAPES, (*UNREPORTED, "times out"))))
+def test_runs_that_fail_without_an_exception_withdraw(shape: str, kind: str) -> None:
+    decision, _ = Release(SHAPES[shape], SOUND, Fault(1, kind), rate=5).judge(1)
+    assert decision.action is Action.WITHDRAW, decision.reason
+
+
+@pytest.mark.slow
+def test_deadlines_that_both_versions_miss_do_not_withdraw() -> None:
+    fault = Fault(0.02, "misses its deadline")
+    assert Release(SHAPES["chain"], fault, fault).judge(4, limit=900)[0].action is Action.PROMOTE
 
 
 @pytest.mark.slow
