@@ -178,9 +178,13 @@ def _errors(control: Control, failed: Sequence[Call], *, is_page: bool = False) 
 
 def _of_name(control: Control, name: str, which: Choice) -> Choice:
     """Return a choice that is also limited to a task or a processor, if one is named."""
-    if name and not which.socket and (has_socket(name) or sockets.as_task(control, name)):
-        return replace(which, socket=name)
-    return replace(which, processor=name)
+    if not (name and (has_socket(name) or sockets.as_task(control, name))):
+        return replace(which, processor=name)
+    if which.socket and sockets.find(control, name) != sockets.find(control, which.socket):
+        raise InvalidInput(
+            f"{name} and --task {which.socket} are different tasks", remedy="give one of them"
+        )
+    return replace(which, socket=name)
 
 
 def _refuse_unknown(control: Control, which: Choice) -> None:

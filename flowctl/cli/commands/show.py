@@ -108,6 +108,13 @@ _TAKEN_BY = {
     "agent": ("deployment", "worker"),
     "everything": ("queue",),
 }
+_INSTEAD = {
+    "page": "omit it; for runs, changes and versions, --rows lists more",
+    "rows": "omit it",
+    "ascending": "use --sort COLUMN, which works for every kind",
+    "everything": "omit it",
+}
+"""The remedies for those of these options that do not filter."""
 """Options of `ls` that apply only to some kinds, with those kinds."""
 
 
@@ -195,7 +202,7 @@ def _check_options(ctx: typer.Context, kind: str) -> None:
             known = ", ".join(plural_of(accepted_kind) for accepted_kind in accepted)
             raise InvalidInput(
                 f"{_option(name)} is for {known}, not for {plural_of(kind)}",
-                remedy="use --filter, which works for every kind",
+                remedy=_INSTEAD.get(name, "use --filter, which works for every kind"),
             )
 
 

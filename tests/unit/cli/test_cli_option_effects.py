@@ -290,6 +290,17 @@ class TestExamples:
         ):
             assert "not both" in run(line).err
 
+    def test_a_task_may_be_named_twice(self, run: Trials) -> None:
+        assert run("errors ls shop/redo --task shop/price.redo") == run("errors ls shop/redo")
+        assert "different tasks" in run("errors ls shop/redo --task shop/price.do").err
+
+    def test_the_remedy_for_an_option_of_another_kind_does_its_job(self, run: Trials) -> None:
+        assert "--sort" in run("ls runs --ascending").err
+        assert "--rows" in run("ls runs --page 2").err
+
+    def test_top_counts_failures_that_no_worker_has_reported(self, run: Trials) -> None:
+        assert run("top tasks -n shop --jq '[.items[].failures] | add'").out == "3\n"
+
     def test_full_errors_are_filtered(self, run: Trials) -> None:
         assert run("errors --full --filter OSError").out.count("Traceback") == 4
 

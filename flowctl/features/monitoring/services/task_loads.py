@@ -71,6 +71,9 @@ class TaskMeter:
         traffic: dict[str, Traffic] = defaultdict(Traffic)
         for sample in self._samples.read(control, "queue", [*readers], ["traffic"], now - RECENT):
             traffic[readers[QueueName(sample.object)]].add(sample.traffic or Traffic())
+        # A call that fails outside a worker, as by a deadline, has a record but no sample.
+        for row in control.store.traffic.recent_failures.failed(network, now - RECENT):
+            traffic[row.socket].failed = max(traffic[row.socket].failed, row.calls)
         queues = _queues(topology, reading)
         waiting = Counter[str]()
         for name, queue in queues.items():
@@ -154,10 +157,7 @@ def _verdict(numbers: ProcessorLive) -> str:
     is_halted = not numbers.running or numbers.status in (SILENT, STALLED, "error", "paused")
     verdicts = (
         (numbers.status, is_halted),
-        (
-            "failing",
-            numbers.has_failing_attempts,
-        ),  # such attempts also use up the rate and the time
+        ("failing", numbers.has_failing_attempts),  # they also use up the rate and the time
         ("limited", numbers.is_rate_limited),
         (_BOTTLENECK, numbers.limiting),
         ("failing", numbers.is_failing),
