@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from datetime import datetime
 
+from flowctl.model.addresses import address_of
 from flowctl.model.cluster.evidence import Side, Sides, SideTotals, evidence_of, sum_of
 from flowctl.model.cluster.findings import Finding, Severity
 from flowctl.model.cluster.rollouts import Rollout, RolloutState
@@ -47,8 +48,11 @@ def sentence(rollout: Rollout) -> str:
     return f"canary {rollout.name} of {first_of(sorted(rollout.previous))} {state}{reason}"
 
 
-def remedy(rollout: Rollout) -> str:
-    """Return what a person can do next; empty if there is nothing."""
+def remedy(rollout: Rollout, *, can_retry: bool) -> str:
+    """Return what a person can do next; empty if there is nothing.
+
+    `can_retry` is whether a retry would run failed calls of a withdrawn canary.
+    """
     if rollout.state is RolloutState.UNDECIDED:
         return f"flowctl rollout promote {rollout.name}, or flowctl rollout abort {rollout.name}"
     if rollout.state is RolloutState.WITHDRAWN and rollout.new_sockets:
@@ -56,13 +60,20 @@ def remedy(rollout: Rollout) -> str:
             f"runs that need {first_of(rollout.new_sockets)} fail as `removed` (flowctl errors),"
             " and continue when a release has it again"
         )
-    if rollout.state is RolloutState.WITHDRAWN and any(
-        processor.new.failed for processor in sides(rollout)
-    ):
-        return (
-            f"flowctl errors retry --ran-by {rollout.name} runs its failed calls on the old version"
-        )
+    if can_retry:
+        return f"flowctl errors retry --ran-by {rollout.name} runs its failed calls again"
     return f"flowctl rollout status {rollout.name}" if rollout.is_active else ""
+
+
+def reversal(rollout: Rollout) -> str:
+    """Return how to give all runs to the other side, after a rollout has ended."""
+    (processor, previous), *others = rollout.previous.items()
+    if others:  # `restore` takes one processor, or the whole network
+        target, previous = rollout.network, rollout.version - 1
+    else:
+        target = address_of(rollout.network, processor)
+    version = previous if rollout.state is RolloutState.PROMOTED else rollout.version
+    return f"flowctl restore {target}@{version} gives that code all runs"
 
 
 def needing_attention(
@@ -85,14 +96,14 @@ def needing_attention(
         networks.add(rollout.network)
 
 
-def findings(rollout: Rollout) -> list[Finding]:
+def findings(rollout: Rollout, *, can_retry: bool = False) -> list[Finding]:
     """Return a finding for each processor of a rollout."""
     return [
         Finding(
             "rollouts",
             Severity.NOTICE,
             sentence(rollout),
-            remedy(rollout),
+            remedy(rollout, can_retry=can_retry),
             kind="rollout",
             name=rollout.name,
             network=rollout.network,

@@ -5,6 +5,7 @@ from __future__ import annotations
 from flowctl.presenters.selection import Page, Selection
 from flowctl.render.basics.table import Sheet, Table
 from flowctl.render.networks.rollouts import rollout_sheet, rollouts
+from flowctl.services.calls.rollout_remedies import remedy
 from flowctl.services.control import Control
 from flowctl.services.networks.rollouts import find, list_rollouts
 
@@ -14,7 +15,8 @@ def _rollouts(control: Control, which: Selection) -> Table:
 
 
 def _rollout(control: Control, name: str) -> Sheet:
-    return rollout_sheet(find(control, name), control.clock.now())
+    rollout = find(control, name)
+    return rollout_sheet(rollout, control.clock.now(), remedy(control, rollout))
 
 
 PAGES = {"rollout": Page(_rollouts, _rollout)}

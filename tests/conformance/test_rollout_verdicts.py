@@ -11,14 +11,19 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from msgspec.structs import replace
 
 from flowctl.errors import Conflict, InvalidInput, Refused
+from flowctl.model.calls.inputs import StoredInput
 from flowctl.model.calls.messages import Failure
+from flowctl.model.calls.pointers import CAUGHT_MARK
+from flowctl.model.calls.values import JSON
 from flowctl.model.cluster.access import Role
 from flowctl.model.cluster.evidence import evidence_of
 from flowctl.model.cluster.rollouts import Rollout, RolloutState
 from flowctl.model.states import CallStatus
 from flowctl.planning import rollout_reports, verdict
+from flowctl.services.calls import replays, rollout_remedies
 from flowctl.services.control import Control
 from flowctl.services.networks import applying, recipes, rollouts, withdrawn_code
 from flowctl.services.records import commit_events
@@ -99,7 +104,9 @@ def test_each_call_counts_once_until_the_canary_is_withdrawn(
     assert release.owner.store.flows.processor("p", "n").spec.source.code == OLD
     attention = rollout_reports.needing_attention([ended], release.owner.clock.now())
     assert [rollout.state for rollout, _ in attention] == ["withdrawn"]
-    assert "errors retry --ran-by n@2" in rollout_reports.remedy(ended)
+    assert (
+        rollout_remedies.remedy(release.owner, ended) == ""
+    )  # the calls are retried automatically
     (entry,) = release.owner.store.journal.entries(network="n", limit=1)
     assert (entry.who, entry.action, entry.command) == ("scheduler", "withdraw", "")
 
@@ -125,13 +132,65 @@ def test_a_run_is_compared_when_all_its_calls_have_ended(release: Release) -> No
     assert ended.reason == "p.f failed in 30 of 30 runs, the old version in 0 of 30"
 
 
+@pytest.mark.parametrize(
+    ("socket", "kind"), [("p.f", "deadline"), ("p.f", "expired"), ("other.f", "KeyError")]
+)
+def test_a_run_that_fails_without_a_failed_attempt_of_the_canary_counts(
+    release: Release, socket: str, kind: str
+) -> None:
+    started_at = release.owner.clock.now() + timedelta(seconds=2)
+    commits = []
+    for number in range(60):
+        run = f"{next(_IDS):032}"
+        of_run: dict[str, Any] = {"run_id": run, "network": "n", "version": 1 + number % 2}
+        commits.append(
+            stores.finished_commit(f"1{run}", socket="p.f", started_at=started_at, **of_run)
+        )
+        if number % 2:
+            of_run |= failing(kind) | {"status": CallStatus.FAILED, "started_at": None}
+            commits.append(stores.finished_commit(f"2{run}", socket=socket, **of_run))
+    release.owner.store.traffic.recorder.commit(commits)
+    ended = until(lambda: None if (found := release.look()).is_active else found, "a verdict")
+    assert ended.reason == "p.f failed in 30 of 30 runs, the old version in 0 of 30"
+
+
 def test_no_retry_is_suggested_if_no_call_of_the_canary_failed(release: Release) -> None:
     release.record(5)
     release.look(5)
     ended = rollouts.end(release.owner, "n", RolloutState.WITHDRAWN)
-    assert rollout_reports.remedy(ended) == ""
+    assert rollout_remedies.remedy(release.owner, ended) == ""
     (entry,) = release.owner.store.journal.entries(network="n", limit=1)
     assert entry.command.startswith("flowctl ")
+
+
+@pytest.mark.parametrize("is_caught", [False, True])
+def test_a_retry_is_suggested_while_it_would_run_calls(release: Release, is_caught: bool) -> None:
+    owner = release.owner
+    commit = stores.finished_commit(
+        id_ := f"{next(_IDS):032}", run_id=id_, network="n", socket="p.f", version=2,
+        canvas=f"canvas/0{CAUGHT_MARK}" * is_caught, **failing() | {"status": CallStatus.FAILED},
+    )  # fmt: skip
+    commit.given = StoredInput("1", JSON)
+    owner.store.traffic.recorder.commit([commit])
+    ended = rollouts.end(owner, "n", RolloutState.WITHDRAWN)
+    for control in (owner, release.scheduler):
+        assert (
+            "errors retry --ran-by n@2" in rollout_remedies.remedy(control, ended)
+        ) is not is_caught
+    if not is_caught:
+        replays.retry(owner, owner.store.traffic.calls.find([id_]), None, named=False)
+        assert rollout_remedies.remedy(owner, ended) == ""
+
+
+def test_the_way_back_after_a_promotion_names_each_processor(release: Release) -> None:
+    ended = rollouts.end(release.owner, "n", RolloutState.PROMOTED)
+    with pytest.raises(Refused) as refusal:
+        rollouts.end(release.owner, "n", RolloutState.WITHDRAWN)
+    assert refusal.value.remedy == "flowctl restore n/p@1 gives that code all runs"
+    several = replace(ended, previous={"p": 1, "q": 1}, version=8)
+    assert rollout_reports.reversal(several).startswith("flowctl restore n@7 ")
+    withdrawn = replace(several, state=RolloutState.WITHDRAWN)
+    assert rollout_reports.reversal(withdrawn).startswith("flowctl restore n@8 ")
 
 
 def test_applying_the_code_of_a_canary_again_reports_its_share(release: Release) -> None:

@@ -13,9 +13,10 @@ from flowctl.cli.frame.parameters import Timeout
 from flowctl.cli.frame.session import session_of
 from flowctl.errors import InvalidInput
 from flowctl.model.cluster.rollouts import RolloutState
-from flowctl.planning.rollout_reports import remedy, sentence
+from flowctl.planning.rollout_reports import sentence
 from flowctl.recipe.syntax.times import seconds
 from flowctl.render.networks.rollouts import rollout_sheet
+from flowctl.services.calls import rollout_remedies
 from flowctl.services.networks import rollouts
 
 app = command_app(group=True)
@@ -60,9 +61,11 @@ def status(
                 limit,
                 lambda text: print_message(session.flags, f"waiting: {text}"),
             )
-        show_sheet(rollout_sheet(rollout, control.clock.now()), session.flags)
-    if wait:
-        rollouts.require_promotion([rollout])
+        remedy = rollout_remedies.remedy(control, rollout)
+        show_sheet(rollout_sheet(rollout, control.clock.now(), remedy), session.flags)
+        if wait:
+            can_retry = rollout_remedies.has_calls_to_retry(control, rollout)
+            rollouts.require_promotion([rollout], can_retry=can_retry)
 
 
 @app.command(name="promote", epilog='flowctl rollout promote shop -m "checked by hand"')
@@ -81,5 +84,7 @@ def _end(ctx: typer.Context, name: str, state: RolloutState, comment: str) -> No
     session = session_of(ctx)
     with session.control() as control:
         rollout = rollouts.end(control.with_comment(comment), name, state)
-    text = "; ".join(filter(None, (sentence(rollout), remedy(rollout))))
+        text = "; ".join(
+            filter(None, (sentence(rollout), rollout_remedies.remedy(control, rollout)))
+        )
     show_done(session.flags, "rollout", rollout.name, text, {"status": state})

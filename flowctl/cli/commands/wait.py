@@ -124,10 +124,13 @@ def _await_promotion(
 ) -> tuple[str, dict[str, object]]:
     """Return the same as `_await` for a rollout; raises as `rollouts.require_promotion` does."""
     from flowctl.planning.rollout_reports import sentence
+    from flowctl.services.calls import rollout_remedies
     from flowctl.services.networks import rollouts  # loads the modules of plans
 
     rollout = rollouts.await_verdict(control, rollouts.find(control, name), limit, report)
-    rollouts.require_promotion([rollout])
+    rollouts.require_promotion(
+        [rollout], can_retry=rollout_remedies.has_calls_to_retry(control, rollout)
+    )
     return sentence(rollout), {"status": rollout.state}
 
 

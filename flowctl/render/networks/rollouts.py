@@ -78,8 +78,8 @@ def _sides_table(network: str, pairs: Sequence[Sides], now: datetime) -> Table:
     return build("sides", _SIDE_FIELDS, rows, now)
 
 
-def rollout_sheet(rollout: Rollout, now: datetime) -> Sheet:
-    """Return everything about a rollout."""
+def rollout_sheet(rollout: Rollout, now: datetime, remedy: str = "") -> Sheet:
+    """Return everything about a rollout; `remedy` is what a person can do next."""
     sides = rollout_reports.sides(rollout)
     reason = rollout.reason
     pairs = dict(properties(_FIELDS[:-3], rollout, now))  # without within, network, version
@@ -89,7 +89,7 @@ def rollout_sheet(rollout: Rollout, now: datetime) -> Sheet:
         left = max(0, round((rollout.deadline - now).total_seconds()))
         pairs["evidence"] = f"{min(both.progress for both in sides):.0%} of what a promotion needs"
         pairs["time left"] = duration(left)
-    elif remedy := rollout_reports.remedy(rollout):
+    elif remedy:
         pairs["next"] = remedy
     document = rollouts([rollout], now).items[0] | {"sides": builtin(sides)}
     return Sheet(

@@ -11,11 +11,11 @@ from collections.abc import Callable, Iterable, Sequence
 from msgspec.structs import replace
 
 from flowctl.errors import InvalidInput, NotFound, Refused, Undecided, Withdrawn
-from flowctl.model.addresses import Address, address_of, split_address
+from flowctl.model.addresses import Address, split_address
 from flowctl.model.cluster.rollouts import Rollout, RolloutState
 from flowctl.model.networks.limits import DECIDE_WITHIN
-from flowctl.planning import findings
-from flowctl.planning.rollout_reports import BY_HAND, remedy, sentence
+from flowctl.planning import findings, rollout_reports
+from flowctl.planning.rollout_reports import BY_HAND, sentence
 from flowctl.portable.tasks.durations import LONGEST_DELAY
 from flowctl.recipe.syntax import scalars
 from flowctl.recipe.syntax.units import parse_share
@@ -167,10 +167,7 @@ def end(control: Control, name: str, state: RolloutState) -> Rollout:
     act(control, rollout, f"{BY_HAND}{control.who}" + (comment and f": {comment}"))
     rollout = _read(control, rollout)
     if rollout.state is not state:
-        processor, previous = min(rollout.previous.items())
-        version = rollout.version if state is RolloutState.PROMOTED else previous
-        restore = f"flowctl restore {address_of(rollout.network, processor)}@{version}"
-        raise Refused(sentence(rollout), remedy=f"{restore} gives that code all runs")
+        raise Refused(sentence(rollout), remedy=rollout_reports.reversal(rollout))
     return rollout
 
 
@@ -212,9 +209,12 @@ def await_verdict(
     return rollout
 
 
-def require_promotion(rollouts: Iterable[Rollout]) -> None:
+def require_promotion(rollouts: Iterable[Rollout], *, can_retry: bool = False) -> None:
     """Raise `Withdrawn` if a rollout was withdrawn, or else `Undecided` if one is undecided."""
     by_state = {rollout.state: rollout for rollout in rollouts}
     for state, error in (RolloutState.WITHDRAWN, Withdrawn), (RolloutState.UNDECIDED, Undecided):
         if rollout := by_state.get(state):
-            raise error(sentence(rollout), remedy=remedy(rollout))
+            advice = rollout_reports.remedy(rollout, can_retry=can_retry)
+            raise error(
+                sentence(rollout), remedy=advice or f"flowctl rollout status {rollout.name}"
+            )

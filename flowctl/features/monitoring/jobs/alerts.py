@@ -45,6 +45,7 @@ from flowctl.model.states import AgentStatus, Desired
 from flowctl.planning import extension_findings, findings, rollout_reports, socket_state
 from flowctl.planning.rates import DepthHistory, seconds_until_full
 from flowctl.planning.schedule import next_due
+from flowctl.services.calls.rollout_remedies import has_calls_to_retry
 from flowctl.services.control import Control
 from flowctl.services.leader.flow_cache import CachedFlows
 from flowctl.services.leader.snapshot import Snapshot, SnapshotReader
@@ -218,7 +219,8 @@ class AlertMonitor:
             else []
         )
         for rollout, seconds in rollout_reports.needing_attention(active + rollouts.latest(), now):
-            text = rollout_reports.findings(rollout)[0].sentence
+            can_retry = has_calls_to_retry(self._control, rollout)
+            text = rollout_reports.findings(rollout, can_retry=can_retry)[0].sentence
             yield ("rollout", rollout.network, rollout.name, rollout.state), (seconds, text)
 
     def _seconds_blocked(self, is_blocked: bool, moment: float) -> float:
