@@ -309,6 +309,7 @@ def _dead_letter(destination: Destination, message: Message, failure: Failure) -
     letter = structs.replace(
         message, reason=reason, origin=destination.queue, again=False, resent=False
     )
+    letter = structs.replace(letter, polls=message.attempt - 1)  # as for a call that has run
     return Outgoing(queue=dead_queue(destination.queue), message=letter)
 
 

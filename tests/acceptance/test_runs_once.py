@@ -95,7 +95,7 @@ def test_keyed_call_runs_once_regardless_of_repeats_and_senders(cluster: Cluster
         wait_until_drained(net, "a.step")
         assert runs(net) == Counter({"1": 1, "2": 1, "3": 1, "4": 1, "5": 2, "6": 2})
         net.command("queue", "retry", "a.fails")
-        until(lambda: runs(net)["6"] == 3, "the dead letter runs again")
+        until(lambda: runs(net)["6"] == 4, "the dead letter runs again, with its retry")
 
 
 def test_a_key_with_other_arguments_is_reported(cluster: Cluster) -> None:

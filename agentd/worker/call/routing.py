@@ -608,6 +608,7 @@ def _dead(queue: QueueName, origin: str, message: Message, failure: Failure) -> 
             message,
             reason=reason,
             origin=origin,
+            polls=message.attempt - 1,  # a retry by a user has all automatic retries again
             again=False,
             resent=False,
             scheduled=False,

@@ -230,7 +230,10 @@ class Message(Value, frozen=True, kw_only=True):
     """If several arguments were sent as one call: their names, separated by commas."""
     attempt: int = 1
     polls: int = 0
-    """The attempts up to its last poll below a deadline; they do not count towards `retry`."""
+    """The attempts that do not count towards `retry`.
+
+    These are those up to its last poll below a deadline, or before its last final failure.
+    """
     hops: int = 0
     """Rises with each plug on the way to it; a limit on the number ends endless cycles."""
     round: int = 0

@@ -612,7 +612,9 @@ def _as_same_step(control: Control, call: Call, message: Message, position: str)
 def _as_same_call(control: Control, call: Call, message: Message) -> Message:
     """Reopen a failed call, and return a message that continues it."""
     control.store.traffic.retries.reopen([call.id])
-    return structs.replace(message, id=call.id, replays="", attempt=call.attempt, again=True)
+    return structs.replace(
+        message, id=call.id, replays="", attempt=call.attempt, polls=call.attempt - 1, again=True
+    )
 
 
 def retriable(
