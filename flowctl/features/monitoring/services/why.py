@@ -33,6 +33,8 @@ from flowctl.text.formatting import first_of, plural
 
 _UNBLOCK = "all async calls wait for it: use `await`, `asyncio.to_thread`, or a plain `def`"
 
+_DAEMON_CHECKS = ("scheduler", "agents")
+
 
 def why(control: Control, address: str) -> tuple[Processor, list[Finding]]:
     """Return a processor and the findings that concern it, the likeliest cause first.
@@ -50,7 +52,7 @@ def why(control: Control, address: str) -> tuple[Processor, list[Finding]]:
     )
     general = [*checks.run(observation), *queue_rates.bottlenecks(numbers)]
     if task:
-        general = [finding for finding in general if not _is_of_other_letters(finding, task)]
+        general = [finding for finding in general if not _is_of_other_task(finding, task)]
     all_processors = locks.with_locks(control, observation.processors)
     processor = next(
         (candidate for candidate in all_processors if candidate.id == recorded.id), recorded
@@ -76,7 +78,9 @@ def _find_processor(control: Control, address: str) -> Processor:
         raise NotFound(error.kind, error.name, message=error.message, remedy=remedy) from error
 
 
-def _is_of_other_letters(finding: Finding, task: Socket) -> bool:
+def _is_of_other_task(finding: Finding, task: Socket) -> bool:
+    if finding.failing_task not in ("", task.name):
+        return True
     queue = QueueName(finding.name)
     return finding.kind == "queue" and is_dead(queue) and queue != dead_queue(task.queue)
 
@@ -89,15 +93,17 @@ def _explain(
     stall = [finding for finding in of_processor if finding.check == findings.PROGRESS]
     requests = socket_state.find_obstacles(processor, among=socket_state.REQUESTS)
     requests += socket_state.held_sockets(processor).values()
+    causes = list(_causes(observation, general, processor))
+    can_scale = not any(cause.check in _DAEMON_CHECKS for cause in causes)
     explained = [
         *(request.finding for request in requests),
-        *_causes(observation, general, processor),
+        *causes,
         *stall,
         *_ending(control, processor),
         *_errors(control, processor),
         *_code(control, processor),
         *_long_calls(observation, processor, stall),
-        *_waiting_reasons(observation, processor),
+        *_waiting_reasons(observation, processor, can_scale=can_scale),
         *of_processor,
     ]
     if not any(finding.kind == "call" for finding in explained):
@@ -113,16 +119,20 @@ def _causes(
 ) -> Iterator[Finding]:
     """Yield the problems of servers and of its agents.
 
-    If it is not in its desired state, those of all daemons are included.
+    If it is not in its desired state, or lacks an agent, those of all daemons are included.
     """
     yield from observation.servers
     faults = socket_state.find_obstacles(processor, among=socket_state.FAULTS)
     deployments = fleet.deployments(observation.control, processor.network, processor.name)
     agents = {deployment.agent for deployment in deployments}
+    lacks_agent = any(
+        finding.check == "agents" and finding.is_failure and finding.name in ("", *agents)
+        for finding in general
+    )
     for finding in general:
         is_own = finding.kind == "agent" and finding.name in agents
         is_of_host = (finding.check, finding.kind) == (EXTENSIONS, "agent")
-        if is_own or (faults and (is_of_host or finding.check in ("scheduler", "agents"))):
+        if is_own or ((faults or lacks_agent) and (is_of_host or finding.check in _DAEMON_CHECKS)):
             yield finding
     yield from extensions.find_problems(observation.control, observation.leader, [processor])
     yield from (fault.finding for fault in faults)
@@ -189,7 +199,9 @@ def _code(control: Control, processor: Processor) -> Iterator[Finding]:
         yield findings.about(processor, text, restart)
 
 
-def _waiting_reasons(observation: Observation, processor: Processor) -> Iterator[Finding]:
+def _waiting_reasons(
+    observation: Observation, processor: Processor, *, can_scale: bool
+) -> Iterator[Finding]:
     """Yield all waiting messages of a processor, with a remedy where concurrency would help."""
     name = processor.name
     rows = [
@@ -219,7 +231,7 @@ def _waiting_reasons(observation: Observation, processor: Processor) -> Iterator
         count = (row.waiting or 0) if are_running else row.due
         waiting = findings.waiting_messages(row.name, name, count, row.reason)
         has_obstacle = socket_state.find_obstacles(processor, row.target or row.owner)
-        yield waiting if has_obstacle else replace(waiting, remedy=scale_up)
+        yield waiting if has_obstacle or not can_scale else replace(waiting, remedy=scale_up)
 
 
 def _earlier_failures(control: Control, processor: Processor, socket: str) -> Iterator[Finding]:

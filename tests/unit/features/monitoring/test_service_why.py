@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import threading
+from datetime import timedelta
 
 import pytest
 
@@ -72,3 +73,14 @@ def test_a_task_is_explained_without_the_dead_letters_of_others(control: Control
     for name, is_named in (("p", True), ("p.b", True), ("p.a", False)):
         texts = [finding.text for finding in why(control, f"shop/{name}")[1]]
         assert ("1 dead letter in shop.p.b.dead" in texts) is is_named
+
+
+def test_scaling_up_is_not_advised_without_an_agent(
+    waiting: Control, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    (agent,) = waiting.store.fleet.agents()
+    monkeypatch.setattr("flowctl.planning.findings._SILENCE", timedelta(seconds=-1))
+    found = remedies(waiting)
+    assert not any("scale" in remedy for remedy in found.values())
+    assert any(agent.name in text for text in found)
+    assert any("scheduler" in text for text in found)
