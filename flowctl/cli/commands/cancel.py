@@ -15,7 +15,7 @@ import typer
 from flowctl.cli.frame.batch import for_each
 from flowctl.cli.frame.completion import complete_call
 from flowctl.cli.frame.lazy import command_app
-from flowctl.cli.frame.output import show_done
+from flowctl.cli.frame.output import print_message, show_done
 from flowctl.cli.frame.parameters import Tagged, Yes
 from flowctl.cli.frame.session import Session, session_of
 from flowctl.errors import FlowError, InvalidInput, Unavailable
@@ -75,6 +75,8 @@ def cancel(
     with session.control() as control:
         if not names:
             runs = tagged_cancellations.open_runs(control, selector(tag))
+            if warning := tagged_cancellations.unread_warning(control, selector(tag), runs):
+                print_message(session.flags, f"warning: {warning}")
             _confirm(session, control, runs, only_tagged=only_tagged, yes=yes)
             if only_tagged:
                 tagged = tagged_cancellations.request_tagged(control, runs)

@@ -22,7 +22,6 @@ from flowctl.errors import BrokerUnavailable, Denied, NotFound, Refused, StateDe
 from flowctl.model.addresses import processor_of
 from flowctl.model.calls.call_queries import Cancelled, CancelledCall
 from flowctl.model.calls.calls import Call
-from flowctl.model.calls.runs import RunStatus
 from flowctl.model.cluster.access import Right
 from flowctl.model.ids import CallId, RunId, is_id
 from flowctl.model.networks.flow import Track
@@ -84,8 +83,10 @@ def request(control: Control, name: str, *, interrupts: bool = True) -> CallId:
         record(partial(act, is_waiting=is_waiting))
     except Refused as refusal:
         state = call and control.store.traffic.runs.state(call.run_id)
-        if state and state.status is RunStatus.DONE:  # without the advice to cancel the run
-            raise Refused(f"{refusal.message}, and its run is done") from refusal
+        if call and state and state.has_ended:  # no call is queued either
+            remedy = f"flowctl cancel --run {call.id} gives up its failures" if state.failed else ""
+            message = f"{refusal.message}, and its run is {state.status}"
+            raise Refused(message, remedy=remedy) from refusal
         if is_waiting or not any(map(_awaits_steps, control.store.traffic.calls.find([call_id]))):
             raise
         record(partial(act, is_waiting=True))  # its function has just returned a composition

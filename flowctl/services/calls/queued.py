@@ -32,7 +32,7 @@ from flowctl.model.calls.values import Value
 from flowctl.model.calls.waits import held_text
 from flowctl.model.cluster.access import Role
 from flowctl.model.ids import CallId, RunId, is_id
-from flowctl.model.networks.flow import Socket
+from flowctl.model.networks.flow import Socket, Track
 from flowctl.model.states import CallStatus
 from flowctl.model.summaries import CallRecords, QueueRow
 from flowctl.services import waiting
@@ -176,7 +176,7 @@ def _search(control: Control, name: str) -> QueuedCall:
     # The embedded broker knows what workers have received: there a call is either queued or on
     # record.
     is_embedded = control.settings.broker.startswith("embedded:")
-    remedy = EXPIRED
+    remedy = _why_unrecorded(control)
     for timeout in (0.0,) if is_embedded else _SEARCHES:
         try:
             control.may_read_messages(*control.limits())
@@ -195,6 +195,12 @@ def _search(control: Control, name: str) -> QueuedCall:
         if outside:
             return _describe_queued(control, outside, rows.get(outside.queue))
     raise NotFound("call", name, remedy=remedy)
+
+
+def _why_unrecorded(control: Control) -> str:
+    if all(processor.spec.track is Track.ALL for processor in control.store.flows.processors()):
+        return EXPIRED
+    return f"with `track: errors` or `none`, a call that succeeds has no record; {EXPIRED}"
 
 
 def _timer_of(control: Control, call_id: str) -> Timer | None:

@@ -120,10 +120,14 @@ class Repeat(Struct, frozen=True, kw_only=True):
             for socket in self.ends_before
         ]
         if self.is_step:
-            notes.append(
-                f"{self.old.socket} runs alone, without the later steps of its composition; "
-                f"to repeat all steps: flowctl replay {self.old.run_id}"
-            )
+            alone = f"{self.old.socket} runs alone, without the later steps of its composition"
+            if self.old.status is CallStatus.FAILED and not self.old.is_caught:
+                notes.append(
+                    f"{alone}; its run stays failed, and a retry or a replay of that run would "
+                    f"repeat this step: flowctl errors rm {self.old.id} gives the run up"
+                )
+            else:
+                notes.append(f"{alone}; to repeat all steps: flowctl replay {self.old.run_id}")
         if self.old.status not in TERMINAL:
             remedy = f"to end it: flowctl cancel --run {self.old.run_id}"
             notes.append(f"call {self.old.id} has not ended, so both will run; {remedy}")

@@ -12,22 +12,26 @@ from contextlib import suppress
 
 from msgspec import Struct
 
-from flowctl.errors import InvalidInput, NotFound, Refused, StateDenied
+from flowctl.clock import within
+from flowctl.errors import Denied, InvalidInput, NotFound, Refused, StateDenied, Unavailable
 from flowctl.model.calls.call_queries import CallFilter, Cancelled
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.pointers import read_pointer
-from flowctl.model.calls.tags import Selector, Tag
+from flowctl.model.calls.tags import Selector, Tag, split_term
 from flowctl.model.ids import CallId, RunId
 from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.planning import tagged_calls
 from flowctl.services.calls import calls, cancellations
 from flowctl.services.control import Control
+from flowctl.services.object_names import scope
+from flowctl.services.queues import backlog
 from flowctl.services.records import call_descent, call_selectors
 from flowctl.services.runs import removed_failures, run_cancellations, sibling_steps
 from flowctl.text.formatting import first_of, plural
 
 MOST_RUNS = 10_000
 """Runs that may match the selector of a cancellation."""
+_BROKER_TIMEOUT = 2.0
 
 
 class OpenRun(Struct, frozen=True, kw_only=True):
@@ -140,9 +144,30 @@ def open_runs(control: Control, selector: Selector) -> list[OpenRun]:
             left[run.id] = _combined(left[run.id], run) if run.id in left else run
     if not left:
         raise Refused(
-            f"nothing to cancel: {plural(len(run_ids), 'run')} with this tag ended already"
+            f"nothing to cancel: {plural(len(run_ids), 'run')} with this tag ended already",
+            remedy=unread_warning(control, selector, ()),
         )
     return list(left.values())
+
+
+def unread_warning(control: Control, selector: Selector, runs: Sequence[OpenRun]) -> str:
+    """Return a warning of waiting calls whose inputs may have the tags; empty if none waits."""
+    names = {split_term(term)[0] for term in selector}
+    sockets = {
+        socket.queue: socket.name
+        for socket in control.store.flows.sockets(scope(control))
+        if socket.spec.tags and ("" in names or not names.isdisjoint(socket.spec.tags))
+    }
+    with suppress(Unavailable, Denied), within(_BROKER_TIMEOUT):
+        depths = backlog.depths(control, sockets)
+        waiting = {sockets[queue]: depth.ready + depth.delayed for queue, depth in depths.items()}
+        if sum(waiting.values()) > sum(not run.calls for run in runs):  # these are known
+            tasks = first_of(sorted(name for name, count in waiting.items() if count))
+            return (
+                f"waiting calls of {tasks} are not cancelled if only their input has the tag and "
+                "a task, a plug or a schedule has sent them; cancel these by their IDs"
+            )
+    return ""
 
 
 def _combined(first: OpenRun, second: OpenRun) -> OpenRun:

@@ -6,7 +6,7 @@ import re
 
 import pytest
 
-from flowctl import App, Composition, LocalFlow, parallel
+from flowctl import App, Composition, Context, LocalFlow, parallel
 from flowctl.client.values import payload
 from flowctl.errors import BrokerUnavailable
 from flowctl.model.addresses import QueueName
@@ -201,3 +201,61 @@ def test_the_scheduler_completes_the_interrupted_retry_of_a_step_without_a_dead_
         assert run_command(control, ["errors", "retry", handle.id])[0] != 0
     flow.advance("1s")
     assert run_states.read(control, handle.id).status == "done"
+
+
+def test_the_replay_of_a_failed_step_advises_nothing_that_repeats_it(flow: LocalFlow) -> None:
+    BROKEN.add("bad")
+    (step,) = calls_at((work.s("bad") | work).send(), "work")
+    (advised,) = mentions(run_command(flow._control, ["cancel", step.id])[1].partition("try:")[2])
+    assert advised.words == ["cancel", "--run", step.id]
+    (advised,) = mentions(run_command(flow._control, ["replay", step.id])[1])
+    assert advised.words == ["errors", "rm", step.id]
+    assert run_command(flow._control, advised.words)[0] == 0
+
+
+bank = App("bank")
+ATTEMPTS: list[int] = []
+
+
+@bank.task(retry={"max": 2, "backoff": "1s"}, context=True)
+def debit(context: Context, amount: int) -> int:
+    ATTEMPTS.append(context.attempt)
+    raise ConnectionError(amount)
+
+
+@bank.task(tags={"customer": "name"})
+def remind(name: str) -> None:
+    pass
+
+
+@bank.task
+def remind_later(name: str) -> None:
+    remind.options(delay="1h").send(name)
+
+
+@pytest.mark.parametrize("way", ["errors", "queue", "input", "record"])
+def test_a_retried_call_has_all_its_automatic_retries_again(flow: LocalFlow, way: str) -> None:
+    control = flow._control
+    flow.load(bank)
+    ATTEMPTS.clear()
+    handle = (debit.s(1) | debit).send()
+    flow.advance("1m")
+    (step,) = calls_at(handle, "debit")
+    dead = QueueName("bank.tasks.debit.dead")
+    words = ["queue", "retry", dead] if way == "queue" else ["errors", "retry", step.id]
+    for _ in range(2):
+        assert way != "record" or control.broker.remove(dead, step.id)
+        assert run_command(control, words + ["--input", "2"] * (way == "input"))[0] == 0
+        flow.advance("1m")
+    assert ATTEMPTS == [1, 2, 3, 3, 4, 5, 5, 6, 7]
+    assert run_states.read(control, handle.id).status == "failed"
+
+
+def test_a_cancellation_by_a_tag_warns_of_calls_that_have_no_tags_yet(flow: LocalFlow) -> None:
+    flow.load(bank)
+    words = ["cancel", "--tag", "customer=ana", "-y"]
+    remind.options(delay="1m").send("ana")
+    assert "waiting calls" not in run_command(flow._control, words)[1]
+    flow.advance("2m")
+    remind_later.send("ana")
+    assert "waiting calls of tasks.remind are not cancelled" in run_command(flow._control, words)[1]

@@ -230,6 +230,7 @@ def test_a_call_without_a_record_may_have_run_before_its_cancellation(control: C
     for words in (["--tag", "customer=ana"], [sent]):
         assert "it may already have run" in output("cancel", *words)
     assert "may have run before" in output("find", "ana", "-o", "json")
+    assert "a call that succeeds has no record" in output("show", "call", new_id())
     recorded = send("parse.rows", SendOptions(tags=("customer=ben",)))
     for unstarted in (recorded, send("log.line", SendOptions(delay=3600))):
         assert output("cancel", unstarted).endswith("no worker will start it\n")
