@@ -173,7 +173,7 @@ def settings() -> Iterator[str]:
         field.target.id: text.value.value
         for field, text in pairwise(definition.body)
         if isinstance(field, ast.AnnAssign) and isinstance(text, ast.Expr)
-    }
+    } | {"ssh": Settings.ssh.__doc__}
     rows = [
         (f"`{name}`", f"`FLOWCTL_{name.upper()}`", _text(meanings[name]))
         for name in (*DEFAULTS, "context")

@@ -6,6 +6,7 @@ Annotations are not postponed here: typer would evaluate their text four times a
 import os
 import sys
 from collections.abc import Sequence
+from functools import partial
 from typing import Annotated, Any, NoReturn
 
 import typer
@@ -17,10 +18,12 @@ from flowctl.cli.frame.interrupts import reliable_interrupts
 from flowctl.cli.frame.lazy import LazyGroup
 from flowctl.cli.frame.occurrences import note_line
 from flowctl.cli.frame.report import out_of_memory, report_crash, report_error, report_usage
-from flowctl.cli.frame.session import Session
+from flowctl.cli.frame.session import BEFORE_COMMAND, Session, session_of
 from flowctl.cli.frame.streams import is_unwritable, mute, open_all
 from flowctl.cli.frame.typer_internals import CommandLineError
+from flowctl.config.settings import CLIENT_CONTEXT
 from flowctl.errors import FlowError
+from flowctl.system import ssh_calls
 
 
 class Root(LazyGroup):
@@ -165,13 +168,36 @@ def run(line: Sequence[str] | None = None) -> NoReturn:
     command = typer.main.get_command(app)
     if "_FLOWCTL_COMPLETE" in os.environ:
         command.main(words, prog_name="flowctl", complete_var="_FLOWCTL_COMPLETE")
+    if words[:1] == [ssh_calls.OPTION]:
+        from flowctl.cli.ssh import host
+
+        sys.exit(host.serve(words[1:], lambda line: _leave(_run_guarded(command, line))))
     sys.exit(_leave(_run_guarded(command, words)))
+
+
+def _choose_machine(words: list[str], ctx: typer.Context) -> None:
+    """In a context with `ssh`, run the command on its host instead of here."""
+    session = session_of(ctx)
+    if CLIENT_CONTEXT in os.environ:
+        from flowctl.cli.ssh import host
+
+        host.begin(session)
+        return
+    try:
+        settings = session.own_settings
+    except FlowError:  # reported by the commands that need the settings
+        return
+    if settings.ssh:
+        from flowctl.cli.ssh import forwarding
+
+        forwarding.forward(ctx, words)
 
 
 def _run_guarded(command: Any, words: list[str]) -> int:
     try:
         with reliable_interrupts(), command.make_context("flowctl", hoist(words)) as ctx:
             note_line(ctx, words)
+            ctx.meta[BEFORE_COMMAND] = partial(_choose_machine, words)
             command.invoke(ctx)
         sys.stdout.flush()
     except KeyboardInterrupt:

@@ -1,7 +1,8 @@
 """Contexts: named clusters in a user's `config.toml`, one of which is selected.
 
-A context contains the location of a cluster (a home folder, or the URLs of state and broker) and
-restrictions for changes. The context `default` stands for the settings outside of any context.
+A context contains the location of a cluster (a home folder, the URLs of state and broker, or an SSH
+address) and restrictions for changes. The context `default` stands for the settings outside of any
+context.
 """
 
 from __future__ import annotations
@@ -14,6 +15,7 @@ from typing import Any
 from msgspec import Struct
 
 from flowctl.config import toml_source
+from flowctl.config.ssh_addresses import ssh_url
 from flowctl.errors import InvalidInput, Misconfigured
 
 DEFAULT = "default"
@@ -40,10 +42,13 @@ class Context(Struct, frozen=True):
     production: bool = False
     """Whether destructive changes require the name of the context as confirmation."""
     theme: str = ""
+    ssh: str = ""
+    """The host on which commands run, with the cluster that the SSH user has there."""
 
     def values(self) -> dict[str, str]:
         """Return its settings as text; a home resets the URLs to empty values."""
-        urls = {"state": self.state, "broker": self.broker}
+        over_ssh = self.ssh and ssh_url(self.ssh)
+        urls = {"state": over_ssh or self.state, "broker": over_ssh or self.broker}
         entries = {
             "network": self.network,
             "theme": self.theme,
@@ -51,7 +56,7 @@ class Context(Struct, frozen=True):
             "production": "true" if self.production else "",
         }
         kept = {name: value for name, value in entries.items() if value}
-        return kept | (urls if self.home or self.state else {})
+        return kept | (urls if self.home or self.state or self.ssh else {})
 
 
 _KINDS = {
@@ -124,6 +129,17 @@ def check(context: Context) -> Context:
         )
     if context.home and context.state:
         raise InvalidInput(f"context {name} has a home and URLs", remedy="set only one of them")
+    if context.ssh and (context.home or context.state):
+        raise InvalidInput(
+            f"context {name} has an SSH address and {'a home' if context.home else 'URLs'}",
+            remedy="set only the address: commands use the cluster that the SSH user has there",
+        )
+    if context.ssh:
+        try:
+            ssh_url(context.ssh)
+        except InvalidInput as error:
+            message = f"context {name}: the value of ssh {error.message}"
+            raise InvalidInput(message, remedy=error.remedy) from None
     if context.home and not Path(context.home).is_absolute():
         raise InvalidInput(f"context {name}: {context.home} is not an absolute path")
     return context

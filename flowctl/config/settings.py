@@ -31,14 +31,20 @@ from flowctl.config.contexts import (
 )
 from flowctl.config.credentials import SERVERS, check_required, find_credentials, read_secret
 from flowctl.config.paths import Paths, find_paths
+from flowctl.config.ssh_addresses import SCHEME, ssh_url
 from flowctl.errors import InvalidInput, Misconfigured, Refused
 from flowctl.regex import lazy_compile
 from flowctl.text import environments
 
 LINE = "command line"
+CLIENT_CONTEXT = "FLOWCTL_CLIENT_CONTEXT"
+"""On the host of a command over SSH: the name that its cluster has on the client."""
+HOST_CONTEXT = "FLOWCTL_HOST_CONTEXT"
+"""There, the value that FLOWCTL_CONTEXT had at the login."""
 DEFAULTS = {
     "state": "",
     "broker": "",
+    "ssh": "",
     "network": "",
     "agent": "",
     "log_level": "info",
@@ -122,6 +128,23 @@ class Settings:
         """Whether other hosts can reach both state and broker."""
         return not self.state.startswith("sqlite:") and not self.broker.startswith("embedded:")
 
+    @property
+    def ssh(self) -> str:
+        """Host on which commands run over SSH: `[USER@]HOST[:PORT][/PATH/OF/flowctl]`."""
+        return self.state.removeprefix(SCHEME) if self.state.startswith(SCHEME) else ""
+
+    def for_ssh_host(self) -> dict[str, str]:
+        """Return the variables that give flowctl on the SSH host the selection and restrictions."""
+        variables = {
+            CLIENT_CONTEXT: self.context,
+            environments.VARIABLE: self.environment_name or environments.PRODUCTION,
+            "FLOWCTL_NETWORK": self.network,
+            "FLOWCTL_THEME": self.theme,
+            "FLOWCTL_READONLY": "true" if self.readonly else "",
+            "FLOWCTL_PRODUCTION": "true" if self.production else "",
+        }
+        return {name: value for name, value in variables.items() if value}
+
     def environment(self) -> dict[str, str]:
         """Return environment variables that give a child process the same settings.
 
@@ -136,6 +159,7 @@ class Settings:
             environments.VARIABLE: environments.PRODUCTION,  # daemons serve all environments
             "FLOWCTL_STATE": self.state,
             "FLOWCTL_BROKER": self.broker,
+            "FLOWCTL_SSH": "",
             "FLOWCTL_DATA": str(self.paths.data),
             "FLOWCTL_CONFIG": str(self.config),
             "FLOWCTL_LOGS": str(self.paths.logs),
@@ -215,7 +239,7 @@ def load(
         theme=values["theme"],
         secret_keys=_secret_keys(values["secret_keys"], paths),
         production=is_true(values["production"], origin["production"]),
-        context=context.name if context else DEFAULT,
+        context=_context_name(sources),
         config=Path(context.home) / "config.toml" if context and context.home else paths.config,
         origin=origin,
     )
@@ -309,6 +333,10 @@ class _Sources(Struct, frozen=True):
         for name, path in find_credentials(self.environ):
             yield {name: f"@{path}"}, f"credential {path.name}"
         yield from self.of_context("environment")
+        if self.environ.get("FLOWCTL_SSH"):
+            _check_only_ssh(
+                [name for name in SERVERS if self.environ.get(f"FLOWCTL_{name.upper()}")]
+            )
         for name in DEFAULTS:
             variable = f"FLOWCTL_{name.upper()}"
             if self.environ.get(variable):
@@ -321,9 +349,13 @@ def _read_sources(environ: Mapping[str, str], overrides: Mapping[str, str], give
     user_paths = find_paths(environ)
     document = _read_file(user_paths.config)
     project, project_file = project_of(_here())
+    by_line, by_variable = overrides.get("context"), environ.get("FLOWCTL_CONTEXT")
+    if of_client := environ.get(CLIENT_CONTEXT):  # that name stands for the default of this user
+        by_line = None if by_line == of_client else by_line
+        by_variable = environ.get(HOST_CONTEXT) if by_variable == of_client else by_variable
     choices = (
-        ("line", overrides.get("context"), given),
-        ("environment", environ.get("FLOWCTL_CONTEXT"), "environment FLOWCTL_CONTEXT"),
+        ("line", by_line, given),
+        ("environment", by_variable, "environment FLOWCTL_CONTEXT"),
         ("project", project.get("context"), str(project_file)),
         ("file", document.get("context"), str(user_paths.config)),
     )
@@ -352,6 +384,13 @@ def _read_sources(environ: Mapping[str, str], overrides: Mapping[str, str], give
     )
 
 
+def _context_name(sources: _Sources) -> str:
+    of_client = sources.environ.get(CLIENT_CONTEXT, DEFAULT)
+    if of_client != DEFAULT and sources.chooser != "line":
+        return of_client
+    return sources.context.name if sources.context else DEFAULT
+
+
 def _here() -> Path:
     try:
         return Path.cwd()
@@ -363,7 +402,12 @@ def _gather(sources: _Sources) -> tuple[dict[str, str], dict[str, str]]:
     values = dict(DEFAULTS)
     origin = dict.fromkeys(DEFAULTS, "default")
     for layer, place in sources.layers():
-        for name, value in layer.items():
+        urls = {}
+        if address := layer.get("ssh", "").strip():
+            _check_only_ssh([name for name in SERVERS if layer.get(name)])
+            url = SCHEME + _from_file("ssh", address, place).removeprefix(SCHEME)
+            urls = dict.fromkeys(SERVERS, url)
+        for name, value in {**layer, **urls}.items():
             values[name] = value.strip()
             origin[name] = place
     for name in DEFAULTS:
@@ -371,6 +415,13 @@ def _gather(sources: _Sources) -> tuple[dict[str, str], dict[str, str]]:
             values[name] = _from_file(name, values[name], origin[name])
     origin["context"] = sources.chosen
     return values, origin
+
+
+def _check_only_ssh(urls: Sequence[str]) -> None:
+    if urls:
+        raise Misconfigured(
+            f"both ssh and {urls[0]} are set: these are two clusters", remedy="unset one of them"
+        )
 
 
 def _names_no_cluster(sources: _Sources, values: Mapping[str, str]) -> bool:
@@ -467,11 +518,14 @@ def _check_one_cluster(origin: Mapping[str, str]) -> None:
 
 
 def _address(name: str, url: str, origin: Mapping[str, str], read: Callable[[str], str]) -> str:
+    if url.startswith(SCHEME):
+        name, read = "ssh", ssh_url
+    place = origin["state" if name == "ssh" else name]
     try:
         return read(url)
     except InvalidInput as error:
         raise Misconfigured(
-            f'{origin[name]}: {name} "{redact(url)}" {error.message}', remedy=error.remedy
+            f'{place}: {name} "{redact(url)}" {error.message}', remedy=error.remedy
         ) from None
 
 

@@ -16,13 +16,14 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 from functools import partial
-from typing import TYPE_CHECKING, cast
+from typing import TYPE_CHECKING, NoReturn, cast
 
 from msgspec import structs
 
 from flowctl.clock import Clock, ClusterClock, SystemClock, is_patient
 from flowctl.config import passwords
 from flowctl.config.settings import Settings
+from flowctl.config.ssh_addresses import only_commands
 from flowctl.errors import Denied, StateUnavailable
 from flowctl.forking import Lock, ProcessBound, notice
 from flowctl.model.addresses import address_of
@@ -330,6 +331,8 @@ def open_control(
     """
     from flowctl.state.store import open_store
 
+    if settings.ssh:
+        raise only_commands(settings.state)
     clock = clock or ClusterClock()
     newer = partial(passwords.read_passwords, settings.paths.passwords, settings.state)
     shared = settings.paths.run / f"agentd-{worker_of}.connections" if worker_of else None
@@ -340,6 +343,19 @@ def open_control(
     finally:
         lazy_broker.close()
         store.close()
+
+
+def without_cluster(settings: Settings) -> Control:
+    """Return the control of an SSH client: only functions that are marked `on_host` can use it."""
+
+    class NoStore:
+        def __getattr__(self, _name: str) -> NoReturn:
+            refuse()
+
+    def refuse() -> NoReturn:
+        raise only_commands(settings.state)
+
+    return Control(settings, cast("Store", NoStore()), LazyBroker(refuse))
 
 
 def _open_broker(

@@ -220,6 +220,7 @@ LINES = (
     "context show",
     "context use other",
     "context add other --home new --readonly --production --theme light --replace",
+    "context add new --ssh deploy@127.0.0.1:1",
     "context add new --state sqlite:////nowhere/s.db --broker embedded:////nowhere/b.db",
     "context import account.toml --name new",
     "context import account.toml --replace",

@@ -13,6 +13,7 @@ from flowctl.errors import Misconfigured
 VALUES = {
     "state": "sqlite:////srv/state.db",
     "broker": "embedded:////srv/broker.db",
+    "ssh": "deploy@127.0.0.1",
     "network": "shop",
     "agent": "big",
     "log_level": "debug",

@@ -110,6 +110,7 @@ def use(ctx: typer.Context, name: Name) -> None:
     name="add",
     epilog=(
         "flowctl context add test --home /srv/flowctl-test\n"
+        "flowctl context add prod --ssh deploy@h1 --production\n"
         "flowctl context add prod --state @/run/secrets/state "
         "--broker @/run/secrets/broker --production"
     ),
@@ -123,6 +124,14 @@ def add(
     ] = "",
     broker: Annotated[
         str, typer.Option("--broker", help="Broker URL; @FILE or - reads it from a file or stdin.")
+    ] = "",
+    ssh: Annotated[
+        str,
+        typer.Option(
+            "--ssh",
+            metavar="ADDRESS",
+            help="Run commands on this host: [USER@]HOST[:PORT][/PATH/OF/flowctl].",
+        ),
     ] = "",
     readonly: Annotated[
         bool, typer.Option("--readonly", help="Reject all changes to the cluster.")
@@ -156,6 +165,7 @@ def add(
         readonly=readonly,
         production=production,
         theme=theme,
+        ssh=ssh,
     )
     contexts.add(session.own_settings, context, replace=replace)
     show_done(session.flags, "context", name, f"context {name}: {contexts.place(context)}", {})

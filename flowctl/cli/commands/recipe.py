@@ -31,7 +31,7 @@ from flowctl.cli.frame.output import (
     warn_ignored,
 )
 from flowctl.cli.frame.parameters import Celery, Django, Timeout, Wait, Yes
-from flowctl.cli.frame.session import Session, read_stdin, session_of
+from flowctl.cli.frame.session import Session, read_bytes, read_stdin, session_of
 from flowctl.cli.frame.settled import WARNINGS, settle
 from flowctl.cli.frame.streams import write_stderr
 from flowctl.errors import InvalidInput, Warned
@@ -42,6 +42,7 @@ from flowctl.services.control import Control
 from flowctl.services.networks import applying, recipes, rollouts, versions, withdrawn_code
 from flowctl.services.networks.recipes import Plan
 from flowctl.services.object_names import the_network
+from flowctl.system import ssh_calls
 from flowctl.text.formatting import plural
 
 if TYPE_CHECKING:
@@ -381,11 +382,14 @@ def _remarks(planned: Plan) -> dict[str, list[str]]:
 
 
 def _saved_plans(control: Control, file: str) -> list[Plan]:
-    try:
-        content = Path(file).read_bytes()
-    except OSError as error:
-        raise InvalidInput(f"cannot read {file}: {error.strerror}") from error
-    return applying.reload(control, content, file)
+    return applying.reload(control, _read_saved(file), file)
+
+
+@ssh_calls.on_client
+def _read_saved(file: str) -> bytes:
+    content = read_bytes(file)
+    recipes.name_sources(saved.recipe.spec for saved in recipes.read_saved(content, file))
+    return content
 
 
 def _show_applied(session: Session, applied: applying.Applied) -> None:
@@ -461,10 +465,12 @@ def _show_text(session: Session, text: str) -> None:
         emit(text)
 
 
+@ssh_calls.on_client
 def _read(
     session: Session, argument: str, files: list[str] | None, celery: list[str] | None, django: str
 ) -> list[recipes.Recipe]:
     """Read the recipes that the argument, each `--file`, `--celery` or `--django` names."""
+    ssh_calls.require_named(argument, *files or (), *celery or (), django)
     places = list(dict.fromkeys(files or ()))
     if argument and any(places):
         raise InvalidInput(f"which recipe: {argument} or {places[0]}?", remedy="name one")
@@ -480,6 +486,7 @@ def _read(
                 )
         by_network |= {recipe.spec.name: recipe for recipe in of_place}
         parsed += of_place
+    recipes.name_sources(recipe.spec for recipe in parsed)
     return parsed
 
 

@@ -23,6 +23,7 @@ from flowctl.render.networks import versions as view
 from flowctl.services.networks import recipes
 from flowctl.services.networks import versions as service
 from flowctl.services.object_names import refuse_unknown
+from flowctl.system import ssh_calls
 
 versions_app = command_app()
 restore_app = command_app()
@@ -110,6 +111,11 @@ def restore(
     if _is_backup(version):  # the earlier form of `recover`
         from flowctl.features.backup.commands.backup import recover
 
+        if ssh_calls.is_host():
+            raise InvalidInput(
+                f"{version} is not a version, and backups are not available over SSH",
+                remedy="write APP@NUMBER, or run `flowctl recover` on the host",
+            )
         if comment or wait or timeout:
             raise InvalidInput("a backup takes only --dry-run, --replace and -y")
         if not dry_run:

@@ -20,7 +20,7 @@ from flowctl.cli.frame.effects import Changes, Effect, Network, Prints
 from flowctl.cli.frame.flags import Flags
 from flowctl.cli.frame.occurrences import Given, given_options, is_leading
 from flowctl.cli.frame.output import print_message, warn_ignored
-from flowctl.cli.frame.session import Session, session_of
+from flowctl.cli.frame.session import BEFORE_COMMAND, Session, session_of
 from flowctl.cli.frame.settled import SETTLED
 from flowctl.config.cluster_use import PARENT_NETWORK
 from flowctl.errors import InvalidInput
@@ -43,6 +43,8 @@ def checked(ctx: typer.Context) -> Iterator[None]:
     Raises:
         InvalidInput: the command would change other things than the options select.
     """
+    if before_command := ctx.meta.get(BEFORE_COMMAND):
+        before_command(ctx)
     session = session_of(ctx)
     given = given_options(ctx)
     command = ctx.command_path.partition(" ")[2]

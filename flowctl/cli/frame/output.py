@@ -31,6 +31,7 @@ from flowctl.render.basics.columns import column_keys
 from flowctl.render.basics.escapes import escape_controls
 from flowctl.render.basics.table import VERSION, Document, Sheet, Table, builtin, listing, single
 from flowctl.render.basics.tones import STATUS_TONES, Tone
+from flowctl.system import ssh_calls
 from flowctl.text.formatting import harmless, plural, printable
 
 if TYPE_CHECKING:
@@ -94,12 +95,14 @@ def warn_ignored(flags: Flags, options: Mapping[str, object], where: str) -> Non
             print_message(flags, f"warning: {option} has no effect {where}")
 
 
+@ssh_calls.on_client
 def save(place: str, data: bytes) -> None:
     """Write data to a file.
 
     Raises:
         InvalidInput: it cannot be written.
     """
+    ssh_calls.require_named((place, "out"))
     try:
         Path(place).write_bytes(data)
     except OSError as error:

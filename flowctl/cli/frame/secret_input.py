@@ -6,6 +6,7 @@ import sys
 
 from flowctl.cli.frame.session import Session, read_text
 from flowctl.errors import InvalidInput
+from flowctl.system import ssh_calls
 
 
 def read_secret(session: Session, prompt: str, command: str) -> str:
@@ -19,6 +20,11 @@ def read_secret(session: Session, prompt: str, command: str) -> str:
         return value.removesuffix("\r\n" if value.endswith("\r\n") else "\n")
     if not session.flags.is_interactive:
         raise InvalidInput("no value given", remedy=f"{command} < FILE")
+    return _prompt_twice(prompt)
+
+
+@ssh_calls.on_client
+def _prompt_twice(prompt: str) -> str:
     import getpass
 
     value = getpass.getpass(f"{prompt}: ", stream=sys.stderr)

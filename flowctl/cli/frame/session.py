@@ -21,11 +21,14 @@ from flowctl.clock import within
 from flowctl.config.settings import Settings, load
 from flowctl.errors import InvalidInput, NotFound, Refused
 from flowctl.services import object_names
-from flowctl.services.control import Control, open_control
+from flowctl.services.control import Control, open_control, without_cluster
 from flowctl.services.outages import sending
 from flowctl.services.records import send_warnings
+from flowctl.system import ssh_calls
 from flowctl.text import texts
 
+BEFORE_COMMAND = "flowctl.before_command"
+"""The key in `ctx.meta` of a function that gets the parsed command before it runs."""
 CONNECT_TIMEOUT = 4.0
 """Seconds to wait for the broker before reporting it as unreachable."""
 
@@ -81,6 +84,9 @@ class Session:
         """
         from flowctl.services.maintenance import database
 
+        if ssh_calls.is_client():
+            yield without_cluster(self.settings)
+            return
         if self.settings.state.startswith("sqlite:"):
             self.settings.paths.make()
         with (
@@ -161,16 +167,32 @@ def session_of(ctx: typer.Context) -> Session:
     return session
 
 
+@ssh_calls.on_client
 def read_text(place: str) -> str:
     """Return the text of a file, or of stdin for `-`.
 
     Raises:
         InvalidInput: it cannot be read or is not text.
     """
+    ssh_calls.require_named("" if place == "-" else place)
     try:
         return texts.read_stream(_stdin(), texts.STDIN) if place == "-" else texts.read(Path(place))
     except OSError as error:
         raise InvalidInput(f"cannot read {place}: {error.strerror}") from error
+
+
+@ssh_calls.on_client
+def read_bytes(file: str) -> bytes:
+    """Return the content of a file.
+
+    Raises:
+        InvalidInput: it cannot be read.
+    """
+    ssh_calls.require_named(file)
+    try:
+        return Path(file).read_bytes()
+    except OSError as error:
+        raise InvalidInput(f"cannot read {file}: {error.strerror}") from error
 
 
 def read_code(place: str) -> str:

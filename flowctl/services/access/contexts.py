@@ -15,6 +15,7 @@ from msgspec import structs
 from flowctl.config import toml_source
 from flowctl.config.contexts import DEFAULT, Context, check
 from flowctl.config.settings import Settings, known_contexts, redact
+from flowctl.config.ssh_addresses import ssh_url
 from flowctl.errors import Conflict, InvalidInput, Misconfigured, NotFound
 from flowctl.system.files import write_atomically
 from flowctl.text import texts
@@ -47,6 +48,8 @@ def find(settings: Settings, name: str) -> Context:
 
 def place(context: Context) -> str:
     """Return the location of a context, without passwords."""
+    if context.ssh:
+        return ssh_url(context.ssh)
     if context.home:
         return context.home
     if context.state:

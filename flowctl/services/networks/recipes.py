@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import partial
 from pathlib import Path
 from types import MappingProxyType
@@ -63,6 +63,7 @@ from flowctl.services.sources import env_files
 from flowctl.services.sources.env_files import EnvFiles
 from flowctl.services.sources.planned_code import Origin, PlannedCode
 from flowctl.services.sources.project_code import ProjectCode
+from flowctl.system import ssh_calls
 from flowctl.text import texts
 from flowctl.text.environments import environment_of, in_environment
 
@@ -500,6 +501,7 @@ def present(control: Control, name: str) -> tuple[NetworkSpec, int]:
     return control.store.flows.spec(name), revision
 
 
+@ssh_calls.on_host
 def find_applied(control: Control, name: str) -> NetworkSpec | None:
     """Return the network of a name, if there is one."""
     return _present(control, in_environment(name, control.environment))[0]
@@ -616,6 +618,22 @@ def save(plans: Sequence[Plan]) -> bytes:
     return msgspec.json.format(msgspec.json.encode(saved), indent=1) + b"\n"
 
 
+def name_sources(specs: Iterable[NetworkSpec]) -> None:
+    """On an SSH client, let the host request the projects and variables of these networks."""
+    for spec in specs if ssh_calls.is_client() else ():
+        for processor in spec.processors:
+            ssh_calls.named.add((processor.source.project, processor.source.exclude))
+            ssh_calls.named.update((file.path, file.shell) for file in processor.env_file)
+
+
+def read_saved(content: bytes, source: str) -> list[Saved]:
+    """Return the plans in the file `source`; raises `InvalidInput` if it has none."""
+    try:
+        return decoding.decode(texts.decode(content, source), list[Saved])
+    except msgspec.MsgspecError as error:
+        raise InvalidInput(f"{source} is not a saved plan: {error}") from error
+
+
 def reload(control: Control, content: bytes, source: str = "FILE") -> list[Plan]:
     """Read saved plans from the file `source` and make them again for the present networks.
 
@@ -626,12 +644,8 @@ def reload(control: Control, content: bytes, source: str = "FILE") -> list[Plan]
     """
     from flowctl.recipe.load.validate import validate
 
-    try:
-        saved = decoding.decode(texts.decode(content, source), list[Saved])
-    except msgspec.MsgspecError as error:
-        raise InvalidInput(f"{source} is not a saved plan: {error}") from error
     plans = []
-    for old in saved:
+    for old in read_saved(content, source):
         spec = validate(old.recipe.spec, source=source)
         environment_plans.check_saved(control, spec, source)
         recipe = Recipe(spec=spec, source=old.recipe.source, resumed=old.recipe.resumed)

@@ -12,6 +12,7 @@ from flowctl.services.cluster import processors
 from flowctl.services.control import Control
 from flowctl.services.networks import sockets
 from flowctl.services.networks.recipes import module_text, source_text
+from flowctl.system import ssh_calls
 
 
 def list_functions(control: Control, place: str) -> list[Function]:
@@ -37,6 +38,7 @@ def list_functions(control: Control, place: str) -> list[Function]:
     return _read(text[0], processor.spec.source.module.partition(":")[2], text[1] or processor.name)
 
 
+@ssh_calls.on_client
 def in_file(place: str) -> list[Function]:
     """Return the functions of a Python file, or of a class in it: `FILE.py:Class`.
 
@@ -44,6 +46,7 @@ def in_file(place: str) -> list[Function]:
         NotFound: there is no such file.
         InvalidInput: it is not Python.
     """
+    ssh_calls.require_named(place)
     file, _, cls = place.partition(":")
     text = source_text(str(Path(file).absolute()))
     if text is None:

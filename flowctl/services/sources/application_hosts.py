@@ -13,7 +13,7 @@ from flowctl.model.networks.flow import ProcessorSpec
 from flowctl.model.states import SERVING, AgentStatus
 from flowctl.process.workers import agent_folder, agent_lock
 from flowctl.services.control import Control
-from flowctl.system import procfs
+from flowctl.system import procfs, ssh_calls
 
 _ENDED = (AgentStatus.STOPPED, AgentStatus.LOST)
 
@@ -40,6 +40,7 @@ class Hosts:
         return self.is_like_shell and not self.others
 
 
+@ssh_calls.on_host
 def read(control: Control, network: str) -> Hosts:
     """Return the hosts for the application of a network."""
     settings = control.settings
@@ -47,6 +48,13 @@ def read(control: Control, network: str) -> Hosts:
     agents = control.store.fleet.agents()
     if not settings.shared:  # those that have ended are former names of this machine
         agents = [agent for agent in agents if agent.status not in _ENDED]
+    if ssh_calls.is_host():  # no agent has the files of the client
+        return Hosts(
+            applied=applied,
+            is_like_shell=False,
+            others=tuple(agent.name for agent in agents),
+            is_remote=True,
+        )
     local = _local_agent(control, agents, applied.host if applied else "")
     is_like_shell = _is_like_shell(control, local) if local else not settings.shared
     is_pinned = settings.shared and not (applied and _is_spread(control, network, applied, local))

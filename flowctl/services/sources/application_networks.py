@@ -15,6 +15,7 @@ from flowctl.model.networks.flow import Source
 from flowctl.portable.celery.names import OTHER_TASKS
 from flowctl.services.control import Control
 from flowctl.services.sources.probes import Description
+from flowctl.system import ssh_calls
 from flowctl.text.environments import environment_of, in_environment
 from flowctl.text.formatting import first_of
 
@@ -31,6 +32,7 @@ class _Applied(NamedTuple):
     folders: set[tuple[Path, str]]
 
 
+@ssh_calls.on_host
 def choose(control: Control, source: Source, description: Description) -> NetworkChoice:
     """Return the network for an application.
 

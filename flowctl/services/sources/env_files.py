@@ -24,6 +24,7 @@ from flowctl.model.addresses import address_of
 from flowctl.model.networks.flow import NetworkSpec, ProcessorSpec
 from flowctl.model.networks.secret import MAX_SIZE, MIN_LENGTH, EnvFile
 from flowctl.services.control import Control
+from flowctl.system import ssh_calls
 from flowctl.text import texts
 from flowctl.text.formatting import first_of
 
@@ -111,11 +112,12 @@ def plan(
     read: dict[str, dict[str, str]] = {}
     earlier = {name: _earlier(spec, name) for name in files}
     for name, file in sorted(files.items(), key=lambda pair: len(earlier[pair[0]])):
-        if absence := _absence(file, spec.name, is_stored=name in stored):
-            planned.warnings.append(absence)
-            continue
         given = {key: text for other in earlier[name] for key, text in read.get(other, {}).items()}
-        read[name] = values_of(file, given, planned.warnings.append)
+        values, warnings = _present_values(file, given, spec.name, is_stored=name in stored)
+        planned.warnings += warnings
+        if values is None:
+            continue
+        read[name] = values
         value = json.dumps(read[name], sort_keys=True).ljust(MIN_LENGTH)
         _check_size(len(value.encode()), file.path or "the shell")
         fingerprint = _fingerprint(value, stored.get(name, ""))
@@ -124,6 +126,18 @@ def plan(
     if warns:
         planned.warnings += _unused_by_builds(spec, read)
     return planned
+
+
+@ssh_calls.on_client
+def _present_values(
+    file: EnvFile, earlier: dict[str, str], network: str, *, is_stored: bool
+) -> tuple[dict[str, str] | None, list[str]]:
+    """Return the variables of a file, or None if its stored values are kept; and the warnings."""
+    ssh_calls.require_named((file.path, file.shell))
+    if absence := _absence(file, network, is_stored=is_stored):
+        return None, [absence]
+    warnings: list[str] = []
+    return values_of(file, earlier, warnings.append), warnings
 
 
 def _fingerprint(value: str, earlier: str) -> str:

@@ -67,12 +67,7 @@ class PlannedCode:
             Refused: a ref, commit or folder does not exist.
         """
         known = {processor.name: processor for processor in present.processors} if present else {}
-        with_snapshots = (
-            projects.fix(
-                processor, known.get(processor.name), is_recipe=self._origin is Origin.RECIPE
-            )
-            for processor in spec.processors
-        )
+        with_snapshots = projects.fix_all(known, is_recipe=self._origin is Origin.RECIPE)
         return replace(
             spec,
             processors=tuple(

@@ -32,6 +32,7 @@ from flowctl.recipe.load.tasks import module_files, text_of
 from flowctl.recipe.syntax.imports import foreign_packages
 from flowctl.services.control import Control
 from flowctl.services.sources import variable_scan
+from flowctl.system import ssh_calls
 from flowctl.text import texts
 from flowctl.text.formatting import first_of, printable
 
@@ -60,6 +61,18 @@ class ProjectCode:
         """The directories of this machine that were uploaded, with their snapshots."""
         self._directory = cache(self._read_directory)
         self.entries = cache(self._entries)
+
+    def fix_all(self, present: dict[str, ProcessorSpec], *, is_recipe: bool) -> list[ProcessorSpec]:
+        """Return the processors of the network with their snapshots; raises as `fix` does."""
+        processors = self._spec.processors
+        if ssh_calls.is_host() and any(spec.source.project for spec in processors):
+            fixed, blobs, warnings = _fix_on_client(
+                self._control, self._spec, present, is_recipe=is_recipe, warns=self._warns
+            )
+            self.blobs |= blobs
+            self.warnings += warnings
+            return fixed
+        return [self.fix(spec, present.get(spec.name), is_recipe=is_recipe) for spec in processors]
 
     def fix(
         self, spec: ProcessorSpec, present: ProcessorSpec | None, *, is_recipe: bool
@@ -246,6 +259,7 @@ class ProjectCode:
             raise Refused(
                 "a project cannot be uploaded from this cockpit", remedy="use flowctl apply"
             )
+        ssh_calls.require_named((folder, exclude))
         settings = self._control.settings
         private = [*astuple(settings.paths), settings.secret_keys]
         files = (file for processor in self._spec.processors for file in processor.env_file)
@@ -253,10 +267,7 @@ class ProjectCode:
         return read_project(folder, exclude, private, warns=self._warns)
 
     def _owner(self, snapshot: str) -> str:
-        try:
-            return self._control.store.project_files.network_with(snapshot, self._spec.name)
-        except Denied:  # whoever may not read code may not apply the plan either
-            return self._spec.name
+        return _owner(self._control, snapshot, self._spec.name)
 
     def _entries(self, snapshot: str) -> dict[str, StoredFile]:
         return snapshots.entries(snapshot, lambda digests: self._read(snapshot, digests))
@@ -306,6 +317,27 @@ class ProjectCode:
                     paths = snapshots.changed_files(self.entries(old), self.entries(new))
                     more = [f"and {len(paths) - _LISTED:,} more"] if paths[_LISTED:] else []
                     yield change.name, (*map(printable, paths[:_LISTED]), *more)
+
+
+@ssh_calls.on_client
+def _fix_on_client(
+    control: Control,
+    spec: NetworkSpec,
+    present: dict[str, ProcessorSpec],
+    *,
+    is_recipe: bool,
+    warns: bool,
+) -> tuple[list[ProcessorSpec], Blobs, list[str]]:
+    projects = ProjectCode(control, spec, warns=warns)
+    return projects.fix_all(present, is_recipe=is_recipe), projects.blobs, projects.warnings
+
+
+@ssh_calls.on_host
+def _owner(control: Control, snapshot: str, network: str) -> str:
+    try:
+        return control.store.project_files.network_with(snapshot, network)
+    except Denied:  # whoever may not read code may not apply the plan either
+        return network
 
 
 def planned_python(spec: ProcessorSpec) -> str:

@@ -63,6 +63,7 @@ _OPTIONS = tuple(
     )
     for word in ("-o", option)
 )
+_KNOWN_KEY = ("-o", "StrictHostKeyChecking=yes")
 _BUSY = re.compile(
     r"kex_exchange_identification: (read: )?Connection (closed|reset)|Connection (closed|reset) by "
 )
@@ -414,6 +415,33 @@ def reach(address: str, *, key: str = "", report: Callable[[str], None]) -> Iter
             _end(connection)
 
 
+@contextmanager
+def started(address: str, words: Sequence[str]) -> Iterator[subprocess.Popen[bytes]]:
+    """Run one command for a `with` block, which ends by closing its stdin; raises as `reach` does.
+
+    The key of the host must be known, whatever `~/.ssh/config` allows.
+    """
+    process = _connect(["ssh", *_KNOWN_KEY, *_OPTIONS, *arguments(address)], address, words)
+    try:
+        yield process
+    finally:
+        _end(process)
+
+
+def run_on_terminal(address: str, words: Sequence[str]) -> int:
+    """Run a command with the terminal of this process, and return its exit code.
+
+    Raises:
+        Unavailable: the connection was lost.
+    """
+    # Of an option that is given twice, the first counts.
+    options = ["-o", "RequestTTY=force", *_KNOWN_KEY, *_OPTIONS]
+    code = subprocess.call(["ssh", *options, *arguments(address), shlex.join(words)])
+    if code == _LOST:
+        raise Unavailable(f"the connection to {address} was lost")
+    return code
+
+
 def _is_connected(place: Sequence[str]) -> bool:
     """Return whether the user has a connection to the host that other commands share.
 
@@ -430,23 +458,32 @@ def _is_connected(place: Sequence[str]) -> bool:
             timeout=CONNECT_TIMEOUT,
         )
     except FileNotFoundError as error:
-        raise Misconfigured(
-            "the program ssh is not installed here", remedy="apt install openssh-client"
-        ) from error
+        raise _no_ssh() from error
     except subprocess.TimeoutExpired:
         return False
     return done.returncode == 0
 
 
-def _connect(command: Sequence[str], address: str) -> subprocess.Popen[bytes]:
-    """Return a process that holds the connection until its stdin is closed.
+def _no_ssh() -> Misconfigured:
+    return Misconfigured(
+        "the program ssh is not installed here", remedy="apt install openssh-client"
+    )
+
+
+def _connect(
+    command: Sequence[str], address: str, words: Sequence[str] = ("sh", "-c", "exec cat >/dev/null")
+) -> subprocess.Popen[bytes]:
+    """Return a process that runs `words` on the host; by default, until its stdin is closed.
 
     So it also ends if this program is killed.
     """
+    if not shutil.which("ssh"):
+        raise _no_ssh()
+    remote = shlex.join(["sh", "-c", f'echo; echo {_READY.decode()}; exec "$@"', "sh", *words])
     complaint: str | None = None
     for _ in poll(_PAUSES, attempts=8, jitter=0.5):
         connection = subprocess.Popen(
-            [*command, shlex.join(["sh", "-c", f"echo {_READY.decode()}; exec cat >/dev/null"])],
+            [*command, remote],
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
             stderr=subprocess.PIPE,
@@ -485,13 +522,14 @@ def _kill(connection: subprocess.Popen[bytes]) -> None:
 
 
 def _end(connection: subprocess.Popen[bytes]) -> None:
+    # Closing waits for a thread that writes; the timer ends that wait, too.
+    timer = threading.Timer(5.0, _kill, [connection])
+    timer.daemon = True
+    timer.start()
     with suppress(OSError):
         connection.stdin.close()  # type: ignore[union-attr]
-    try:
-        connection.wait(5.0)
-    except subprocess.TimeoutExpired:
-        _kill(connection)
-        connection.wait()
+    connection.wait()
+    timer.cancel()
     for stream in (connection.stdout, connection.stderr):
         if stream is not None:
             stream.close()
@@ -505,12 +543,13 @@ def explain(stderr: str, address: str) -> FlowError:
         place = f"line {old[2]} of {old[1]}" if old else "the old key from known_hosts"
         return Denied(
             f"{address}: the host key differs from the one in known_hosts: it may be another host",
-            remedy=f"if the key was replaced, remove {place}",
+            remedy=f"if the key was replaced, remove {place}, and add the new one",
         )
     if "Host key verification failed" in stderr:
         return Denied(
             f"{address}: the host key is not in known_hosts",
-            remedy=f"connect once and verify the key: {command}",
+            remedy=f"connect once and verify the key: {command}; in CI, add the line that "
+            "ssh-keyscan prints on a trusted machine to ~/.ssh/known_hosts",
         )
     if "Permission denied" in stderr or "Too many authentication failures" in stderr:
         return Denied(
