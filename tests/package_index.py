@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import base64
 import hashlib
+import io
+import tarfile
 import threading
 import zipfile
 from collections.abc import Iterator
@@ -15,6 +17,20 @@ from typing import Any
 
 USER = "deploy"
 PASSWORD = "hunter22"
+_BUILD_SYSTEM = '[build-system]\nrequires = []\nbuild-backend = "backend"\nbackend-path = ["."]\n'
+_BACKEND = """
+import importlib.util, os, zipfile
+def build_wheel(folder, config_settings=None, metadata_directory=None):
+    words = ["built", *(config_settings or ()), *os.environ.get("FLAVOUR", "").split()]
+    words += [__import__("base").ORIGIN] if importlib.util.find_spec("base") else []
+    wheel, info = "{name}-{version}-py3-none-any.whl", "{name}-{version}.dist-info"
+    with zipfile.ZipFile(os.path.join(folder, wheel), "w") as file:
+        file.writestr("{name}.py", "ORIGIN = %r" % " ".join(words))
+        file.writestr(info + "/METADATA", {metadata!r})
+        file.writestr(info + "/WHEEL", "Wheel-Version: 1.0\\nRoot-Is-Purelib: true\\nTag: py3-none-any\\n")
+        file.writestr(info + "/RECORD", "")
+    return wheel
+"""
 
 
 class Indexes:
@@ -39,12 +55,32 @@ class Indexes:
                 f"{info}/WHEEL", "Wheel-Version: 1.0\nRoot-Is-Purelib: true\nTag: py3-none-any\n"
             )
             archive.writestr(f"{info}/RECORD", "")
-        links = (
-            f'<a href="{file.name}#sha256={digest(file)}">{file.name}</a>'
-            for file in folder.glob("*.whl")
-        )
-        (folder / "index.html").write_text("<!doctype html>" + "".join(links))
+        _list_files(folder)
         return wheel
+
+    def add_source(self, index: str, name: str, version: str) -> None:
+        """Add a source archive beside a wheel; `ORIGIN` of its build shows what the build got."""
+        metadata = f"Metadata-Version: 2.2\nName: {name}\nVersion: {version}\n"
+        files = {
+            "PKG-INFO": metadata,
+            "backend.py": _BACKEND.format(name=name, version=version, metadata=metadata),
+            "pyproject.toml": _BUILD_SYSTEM,
+        }
+        folder = self.folder / index / name
+        with tarfile.open(folder / f"{name}-{version}.tar.gz", "w:gz") as archive:
+            for path, text in files.items():
+                entry = tarfile.TarInfo(f"{name}-{version}/{path}")
+                entry.size = len(text)
+                archive.addfile(entry, io.BytesIO(text.encode()))
+        _list_files(folder)
+
+
+def _list_files(folder: Path) -> None:
+    links = (
+        f'<a href="{file.name}#sha256={digest(file)}">{file.name}</a>'
+        for file in (*folder.glob("*.whl"), *folder.glob("*.tar.gz"))
+    )
+    (folder / "index.html").write_text("<!doctype html>" + "".join(links))
 
 
 def digest(file: Path) -> str:

@@ -7,7 +7,8 @@ packages are left out of the tool's installation:
 - *skipped* ones, such as flowctl itself, are not installed at all;
 - *imported* ones belong to the project, and are imported from the checkout;
 - *mirrored* ones are locked to PyPI, which this host replaces. They are installed beforehand from
-  the host's index, with the locked versions and hashes.
+  the host's index, with the locked versions and hashes, and the project's `build_settings`. Those
+  that are built without isolation follow afterwards.
 """
 
 from __future__ import annotations
@@ -24,7 +25,7 @@ from typing import Any
 
 from packaging.utils import canonicalize_name
 
-from agentd.provisioning import local_packages
+from agentd.provisioning import build_settings, local_packages
 from agentd.provisioning.allowed_sources import check_locked
 from agentd.provisioning.build_variables import BuildVariables
 from agentd.provisioning.index_settings import default_index, is_pypi
@@ -49,6 +50,7 @@ from flowctl.text import texts
 POETRY_RUNNER = Path(__file__).with_name("poetry_runner.py")
 _RESOLVING = "resolving the dependencies"
 _READING = "reading the lock file"
+_ONLY_IN_PYPROJECT = {"build-constraint-dependencies"}
 _STRONG_HASHES = ("sha256", "sha384", "sha512")
 
 
@@ -91,6 +93,9 @@ class ProjectInstallation:
         self._copy = work / "project"
         self.origins: dict[str, str] = {}
         """The index of each locked package, for messages."""
+        self._build_settings: dict[str, Any] = {}
+        self._late_pins: list[str] = []
+        """The mirrored packages whose builds need the others."""
 
     def run(self) -> None:
         """Install the packages, except those that are imported from the checkout."""
@@ -103,6 +108,7 @@ class ProjectInstallation:
             self._with_pylock()
         else:
             self._with_requirements()
+        self._install_mirrored(self._late_pins)
         self._build_own_extensions()
 
     def add(self, requirements: Sequence[str], arguments: Sequence[str]) -> None:
@@ -293,14 +299,42 @@ class ProjectInstallation:
         self.origins = _indexes(selected)
         public = [name for name, index in self.origins.items() if is_pypi(index)]
         mirrored = public if self._tools.settings.replaces_pypi else []
-        pins = [_pin(selected[name]) for name in mirrored]
+        self._build_settings = self._read_build_settings(selected) if mirrored else {}
+        pins: list[str] = []
         for name in mirrored:
             del self.origins[name]
-        for has_hash in (True, False):  # pip refuses lines with and without hashes in one file
-            if lines := [line for line in pins if ("--hash=" in line) == has_hash]:
-                self._tools.install(["--no-deps", "-r", self._write("mirrored.txt", lines)])
+            is_late = build_settings.needs_environment(self._build_settings, name)
+            (self._late_pins if is_late else pins).append(_pin(selected[name]))
+        self._install_mirrored(pins)
         imported = [name for name in dependencies.imported if "directory" in selected.get(name, {})]
         return sorted({*dependencies.skipped, *imported, *mirrored})
+
+    def _read_build_settings(self, selected: dict[str, Table]) -> dict[str, Any]:
+        top = self._dependencies.top
+        if self._dependencies.tool is Tool.POETRY:
+            return build_settings.of_poetry(dig(self._read(f"{top}/poetry.toml"), "installer"))
+        settings = dig(self._read(pyproject.file_in(top)), "tool", "uv")
+        if self._path(f"{top}/uv.toml").is_file():  # it replaces all that it could contain
+            kept = {key: settings[key] for key in settings.keys() & _ONLY_IN_PYPROJECT}
+            settings = {**kept, **self._read(f"{top}/uv.toml")}
+        versions = {name: entry.get("version", "") for name, entry in selected.items()}
+        return build_settings.of_uv(settings, versions)
+
+    def _install_mirrored(self, pins: Sequence[str]) -> None:
+        import tomlkit  # takes time
+
+        for has_hash in (True, False):  # pip refuses lines with and without hashes in one file
+            if not (lines := [line for line in pins if ("--hash=" in line) == has_hash]):
+                continue
+            arguments = ["--no-deps", "-r", self._write("mirrored.txt", lines)]
+            if self._build_settings:
+                folder = self._work / "mirrored"
+                folder.mkdir(exist_ok=True)
+                table = tomlkit.dumps({"tool": {"uv": self._build_settings}})
+                self._write("mirrored/pyproject.toml", [table])
+                self._tools.uv_install(arguments, folder)
+            else:
+                self._tools.install(arguments)
 
     def _with_requirements(self) -> None:
         """Install the lines with hashes, and then the others: pip refuses to mix them."""
@@ -404,14 +438,18 @@ class ProjectInstallation:
         (self._work / name).write_text("".join(f"{line}\n" for line in lines), "utf-8")
         return str(self._work / name)
 
+    def _read(self, file: str) -> dict[str, Any]:
+        """Return a TOML file of the copy; empty if it is missing."""
+        path = self._path(file)
+        return tomllib.loads(texts.read(path)) if path.is_file() else {}
+
     def _edit(self, file: str, change: Callable[[dict[str, Any]], None]) -> None:
         """Change a TOML file of the copy."""
         import tomlkit  # takes time
 
-        text = texts.read(self._path(file)) if self._path(file).is_file() else ""
-        table = tomllib.loads(text)
+        table = self._read(file)
         change(table)
-        if table != tomllib.loads(text):
+        if table != self._read(file):
             self._path(file).write_text(tomlkit.dumps(table), "utf-8")
 
 

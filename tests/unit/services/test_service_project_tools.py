@@ -239,6 +239,54 @@ def test_locked_packages_of_pypi_come_from_the_mirror_with_their_hashes(
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize(
+    ("file", "settings", "origin"),
+    [
+        ("uv.toml", "config-settings-package = {native = {fast = 'yes'}}", "built fast"),
+        (
+            "pyproject.toml",
+            (
+                "extra-build-variables.native = {FLAVOUR = 'plain'}\n"
+                "extra-build-dependencies.native = [{requirement = 'base', match-runtime = true}]"
+            ),
+            "built plain 1.0 public",
+        ),
+        ("pyproject.toml", "no-build-isolation-package = ['native']", "built 1.0 public"),
+    ],
+    ids=["uv.toml", "extra-build-dependencies", "no-build-isolation"],
+)
+def test_packages_of_the_mirror_are_built_with_the_settings_of_uv(
+    control: Control, project: Path, indexes: Indexes, file: str, settings: str, origin: str
+) -> None:
+    indexes.add("public", "native", "1.0")
+    indexes.add_source("public", "native", "1.0")
+    settings = f"no-binary-package = ['native']\n{settings}"
+    head = pyproject("native", "base<2")
+    text = settings if file == "uv.toml" else f"{head}[tool.uv]\n{settings}"
+    uv_lock(write(project, {"pyproject.toml": head, file: text}), indexes)
+    lock = (project / "uv.lock").read_text()
+    lock = lock.replace(f'{indexes.url}/public"', 'https://pypi.org/simple"')
+    apply(control, write(project, {"uv.lock": lock}))
+    assert origins(control) == {"native": origin, "base": "1.0 public"}
+
+
+@pytest.mark.slow
+def test_packages_of_the_mirror_are_built_with_the_settings_of_poetry(
+    control: Control, project: Path, indexes: Indexes, poetry: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("PATH", f"{poetry.parent}:{os.environ['PATH']}")
+    indexes.add("public", "native", "1.0")
+    indexes.add_source("public", "native", "1.0")
+    mirror = f'[[tool.poetry.source]]\nname = "mirror"\nurl = "{indexes.url}/public"'
+    write(project, {"pyproject.toml": pyproject("native", more=mirror)})
+    subprocess.run([poetry, "lock", "-q"], cwd=project, check=True)
+    lock = re.sub(r"\[package\.source\]\n(.+\n)+", "", (project / "poetry.lock").read_text())
+    settings = "[installer]\nno-binary = 'native'\nbuild-config-settings.native = {fast = 'yes'}"
+    apply(control, write(project, {"poetry.lock": lock, "poetry.toml": settings}))
+    assert origins(control) == {"native": "built fast"}
+
+
+@pytest.mark.slow
 def test_standard_metadata_may_name_local_packages(
     control: Control, project: Path, indexes: Indexes
 ) -> None:
