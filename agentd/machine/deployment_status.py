@@ -90,7 +90,9 @@ def _worker_beat(state: DeploymentState, worker: WorkerProcess) -> tuple[Deploym
         case WorkerStatus.FAILED:
             return DeploymentStatus.ERROR, reason
         case _:
-            return _STATUS_OF[status], reason
+            has_assignment = bool(worker.report and worker.report.generation)
+            cannot_begin = status is WorkerStatus.UNREACHABLE and not has_assignment
+            return DeploymentStatus.STARTING if cannot_begin else _STATUS_OF[status], reason
 
 
 _STATUS_OF = {

@@ -12,17 +12,20 @@ from collections.abc import Callable
 from contextlib import ExitStack
 
 from agentd.execution.identity import Identity, read_identity
+from agentd.worker.status_report import StatusReporter
 from agentd.worker.worker import Worker
 from flowctl.config.settings import Settings, load
-from flowctl.errors import FlowError
+from flowctl.errors import FlowError, Unavailable
 from flowctl.process.hardening import hide, keep_capabilities
 from flowctl.process.log import follow_file, set_up
 from flowctl.process.workers import CUT_SIGNAL
 from flowctl.services.control import Control, open_control
+from flowctl.system.polling import poll
 
 _PR_SET_CHILD_SUBREAPER = 36
 _BROKEN_THREAD = 70
 """Exit status after an unexpected error in any thread."""
+_CONNECT_PAUSE = 1.0
 _NEW_OBJECTS = 20_000
 """Objects after which Python searches for garbage.
 
@@ -56,6 +59,7 @@ def run(begin: Begin) -> int:
             control = control or stack.enter_context(
                 open_control(settings, name=identity.worker, worker_of=identity.agent)
             )
+            _wait_for_servers(control, identity)
             core = Worker(control, identity)
             for number in (signal.SIGTERM, signal.SIGINT):
                 signal.signal(number, lambda _number, _frame: core.shutdown.begin())
@@ -64,6 +68,21 @@ def run(begin: Begin) -> int:
     except FlowError as error:
         logging.getLogger(__name__).error("%s %s", error, error.remedy)
         return 1
+
+
+def _wait_for_servers(control: Control, identity: Identity) -> None:
+    """Wait until the broker can be opened, which may need the database: an exit would be a crash.
+
+    The worker itself waits in all later outages.
+    """
+    reporter = StatusReporter(identity.status)
+    for _ in poll(_CONNECT_PAUSE):
+        try:
+            control.lazy_broker.enter()
+        except Unavailable as error:
+            reporter.wait_for_server(str(error), control.clock.monotonic())
+        else:
+            return
 
 
 def _end(failure: threading.ExceptHookArgs) -> None:

@@ -244,6 +244,12 @@ class StatusReporter:
             ),
         )
 
+    def wait_for_server(self, why: str, at: float) -> None:
+        """Report that the worker cannot begin without the database or the broker."""
+        self.set_outage("start", why)
+        status = WorkerStatus.UNREACHABLE
+        self._write_report(WorkerReport(pid=os.getpid(), status=status, reason=why, at=at))
+
     def end(self, at: float) -> None:
         """Report that the worker stopped normally."""
         self._write_report(

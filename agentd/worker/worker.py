@@ -61,6 +61,7 @@ from agentd.worker.status_report import StatusReporter, is_paused, snapshot
 from agentd.worker.value_transfers import ValueTransfers
 from flowctl import __version__
 from flowctl.broker.base import Broken, Delivery
+from flowctl.errors import Unavailable
 from flowctl.model.addresses import NO_QUEUE, QueueName
 from flowctl.model.calls.held_calls import TakenCall
 from flowctl.model.calls.messages import Failure, Outgoing
@@ -285,7 +286,15 @@ class Worker:
     def _consume(self) -> None:
         self._admission.missing_tasks = self._triage.missing_tasks
         lanes = self._partitions.lanes(self._assignment, self._triage.lanes())
-        self._consumer.consume(self._triage.of_loaded(lanes))
+        if self._assignment is None:  # the watcher still waits for the database or the broker
+            return
+        try:
+            self._consumer.consume(self._triage.of_loaded(lanes))
+        except Unavailable as error:
+            self._triage.lanes_due = self._clock.monotonic() + TICK
+            self._set_error("consumer", str(error))
+        else:
+            self._set_error("consumer", "")
 
     def _on_full_queues(self, waits: Sequence[QueueWait]) -> None:
         """Give the senders separate lanes, so their unacknowledged calls stop no other socket."""

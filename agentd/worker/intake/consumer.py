@@ -24,7 +24,7 @@ from math import inf
 from msgspec import structs
 
 from flowctl.broker.base import Broken, Broker, Delivery, Subscription
-from flowctl.clock import Clock
+from flowctl.clock import Clock, within
 from flowctl.model.addresses import QueueName, whole_queue
 from flowctl.model.calls.messages import NORMAL, rank_of
 
@@ -39,6 +39,8 @@ ACK_DELAY = 0.02
 """Seconds for which `ack_later` collects acknowledgements after the last one."""
 MAX_ACK_DELAY = 0.25
 """The same after the first one."""
+_CONNECT_SECONDS = 5.0
+"""Seconds for which a new lane waits for a connection; the worker does nothing else meanwhile."""
 _DELAYED_SHARE = 4
 """Delayed acknowledgements use at most a quarter of the prefetch of a queue."""
 
@@ -90,29 +92,41 @@ class Consumer:
         return frozenset().union(*self._queues.values())
 
     def consume(self, lanes: Mapping[QueueName, str]) -> None:
-        """Consume from exactly these queues, each in its lane."""
+        """Consume from exactly these queues, each in its lane.
+
+        Raises:
+            Unavailable: new lanes cannot begin until a later call; the other lanes have changed.
+        """
         before = self._queues
         self._queues = {
             lane: frozenset(queue for queue in lanes if lanes[queue] == lane)
             for lane in dict.fromkeys([*before, *lanes.values()])
         }
+        new_lanes = []
         for number, (lane, queues) in enumerate(self._queues.items()):
             if subscription := self._subscriptions.get(number):
                 subscription.add(queues - before[lane])
                 subscription.drop(before[lane] - queues)
             else:
-                parts = {queue for queue in queues if queue != whole_queue(queue)}
-                subscription = self._broker.consume(
-                    queues - parts,
-                    prefetch=self._prefetch_of(lane),
-                    on_delivery=partial(self._receive_in, number) if number else self._receive,
-                    on_state=None if number else self._on_state,
-                    name=self._name,
-                )
-                if parts:  # their first sender may still be creating them
-                    subscription.add(parts)
-                # A new dict: other threads iterate over it.
-                self._subscriptions = {**self._subscriptions, number: subscription}
+                new_lanes.append((number, lane))
+        for number, lane in new_lanes:
+            self._subscribe(number, lane)
+
+    def _subscribe(self, number: int, lane: str) -> None:
+        queues = self._queues[lane]
+        parts = {queue for queue in queues if queue != whole_queue(queue)}
+        with within(_CONNECT_SECONDS):
+            subscription = self._broker.consume(
+                queues - parts,
+                prefetch=self._prefetch_of(lane),
+                on_delivery=partial(self._receive_in, number) if number else self._receive,
+                on_state=None if number else self._on_state,
+                name=self._name,
+            )
+        if parts:  # their first sender may still be creating them
+            subscription.add(parts)
+        # A new dict: other threads iterate over it.
+        self._subscriptions = {**self._subscriptions, number: subscription}
 
     def _receive_in(self, number: int, batch: Sequence[Delivery | Broken]) -> None:
         self._receive(

@@ -168,7 +168,7 @@ class RabbitBroker:
             on_state=on_state,
             name=name,
         )
-        self._consume_link.wait(ANSWER)
+        self._consume_link.wait(time_left(ANSWER))
         self._loop.call(lambda: subscription.begin(names))
         if not subscription.subscribed.wait(ANSWER):
             subscription.fault = subscription.fault or self._consume_link.error()

@@ -11,6 +11,7 @@ from msgspec import structs
 
 from agentd.worker.intake.consumer import ACK_DELAY, CALLS, GATHERS, MAX_ACK_DELAY, Consumer
 from flowctl.broker.base import Broken, Delivery
+from flowctl.errors import BrokerUnavailable
 from tests.flows import delivery
 from tests.screen import StillClock
 
@@ -45,6 +46,24 @@ class Broker:
     def consume(self, queues: set[str], **options: Any) -> Subscription:
         self.made.append(Subscription(queues=set(queues), acked=[], nacked=[], **options))
         return self.made[-1]
+
+
+def test_a_lane_that_cannot_begin_in_an_outage_begins_later() -> None:
+    broker: Any = Broker()
+    consumer = Consumer(broker, "w1", StillClock(), print, lambda *_: None)
+    consumer.consume({"calls": CALLS})
+
+    def refuse(*_queues: object, **_options: object) -> None:
+        raise BrokerUnavailable("no connection")
+
+    broker.consume = refuse
+    lanes = {"slow": "p.slow", "other": CALLS}
+    with pytest.raises(BrokerUnavailable):
+        consumer.consume(lanes)
+    assert [made.queues for made in broker.made] == [{"other"}]
+    del broker.consume
+    consumer.consume(lanes)
+    assert [made.queues for made in broker.made] == [{"other"}, {"slow"}]
 
 
 def test_tags_and_windows_go_to_the_subscription_that_they_belong_to() -> None:
