@@ -41,6 +41,8 @@ class Stand:
     memory = 0
     program = PROGRAM
     calls_per_executor = 1
+    batches: tuple[str, ...] = ()
+    manager: Any = ExecutorManager
 
     def __init__(self, folder: Path, executors: int = 1) -> None:
         self.folder = folder
@@ -53,7 +55,8 @@ class Stand:
             self.ended.extend, self.returned.extend, self.ready.append, self.broken.append
         )
         self.clock = Still()
-        self.crew = ExecutorManager(self.selector, self._make, self.callbacks, self.clock)
+        self.crew = self.manager(self.selector, self._make, self.callbacks, self.clock)
+        self.callbacks = getattr(self.crew, "callbacks", self.callbacks)
         spec = processor("parse", calls_per_executor=self.calls_per_executor).spec
         self.crew.pool.resize(spec, executors * self.calls_per_executor)
         self.crew.pool.adjust(0.0)
@@ -71,7 +74,7 @@ class Stand:
         head = {"kind": "code", "module": "", "code": self.code, "tasks": [self.task], "paths": []}
         if self.command:
             head |= {"kind": "command", "command": list(self.command)}
-        process.send(Kind.SETUP, head | {"calls": self.calls_per_executor})
+        process.send(Kind.SETUP, head | {"calls": self.calls_per_executor, "batches": self.batches})
         if self.calls_per_executor > 1:
             return ConcurrentExecutor(process, self.callbacks, self.clock, self.calls_per_executor)
         return SerialExecutor(process, self.callbacks, self.clock)

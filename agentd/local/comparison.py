@@ -39,6 +39,7 @@ from flowctl.model.calls.comparisons import (
     SocketSample,
 )
 from flowctl.model.calls.composition_outlines import OUTLINE
+from flowctl.model.calls.error_places import place_of
 from flowctl.model.calls.messages import Failure
 from flowctl.model.calls.output_differences import (
     RESULT,
@@ -290,10 +291,7 @@ class _SocketRun:
 
     def _describe_failure(self, failure: Failure) -> str:
         """Return a failure in one line, with the place that raised it."""
-        places = [row.strip() for row in failure.traceback.splitlines() if row[:8] == '  File "']
-        place = (
-            places[-1].removeprefix("File ").replace('"', "").rpartition("/")[2] if places else ""
-        )
+        place = place_of(failure.traceback)
         text = shortened(f"{failure.type}: {failure.message}", _DETAIL)
         return f"{text} ({shortened(place)})" if place else text
 

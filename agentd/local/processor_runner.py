@@ -32,6 +32,7 @@ from agentd.machine.inputs import BuiltEnvironment
 from agentd.provisioning.interpreters import own_interpreter
 from agentd.runtime import failures, main, values
 from agentd.runtime.console import Console, flush
+from agentd.runtime.exception_groups import ungrouped
 from agentd.runtime.functions import Python
 from agentd.runtime.interrupts import GRACE, CallCancelled, interrupts, timeout_error
 from agentd.runtime.programs import Command
@@ -241,7 +242,7 @@ class DebuggedSource:
             return self._source.run(wire, call, body)
         except Exception as error:
             sys.stderr.write(f"{call['task']}: {failures.explain(error)}\n")
-            pdb.post_mortem(error.__traceback__)
+            pdb.post_mortem(ungrouped(error)[0].__traceback__ or error.__traceback__)
             raise
 
 

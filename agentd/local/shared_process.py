@@ -23,6 +23,7 @@ from agentd.local.lasting_loop import LastingLoop
 from agentd.local.module_isolation import ProcessorContext
 from agentd.runtime.commit_hooks import is_after_commit
 from agentd.runtime.event_loop import EventLoop
+from agentd.runtime.exception_groups import ungrouped
 from agentd.runtime.functions import Python
 from agentd.runtime.values import Outcome
 from agentd.runtime.wire import Wire
@@ -52,6 +53,13 @@ class SharedPython(Python):
 
         No retry may hide it.
         """
+
+    @property
+    def keeps_locals(self) -> bool:
+        """Whether pytest is to show the variables of failed calls: `--pdb` or `--showlocals`."""
+        debugger = getattr(sys.modules.get("_pytest.debugging"), "pytestPDB", None)
+        options = getattr(getattr(debugger, "_config", None), "option", None)
+        return any(getattr(options, name, False) for name in ("usepdb", "showlocals"))
 
     def describe(self, names: Iterable[str]) -> list[dict[str, Any]]:
         """Return the tasks with these names, after the hooks of their apps have run."""
@@ -84,11 +92,11 @@ class SharedPython(Python):
             return super().run(wire, call, body)
         except BaseException as error:
             self.errors[call["id"]] = error
-            if isinstance(
-                error, getattr(sys.modules.get("_pytest.outcomes"), "OutcomeException", ())
-            ):
-                self.test_outcome = error
-            if not is_input(error):  # a handler passes it on
+            of_pytest = getattr(sys.modules.get("_pytest.outcomes"), "OutcomeException", ())
+            for raised in ungrouped(error):
+                if isinstance(raised, of_pytest):
+                    self.test_outcome = raised
+            if not all(map(is_input, ungrouped(error))):  # a handler passes it on
                 log.warning("%s raised an exception", name, exc_info=error)
             raise
         finally:

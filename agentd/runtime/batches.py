@@ -15,6 +15,8 @@ from flowctl.portable.formats.failure_values import Failure, set_input
 from flowctl.portable.tasks.hooks import run_task
 from flowctl.portable.tasks.signatures import Signature
 
+from .exception_groups import ungrouped
+from .failed_frames import release_locals
 from .failures import failure_of
 from .outcome_frames import send_outcome
 from .outputs import Emitter
@@ -57,6 +59,7 @@ class _Member(Wire):
     def fail(self, error: BaseException) -> None:
         """End it with an exception."""
         send_outcome(self, self.head, failure_of(error), 0.0)
+        release_locals(error)
 
 
 class BatchTask(TypedTask):
@@ -104,8 +107,8 @@ class BatchTask(TypedTask):
 
         try:
             results = self._call_with_lists(valid) if valid else []
-        except Failure as failure:
-            return _fail_alone(members, failure)
+        except Exception as error:
+            return _fail_alone(members, error)
         if inspect.isawaitable(results):
             return _finish_later(members, results, finish)
         return finish(results)
@@ -161,17 +164,22 @@ async def _finish_later(
 ) -> Outcome:
     try:
         results = await pending
-    except Failure as failure:
-        return _fail_alone(members, failure)
+    except Exception as error:
+        return _fail_alone(members, error)
     return finish(results)
 
 
-def _fail_alone(members: list[_Member], failure: Failure) -> Outcome:
-    """End the only call of a batch with a raised failure; a larger batch runs again in halves."""
-    if len(members) > 1:
-        set_input(failure, False)
-        raise failure
-    members[0].fail(failure)
+def _fail_alone(members: list[_Member], error: Exception) -> Outcome:
+    """End the only call of a batch with a raised `Failure`; else raise the exception again.
+
+    A larger batch then runs again in halves.
+    """
+    failures = [raised for raised in ungrouped(error) if isinstance(raised, Failure)]
+    if len(members) > 1 or not failures:
+        for failure in failures:
+            set_input(failure, False)
+        raise error
+    members[0].fail(error)
     return Outcome(BYTES, bytes(members[0].frames))
 
 

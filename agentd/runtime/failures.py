@@ -8,9 +8,11 @@ import os
 import sys
 import traceback
 from collections.abc import Iterable, Sequence
+from itertools import dropwhile
 from types import FrameType
 from typing import Any
 
+from .exception_groups import GROUP_NAMES, paths_in
 from .values import Fault, ProgramError
 
 _MESSAGE = 8192
@@ -31,6 +33,10 @@ _RUN_USER_CODE = (
 """Files outside this folder through which the executor runs the user's code."""
 _FAILURE_VALUES = "flowctl.portable.formats.failure_values"
 """Not imported: most functions do not need it."""
+_RETRY = "flowctl.portable.tasks.attempts.Retry"
+_FAIL = "flowctl.portable.tasks.attempts.Fail"
+_OF_TASK_GROUP = "unhandled errors in a TaskGroup"
+"""Begins the message of the groups of asyncio and anyio."""
 _STANDARD = os.path.dirname(os.__file__) + os.sep
 
 
@@ -49,13 +55,18 @@ def excerpt(text: str, most: int) -> str:
     return text if len(text) <= most else text[:half] + GAP + text[-half:]
 
 
-def trace(error: BaseException) -> str:
-    """Return the traceback, beginning with the first frame of the user's code."""
-    place = error.__traceback__
-    while place is not None and is_ours(place.tb_frame.f_code.co_filename):
-        place = place.tb_next
+def trace(error: BaseException, groups: Sequence[BaseException] = ()) -> str:
+    """Return the traceback, beginning with the first frame of the user's code.
+
+    The frames of the `groups` around the exception precede its own.
+    """
     try:
-        text = "".join(traceback.format_exception(type(error), error, place))
+        shown = traceback.TracebackException(type(error), error, error.__traceback__)
+        shown.stack[:0] = [
+            frame for group in groups for frame in traceback.extract_tb(group.__traceback__)
+        ]
+        shown.stack[:] = list(dropwhile(lambda frame: is_ours(frame.filename), shown.stack))
+        text = "".join(shown.format())
     except Exception:  # memory or the stack may be exhausted, or the exception cannot be shown
         return type(error).__name__ + "\n"
     return excerpt(text, TRACEBACK)
@@ -124,7 +135,49 @@ def is_installed(frame: FrameType) -> bool:
 
 
 def failure_of(error: BaseException) -> dict[str, Any]:
-    """Return type, base classes, message and traceback of the exception that ended a call."""
+    """Return type, base classes, message and traceback of the exception that ended a call.
+
+    A group counts as the first of its exceptions in the order of `_rank`. Its other kinds of
+    exceptions are in `others`, because only the worker knows which of them `retry.on` covers.
+    """
+    paths = list(paths_in(error))
+    if len(paths[0]) == 1:
+        return _single_failure(error)
+    kinds: dict[tuple[type, ...], tuple[BaseException, ...]] = {}
+    for path in paths:
+        kinds.setdefault(tuple(map(type, path)), path)
+    is_wrapper = len(paths) == 1 and explain(error).startswith(_OF_TASK_GROUP)
+    overview = "" if is_wrapper else f"{trace(error)}\nThe call failed with this one of them:\n\n"
+    wait = max(_retry_after(raised) for path in paths for raised in path)
+    first, *others = sorted(
+        ({**_member_failure(path, overview), "retry_after": wait} for path in kinds.values()),
+        key=_rank,
+    )
+    return {**first, "others": others}
+
+
+def _member_failure(path: Sequence[BaseException], overview: str) -> dict[str, Any]:
+    """Return the failure for the last exception of a path, with the classes of its groups."""
+    *groups, error = path
+    failure = _single_failure(error, groups)
+    failure["traceback"] = excerpt(overview + failure["traceback"], TRACEBACK)
+    if "classes" in failure:
+        failure["classes"][:0] = [name for group in groups for name in _class_names(type(group))]
+        # A subclass, such as the validation error of a library, says more than its parts.
+        if named := [group for group in groups if type(group).__name__ not in GROUP_NAMES]:
+            message = f"{explain(named[0])}: {failure['type']}: {failure['message']}"
+            failure.update(type=type(named[0]).__name__, message=excerpt(message, _MESSAGE))
+    return failure
+
+
+def _rank(failure: dict[str, Any]) -> tuple[bool, ...]:
+    """Order failures: the final ones, other errors, `Retry`, and then cancelled tasks."""
+    classes = failure.get("classes", ())
+    is_final = failure.get("is_final") or _FAIL in classes
+    return not is_final, failure["type"] == "CancelledError", _RETRY in classes
+
+
+def _single_failure(error: BaseException, groups: Sequence[BaseException] = ()) -> dict[str, Any]:
     if isinstance(error, ProgramError):
         classes = _class_names(Exception)
         return {"type": error.kind, "classes": classes, "message": explain(error), "traceback": ""}
@@ -134,13 +187,13 @@ def failure_of(error: BaseException) -> dict[str, Any]:
         return {"type": error.kind, "message": explain(error), "traceback": shown}
     module = sys.modules.get(_FAILURE_VALUES)
     if module and isinstance(error, module.Failure):
-        return {**_raised_failure(error), "is_input": module.is_input(error)}
+        return {**_raised_failure(error, groups), "is_input": module.is_input(error)}
     kind = type(error)
     return {
         "type": kind.__name__,
         "classes": _class_names(kind),
         "message": explain(error),
-        "traceback": trace(error),
+        "traceback": trace(error, groups),
         "retry_after": _retry_after(error),
     }
 
@@ -149,13 +202,13 @@ def _class_names(kind: type[BaseException]) -> list[str]:
     return [f"{cls.__module__}.{cls.__qualname__}" for cls in kind.__mro__[:-1]]
 
 
-def _raised_failure(failure: Any) -> dict[str, Any]:
+def _raised_failure(failure: Any, groups: Sequence[BaseException]) -> dict[str, Any]:
     """Return the same for a `flowctl.Failure`; the worker knows whether a handler has raised it."""
     shown = f"{failure.traceback}\nIt was raised again:\n\n" if failure.traceback else ""
     return {
         "type": excerpt(failure.type, _MESSAGE),
         "message": excerpt(failure.message, _MESSAGE),
-        "traceback": excerpt(shown + trace(failure), TRACEBACK),
+        "traceback": excerpt(shown + trace(failure, groups), TRACEBACK),
         "is_final": True,
         "details": json.dumps(failure.details, ensure_ascii=False, default=repr),
     }

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any
 from . import monitoring, origins
 from .authoring import provide_flowctl
 from .console import Console
+from .failed_frames import release_locals
 from .failures import failure_of
 from .fork_server import fork_server
 from .functions import Python
@@ -105,6 +106,8 @@ def answer(
             interrupts.is_armed = False
     except BaseException as error:
         outcome = failure_of(error)
+        if not getattr(source, "keeps_locals", False):
+            release_locals(error)
     duration = time.perf_counter() - started
     console.end()
     if source.is_spent and isinstance(outcome, dict):

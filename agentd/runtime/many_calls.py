@@ -27,6 +27,7 @@ from . import greenlets
 from .call_threads import LoopThreads, Threads, frame_of, own_thread, raise_in
 from .console import Console
 from .event_loop import suspended_frames
+from .failed_frames import release_locals
 from .failures import failure_of, format_frames, stack_of
 from .functions import Python
 from .interrupts import GRACE, TIMEOUT, CallCancelled, timeout_error
@@ -142,6 +143,7 @@ class ManyCalls:
                     outcome = await outcome
         except BaseException as error:
             outcome = failure_of(error)
+            release_locals(error)
             self._events.cancel_leftovers(call.task)
         self._end_after_threads(call, outcome)
 
@@ -168,6 +170,7 @@ class ManyCalls:
             own_call()  # an exception from `raise_in` arrives at the next call of a function
         except BaseException as error:
             outcome = failure_of(error)
+            release_locals(error)
         self._end(call, outcome)
 
     def _set_thread(self, call: RunningCall, thread: int) -> None:

@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager, nullcontext, suppress
 from typing import Any
 
+from .exception_groups import ungrouped
 from .interrupts import interrupts
 from .running_call import own_call
 from .tasks import MAKE
@@ -39,7 +40,8 @@ def report(error: BaseException) -> None:
 
     if not isinstance(error, Exception):  # an async function is cancelled at its timeout
         error = (own_call() or interrupts).error or error
-    if isinstance(error, (Exception, SystemExit)) and not isinstance(error, Retry):
+    errors = [raised for raised in ungrouped(error) if isinstance(raised, (Exception, SystemExit))]
+    if not all(isinstance(raised, Retry) for raised in errors):
         with suppress(Exception):  # it must not replace the failure of the call
             sys.modules[SENTRY].capture_exception(error)
 

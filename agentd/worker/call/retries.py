@@ -68,16 +68,22 @@ def next_attempt(
     is_requested = _RETRY in classes
     most = rule.max or (attempts.DEFAULT_RETRIES if is_requested else 0)
     is_last = attempt > most and not is_poll(message, classes, retry_after)
-    if is_last or failure.type in _FINAL or _FAIL in classes:
+    if is_last or is_excluded(rule, failure.type, classes):
         return None
-    if is_requested:
-        if retry_after:
-            return min(retry_after, LONGEST_DELAY)
-    elif rule.on and not is_covered(failure.type, classes or classes_of(failure.type), rule.on):
-        return None
+    if is_requested and retry_after:
+        return min(retry_after, LONGEST_DELAY)
     delay = Backoff(rule.backoff, rule.cap).delay(attempt)
     jittered = min(rule.cap, delay + min(_JITTER * delay, _MAX_JITTER) * jitter)
     return max(jittered, min(retry_after, _LONGEST_WAIT))
+
+
+def is_excluded(rule: Retry, kind: str, classes: Sequence[str]) -> bool:
+    """Return whether an exception gets no retry, however many are left."""
+    if kind in _FINAL or _FAIL in classes:
+        return True
+    if _RETRY in classes or not rule.on:
+        return False
+    return not is_covered(kind, classes or classes_of(kind), rule.on)
 
 
 def without_restart(failure: Failure) -> Failure:

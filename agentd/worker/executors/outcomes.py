@@ -13,6 +13,7 @@ from agentd.machine.exit_reasons import describe_signal
 from agentd.worker.call.active_call import ActiveCall
 from agentd.worker.call.collected_sends import reported
 from agentd.worker.call.emitted_events import emission
+from agentd.worker.call.retries import is_excluded
 from agentd.worker.call.routing import CallEnd, CallOutput
 from agentd.worker.call.sent_calls import Send, Sends
 from agentd.worker.call.transcript import Transcript
@@ -183,7 +184,20 @@ def _emission(item: ActiveCall, frame: Frame, clock: Clock) -> Event:
     return emission(item.message, place, channel, frame.body, clock.now())
 
 
+def _deciding_exception(item: ActiveCall, head: dict[str, Any]) -> dict[str, Any]:
+    """Return a FAILED head; that of a group with its first exception that gets no retry."""
+    others = head.get("others")
+    if not isinstance(others, list) or head.get("is_final"):
+        return head
+    for member in (head, *(other for other in others if isinstance(other, dict))):
+        classes = tuple(map(str, member.get("classes") or ()))
+        if is_excluded(item.route.retry_rule(classes), _clean(member.get("type")), classes):
+            return {**head, **member, "classes": classes}
+    return head
+
+
 def _from_failure_frame(item: ActiveCall, head: dict[str, Any], clock: Clock) -> CallEnd:
+    head = _deciding_exception(item, head)
     kind = _clean(head.get("type"))
     failure = Failure(
         # That of a raised `Failure` is any text; other types are names of classes.

@@ -14,21 +14,19 @@ from typing import Any
 from flowctl.model.addresses import address_of
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.causes import Explanation
+from flowctl.model.calls.error_places import place_of
 from flowctl.model.calls.messages import Failure
 from flowctl.model.calls.runs import replayed_text
 from flowctl.model.calls.tags import Tag, tags_text
 from flowctl.model.calls.values import Value
 from flowctl.model.summaries import FailureGroup
 from flowctl.planning.causes.sentences import conditions_text, count_text
-from flowctl.regex import lazy_compile
 from flowctl.render.basics.lines import Line, line
 from flowctl.render.basics.table import Field, Table, attributes, build, number
 from flowctl.render.basics.tones import Tone
 from flowctl.render.calls.call_tables import failure_text
 from flowctl.render.calls.run_lists import input_text, labelled
 from flowctl.text.formatting import NOTHING, age, one_line, printable
-
-_FRAME = lazy_compile(r'  File "(?:.*/)?([^/"]+)", line (\d+), in (.+)')
 
 
 def _short(value: Any, _now: datetime) -> str:
@@ -78,9 +76,8 @@ def failures(
 
 
 def latest_lines(call: Call, given: Value | None, tags: Sequence[Tag]) -> list[Line]:
-    """Return the latest call of an error: its run, exception, last frame and input."""
-    rows = call.failure.traceback.splitlines() if call.failure else []
-    frames = [frame for row in rows if (frame := _FRAME.match(row))]
+    """Return the latest call of an error: its run, exception, place and input."""
+    place = place_of(call.failure.traceback) if call.failure else ""
     return [
         line(
             (f"latest call {call.id[:12]}", Tone.TITLE),
@@ -88,7 +85,7 @@ def latest_lines(call: Call, given: Value | None, tags: Sequence[Tag]) -> list[L
             f"  {printable(tags_text(tags))}",
         ),
         labelled("error", (printable(one_line(failure_text(call), 400)), Tone.BAD)),
-        *(labelled("raised at", printable(f"{at[1]}:{at[2]} in {at[3]}")) for at in frames[-1:]),
+        *([labelled("raised at", printable(place))] if place else []),
         labelled("input", input_text(given)),
     ]
 
