@@ -120,8 +120,8 @@ def test_a_held_call_names_the_failure_ahead_of_it(flow: LocalFlow, kind: str, c
 def test_wait_fails_on_request_for_work_that_has_not_succeeded(flow: LocalFlow, kind: str) -> None:
     BROKEN.add("bad")
     PLANS["ask"] = lambda: review.s("ask")
-    good, bad, asked = work.send("good").id, work.send("bad").id, inner.send("ask")
-    asked.cancel()
+    good, bad, waiting = work.send("good").id, work.send("bad").id, inner.send("ask")
+    waiting.cancel()
     flow.load(orders)
     fulfil.send("bad")  # it keeps the only place
     expired = fulfil.options(expires="1m").send("late").id
@@ -130,7 +130,7 @@ def test_wait_fails_on_request_for_work_that_has_not_succeeded(flow: LocalFlow, 
     def code(*names: str) -> int:
         return run_command(flow._control, ["wait", kind, *names, "--exit-code", "--timeout=1s"])[0]
 
-    assert [code(name) for name in (good, bad, asked.id, expired)] == [0, 1, 1, 1]
+    assert [code(name) for name in (good, bad, waiting.id, expired)] == [0, 1, 1, 1]
     assert [code(bad, good), code(good, bad), code(bad, expired)] == [3, 3, 1]
     assert run_command(flow._control, ["wait", kind, bad])[0] == 0
 
