@@ -265,6 +265,17 @@ def repeats_act(run: Trials, line: Line) -> Iterator[str]:
             yield f"a repeated {name} is dropped"
 
 
+def empty_values_act(run: Trials, line: Line) -> Iterator[str]:
+    """An empty value, as from an unset variable, is not silently the same as no option."""
+    known = options_of("") | options_of(line.path)
+    for name in (option[0] for option in line.options if len(option) > 1):
+        clears_a_field = line.path.startswith(("add ", "update ")) and known[name].default is None
+        if not clears_a_field and run(line.text(f"{name} ''", without=name)) == run(
+            line.text(without=name)
+        ):
+            yield f"an empty {name} is dropped"
+
+
 def selection_is_listed(
     run: Trials, line: Line, listings: tuple[str, ...], most: int
 ) -> Iterator[str]:
@@ -308,6 +319,7 @@ OF_CHANGES: tuple[Law, ...] = (network_limits, environment_limits, filter_select
 """The laws whose violation can change the wrong things."""
 OF_OUTPUT: tuple[Law, ...] = (
     repeats_act,
+    empty_values_act,
     quiet_is_quiet,
     context_selects,
     own_network_is_harmless,

@@ -134,12 +134,16 @@ def _check_repeats(ctx: typer.Context, effect: Effect, given: Sequence[Given]) -
 
 
 def _check_empty(session: Session, effect: Effect, given: Sequence[Given], has_names: bool) -> None:
-    """Object to a selection that is empty, as from an unset variable, and so selects everything."""
+    """Object to an empty value, as from an unset variable, that is the same as no option.
+
+    An empty selection would select everything.
+    """
     last = {one.option: one for one in given}
     for one in (one for one in given if one.option.multiple or one is last[one.option]):
-        if one.value.strip() or not one.is_among(effects.NARROWING):
+        is_selection = not one.value.strip() and one.is_among(effects.NARROWING | effects.NAMING)
+        if not (is_selection or one.value == one.option.default == ""):
             continue
-        if effect.changes in _CHANGING and not has_names:
+        if is_selection and effect.changes in _CHANGING and not has_names:
             raise InvalidInput(
                 f"{one.name} is empty: nothing was changed",
                 remedy=f"give a value, or omit {one.name}",

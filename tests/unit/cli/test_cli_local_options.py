@@ -94,3 +94,10 @@ def test_only_a_forced_redo_leaves_messages_behind(shop: Trials) -> None:
     shop.keep()
     assert "flowctl redo 2 --force" in shop("redo").err
     assert shop("redo --force").code == exit_codes.OK
+
+
+def test_an_empty_value_is_named(shop: Trials) -> None:
+    shop.keep()
+    for name in ("--key", "--delay"):
+        assert f"{name} has no effect without a value" in shop(f"send price 1 {name} ''").err
+    assert "--file is empty: nothing was changed" in shop("apply --file '' -y").err
