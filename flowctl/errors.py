@@ -209,6 +209,8 @@ class Problem:
     path: str = ""
     """The path in the document, such as `processors.parse.concurrency`."""
     remedy: str = ""
+    source: str = ""
+    """The file of the position, if the recipe is merged from several."""
 
     def __str__(self) -> str:
         place = f"{self.line}:{self.column}: " if self.line else ""

@@ -6,7 +6,6 @@ import logging
 from collections.abc import Collection, Iterable, Mapping
 from datetime import datetime, timedelta
 from functools import partial
-from os import PathLike
 from types import MappingProxyType, TracebackType
 from typing import TYPE_CHECKING, Literal, Self
 
@@ -24,7 +23,6 @@ from flowctl.errors import InvalidInput
 from flowctl.model.calls import tags as run_tags
 from flowctl.model.calls.call_queries import CallFilter, Cancelled
 from flowctl.model.calls.calls import Call
-from flowctl.model.networks.flow import NetworkSpec
 from flowctl.model.states import CallStatus
 from flowctl.recipe.syntax import times
 from flowctl.services.calls import calls, canvases, failures, replays
@@ -52,7 +50,6 @@ if TYPE_CHECKING:
     from flowctl.model.calls.tags import FoundRun
     from flowctl.model.calls.waits import Wait
     from flowctl.model.listed_runs import ListedRun
-    from flowctl.portable.tasks.app import App
 
 
 class Flow:
@@ -316,10 +313,11 @@ class Flow:
         _warn(filter(None, [left_out]))
         return explanations
 
-    def apply(
+    def apply(  # noqa: PLR0913 - the options of the command
         self,
-        recipe: str | PathLike[str] | NetworkSpec | App | type = "",
+        recipe: local.Recipes = "",
         *,
+        variables: Mapping[str, object] | None = None,
         celery: str = "",
         django: str = "",
         wait: bool = False,
@@ -335,6 +333,9 @@ class Flow:
         the settings of a project with `django.tasks`, in the working directory. With `wait` it
         returns when all processors are ready. `flowctl versions` shows the `comment`. Warnings go
         to the logger `flowctl`.
+
+        In a list such as `[app, "production.yaml"]`, files refine what is before them, as with
+        `-f`; with `celery` or `django`, they refine that application. `variables` are as `--var`.
 
         With a `canary` such as `"10%"`, new code gets that share of the runs until its verdict, for
         which `wait` waits; `0` overrides the `canary` of the recipe. After `decide_within` (default
@@ -352,11 +353,13 @@ class Flow:
         """
         control = self._session.control.with_comment(comment)
         database.require_own_schema(control)
-        if celery or django or not recipe:
-            recipe = python_flows.place_of(str(recipe), celery=celery, django=django)
+        if celery or django:
+            files = recipe if isinstance(recipe, list | tuple) else ()
+            place = "" if files is recipe else str(recipe)
+            recipe = [python_flows.place_of(place, celery=celery, django=django), *files]
         if not recipe:
             raise InvalidInput("no recipe given", remedy="give a recipe, `celery` or `django`")
-        parsed_recipes = local.read(recipe, control)
+        parsed_recipes = local.read(recipe, control, variables=variables)
         for parsed in parsed_recipes:
             self._refuse_other(parsed)
         timeout = timeout_seconds(timeout)
@@ -383,9 +386,10 @@ class Flow:
 
     def plan_against(
         self,
-        recipe: str | PathLike[str] | NetworkSpec | App | type,
+        recipe: local.Recipes,
         period: str | float | timedelta = "24h",
         *,
+        variables: Mapping[str, object] | None = None,
         sockets: Collection[str] = (),
         sample: int = 1000,
         timeout: Duration = 60.0,
@@ -402,7 +406,7 @@ class Flow:
             Denied: the account may not read inputs and results.
         """
         control = self._session.control
-        parsed = local.read_one(recipe, control)
+        parsed = local.read_one(recipe, control, variables=variables)
         self._refuse_other(parsed)
         request = comparisons.Request(
             since=control.clock.now() - timedelta(seconds=delay_seconds(period)),
@@ -418,9 +422,10 @@ class Flow:
 
     @staticmethod
     def run_local(
-        recipe: str | PathLike[str] | NetworkSpec | App | type,
+        recipe: local.Recipes,
         inputs: Mapping[str, Iterable[object]] = MappingProxyType({}),
         *,
+        variables: Mapping[str, object] | None = None,
         timeout: Duration = 0.0,
     ) -> local.LocalRun:
         """Run a recipe in this process, without daemons, until no calls are left; return results.
@@ -457,7 +462,7 @@ class Flow:
             Refused: the code of a processor cannot be loaded.
             TimedOut: the run did not end within `timeout` seconds.
         """
-        parsed = local.read_one(recipe, warns=False)
+        parsed = local.read_one(recipe, variables=variables, warns=False)
         return local.run_local(parsed, inputs, timeout_seconds(timeout))
 
     def _refuse_other(self, recipe: recipes.Recipe) -> None:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from contextlib import closing
 from dataclasses import dataclass
 from os import PathLike
@@ -21,6 +21,10 @@ from flowctl.services.control import Control, open_control
 from flowctl.services.local import imported_code, local, run_recipe
 from flowctl.services.networks import embedded_recipes, recipes
 from flowctl.services.networks.recipes import Recipe
+
+_Place = str | PathLike[str] | NetworkSpec | App | type
+Recipes = _Place | Sequence[_Place]
+"""What describes networks; in a list, later files refine the earlier entries."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,32 +62,39 @@ def _refuse(call: Call) -> None:
 
 
 def read(
-    recipe: str | PathLike[str] | NetworkSpec | App | type,
+    recipe: Recipes,
     control: Control | None = None,
     *,
+    variables: Mapping[str, object] | None = None,
     warns: bool = True,
 ) -> list[Recipe]:
-    """Return the recipes in a file or folder, or that of a Python object.
+    """Return the recipes in a file or folder, that of a Python object, or those of a list of these.
 
     They are read for the cluster of `control`. For `warns`, see `recipes.plan`.
     """
-    if isinstance(recipe, NetworkSpec):
+    if isinstance(recipe, NetworkSpec) and not variables:
         return [recipes.from_spec(recipe)]
     from flowctl.services.networks import python_flows
 
-    if isinstance(recipe, App | type):
-        return [python_flows.recipe(recipe, warns=warns)]
-    return python_flows.read(str(recipe), control=control, warns=warns)
+    texts = {name: _variable_text(name, value) for name, value in (variables or {}).items()}
+    return python_flows.read(recipe, variables=texts, control=control, warns=warns)
+
+
+def _variable_text(name: str, value: object) -> str:
+    if not isinstance(value, str | int | float):
+        raise InvalidInput(f'variable "{name}": expected a text or a number, got {value!r}')
+    return str(value).lower() if isinstance(value, bool) else str(value)
 
 
 def read_one(
-    recipe: str | PathLike[str] | NetworkSpec | App | type,
+    recipe: Recipes,
     control: Control | None = None,
     *,
+    variables: Mapping[str, object] | None = None,
     warns: bool = True,
 ) -> Recipe:
     """Return the same as `read`, which must be one recipe."""
-    all_recipes = read(recipe, control, warns=warns)
+    all_recipes = read(recipe, control, variables=variables, warns=warns)
     if len(all_recipes) != 1:
         raise InvalidInput(
             f"{recipe} contains {len(all_recipes)} recipes", remedy="name one of them"

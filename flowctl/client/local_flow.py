@@ -22,7 +22,6 @@ from collections.abc import (
 from contextlib import ExitStack, contextmanager, nullcontext
 from datetime import datetime
 from math import inf
-from os import PathLike
 from typing import Any, Self, TypeVar
 
 from msgspec.structs import replace
@@ -30,7 +29,7 @@ from msgspec.structs import replace
 from flowctl.client.approvals import ApprovalClient
 from flowctl.client.compositions import app_of, canvas_of
 from flowctl.client.handles import Approval, Handle, Trace, approvals_of, recorded_call
-from flowctl.client.local import read_one
+from flowctl.client.local import Recipes, read_one
 from flowctl.client.local_schedules import with_schedules
 from flowctl.client.local_warnings import warn_once, warn_test
 from flowctl.client.session import ClientSession
@@ -118,7 +117,7 @@ class LocalFlow:
         self._opened = ExitStack()
         self._networks: dict[str, NetworkSpec] = {}
         """Each with the copies of the networks that it uses as processors."""
-        self._unloaded: dict[str, object] = {}
+        self._unloaded: dict[str, Iterable[object]] = {}
         """The recipes whose code has not run yet, by network."""
         self._seen: set[str] = set()
         """The runs whose failures the test knows."""
@@ -154,8 +153,9 @@ class LocalFlow:
 
     def load(
         self,
-        recipe: str | PathLike[str] | NetworkSpec | App | type,
+        recipe: Recipes,
         *,
+        variables: Mapping[str, object] | None = None,
         isolated: bool = False,
         schedules: Collection[Task[..., Any] | str] | None = None,
     ) -> None:
@@ -165,6 +165,8 @@ class LocalFlow:
         `load(app, schedules=[report])`, or `schedules=[]` for none. A name such as `"report"` or
         `"tasks.report"` means a task, a socket, or an entry of Celery's `beat_schedule`.
 
+        A list such as `[app, "test.yaml"]` and `variables` are as for `Flow.apply`.
+
         If `isolated`, the network has no plugs, and by default no schedule fires.
 
         Raises:
@@ -173,7 +175,7 @@ class LocalFlow:
                 An `App` may be loaded again without these options, which changes nothing.
         """
         with self._lock:
-            if isinstance(recipe, App) and recipe.name in self._networks:
+            if isinstance(recipe, App) and recipe.name in self._networks and not variables:
                 if schedules is None and (not isolated or recipe.name in self._isolated):
                     return
                 what = "it cannot be isolated" if isolated else "its schedules cannot be chosen"
@@ -182,8 +184,9 @@ class LocalFlow:
                     " the first `load`, send, `results` or `sent` loads an app",
                     remedy="begin the test with this `load`",
                 )
-            with _unmocked([recipe]):
-                parsed = read_one(recipe, warns=False)
+            places = recipe if isinstance(recipe, list | tuple) else [recipe]
+            with _unmocked(places):
+                parsed = read_one(recipe, variables=variables, warns=False)
             expanded = embedded_recipes.with_networks(parsed, self._opening)
             parsed = embedded_recipes.self_contained(parsed, expanded, self._opening)
             parsed = imported_code.in_place(parsed)
@@ -198,7 +201,7 @@ class LocalFlow:
             run_recipe.apply(self._control, replace(parsed, spec=spec))
             self._queue.scheduler.declare_queues()
             self._networks[spec.name] = replace(expanded, plugs=()) if isolated else expanded
-            self._unloaded[spec.name] = recipe
+            self._unloaded[spec.name] = places
             if isolated and schedules is None:
                 self._isolated.add(spec.name)
 
@@ -437,8 +440,8 @@ class LocalFlow:
             self._flow.run(max(until, self._clock.skipped))
 
     def _load_code(self) -> None:
-        for network, recipe in list(self._unloaded.items()):
-            with _unmocked([recipe]):
+        for network, places in list(self._unloaded.items()):
+            with _unmocked(places):
                 warn_once(self._flow.load(network))
             del self._unloaded[network]
 

@@ -151,7 +151,9 @@ def test_each_start_of_dev_reads_its_secrets_again(tmp_path: Path) -> None:
     code = "import os\ndef length(): return len(os.environ['KEY'])"
     pay = {"source": {"code": code}, "sockets": {"length": {}}, "env": {"KEY": {"secret": "key"}}}
     root, log = tmp_path / "shop", tmp_path / "log"
-    write(root, {"flow.yaml": json.dumps({"network": "shop", "processors": {"pay": pay}})})
+    more = {"processors": {"pay": {"env": pay.pop("env")}}, "description": "${text}"}
+    base = {"network": "shop", "processors": {"pay": pay}}
+    write(root, {"flow.yaml": json.dumps(base), "more.yaml": json.dumps(more)})
     env = {k: v for k, v in os.environ.items() if not k.startswith("FLOWCTL_")}
     env |= {"FLOWCTL_HOME": str(tmp_path / "home")}
     call = [*FLOWCTL, "--context", "shop-dev", "call", "pay.length"]
@@ -164,7 +166,7 @@ def test_each_start_of_dev_reads_its_secrets_again(tmp_path: Path) -> None:
     ):
         with log.open("w") as output:
             dev = subprocess.Popen(
-                [*FLOWCTL, "dev", "flow.yaml"],
+                [*FLOWCTL, "dev", "flow.yaml", "--file", "more.yaml", "--var", "text=a"],
                 cwd=root,
                 env=env | {"KEY": key},
                 stdout=output,

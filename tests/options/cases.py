@@ -31,6 +31,11 @@ LINES = (
     "down",
     "plan recipe.yaml --out new.plan --exit-code --canary 10%",
     "plan --file recipe.yaml",
+    "plan recipe.yaml --file more.yaml --var tag=a",
+    "diff recipe.yaml --file more.yaml --var tag=a",
+    "apply recipe.yaml --file more.yaml --var tag=a -y",
+    "export --from recipe.yaml --file more.yaml --var tag=a",
+    "explain refinement",
     f"apply recipe.yaml -y --comment why {_WAIT}",
     "apply --file recipe.yaml -y",
     "apply recipe.yaml -y --canary 10% --decide-within 5m",
@@ -312,9 +317,9 @@ NARROWED = ("errors ls", "errors explain", "ls calls")
 
 ELSEWHERE = {
     "demo": "--theme",
-    "dev": "--celery --django --log --theme",
-    "try": "--from --input --timeout",
-    "run": "--from --here --input --keep --local --pdb --slots --timeout",
+    "dev": "--celery --django --file --log --theme --var",
+    "try": "--file --from --input --timeout --var",
+    "run": "--file --from --here --input --keep --local --pdb --slots --timeout --var",
     "restore": "--replace",
     "library update": "--overwrite",
     "up": "--agents --detach --slots",
@@ -322,7 +327,7 @@ ELSEWHERE = {
     "plan": "--against --celery --django --sample --strict --task --timeout",
     "apply": "--celery --django --strict",
     "diff": "--celery --django",
-    "export": "--from",
+    "export": "--celery --django",
     "ui": "--ascii --behind-proxy --bell --certificate --command --host --key --keymap --mouse --port "
     "--readonly --remote --reopened --report --serve --theme",
     "status": "--management",

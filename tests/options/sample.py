@@ -44,6 +44,7 @@ plugs: [price.do -> till.do]
 FILES = {
     "recipe.yaml": RECIPE % ("shop", 9, "new"),
     "second.yaml": RECIPE % ("depot", 9, "new"),
+    "more.yaml": 'description: "${tag}"\n',
     "code.py": "def do(x, y=2): return y\n",
     "redo.py": "def redo(x): return 2\n",
     "one.json": '{"type": "object"}\n',

@@ -14,6 +14,7 @@ from flowctl.cli.frame.output import emit, show_document, show_table
 from flowctl.cli.frame.session import session_of
 from flowctl.errors import NotFound
 from flowctl.model.networks.naming import nearest
+from flowctl.recipe.syntax import editor_schema
 from flowctl.recipe.syntax.schema import describe
 from flowctl.render.basics.kinds import KINDS
 from flowctl.render.basics.table import values_table
@@ -21,29 +22,39 @@ from flowctl.render.basics.table import values_table
 app = command_app()
 
 
-@app.command(name="explain", epilog=("flowctl explain processors.retry\nflowctl explain exits"))
+@app.command(
+    name="explain",
+    epilog="flowctl explain processors.retry\nflowctl explain -o json > recipe.schema.json",
+)
 def explain(
     ctx: typer.Context,
     path: Annotated[
         str,
         typer.Argument(
             metavar="[PATH]",
-            help="Recipe key, such as processors.retry, or exits or kinds (default: the recipe).",
+            help="Recipe key, such as processors.retry, or refinement, exits or kinds "
+            "(default: the recipe).",
         ),
     ] = "",
 ) -> None:
-    """Explain recipe keys, the exit codes (exits) or the object kinds (kinds)."""
+    """Explain recipe keys, the exit codes (exits) or the object kinds (kinds).
+
+    With -o json, it prints the JSON Schema of recipes, or of files that refine them (refinement).
+    """
     session = session_of(ctx)
     if path in _TABLES:
         keys, rows = _TABLES[path]
         show_table(values_table(path, keys, rows), session.flags)
         return
-    schema = find(describe(), [part for part in path.split(".") if part])
+    schema = find(describe(), [] if path in _FILES else [part for part in path.split(".") if part])
     if session.flags.output in (OutputFormat.TABLE, OutputFormat.WIDE, OutputFormat.NAME):
         emit("".join(f"{line}\n" for line in _lines(path or "recipe", schema)))
     else:
-        show_document(schema, session.flags)
+        show_document(_FILES[path]() if path in _FILES else schema, session.flags)
 
+
+_FILES = {"": editor_schema.of_recipes, "refinement": editor_schema.of_refinements}
+"""The schemas of whole files, for editors."""
 
 _KIND_MEANINGS = {
     "network": "an applied app or recipe: tasks under one name",

@@ -30,7 +30,8 @@ from flowctl.cli.frame.output import (
     show_object,
     warn_ignored,
 )
-from flowctl.cli.frame.parameters import Celery, Django, Timeout, Wait, Yes
+from flowctl.cli.frame.parameters import Celery, Django, Files, Timeout, Variables, Wait, Yes
+from flowctl.cli.frame.recipe_variables import given_variables
 from flowctl.cli.frame.session import Session, read_bytes, read_stdin, session_of
 from flowctl.cli.frame.settled import WARNINGS, settle
 from flowctl.cli.frame.streams import write_stderr
@@ -60,10 +61,6 @@ Place = Annotated[
         metavar="FILE|FOLDER|MODULE:APP|-",
         help="App such as shop.tasks:app, recipe file, or folder with recipes; - reads stdin.",
     ),
-]
-FileOption = Annotated[
-    list[str] | None,
-    typer.Option("-f", "--file", help="Same as the argument (repeatable, for different apps)."),
 ]
 Comment = Annotated[
     str, typer.Option("-m", "--comment", help="Reason for the change, kept with the version.")
@@ -136,7 +133,8 @@ SocketTime = Annotated[
 def plan(
     ctx: typer.Context,
     place: Place = "",
-    file: FileOption = None,
+    file: Files = None,
+    variable: Variables = None,
     celery: Celery = None,
     django: Django = "",
     out: Annotated[
@@ -161,7 +159,7 @@ def plan(
         is_given(ctx, "against") or socket or timeout or sample is not None
     ):
         raise InvalidInput("no period of recorded calls given", remedy="write --against 24h")
-    parsed = _read(session, place, file, celery, django)
+    parsed = _read(session, place, file, celery, django, variable)
     with session.control() as control:
         plans = rollouts.with_canaries(control, applying.plan(control, parsed), canary)
         plans = withdrawn_code.review(control, plans, may_refuse=False)
@@ -228,7 +226,8 @@ def diff(
             metavar="[VERSION]", help="Newer version to compare with (default: the live one)."
         ),
     ] = "",
-    file: FileOption = None,
+    file: Files = None,
+    variable: Variables = None,
     celery: Celery = None,
     django: Django = "",
     exit_code: ExitCode = False,
@@ -241,13 +240,14 @@ def diff(
     session = session_of(ctx)
     is_version = not file and versions.is_address(place) and not Path(place).exists()
     if is_version:
-        warn_ignored(session.flags, {"--celery": celery, "--django": django}, "with a version")
+        of_recipes = {"--celery": celery, "--django": django, "--var": variable}
+        warn_ignored(session.flags, of_recipes, "with a version")
     if version and not is_version:
         raise InvalidInput(
             f'cannot compare a recipe with "{version}"',
             remedy="give one recipe, or two versions such as shop@12 shop@15",
         )
-    parsed = [] if is_version else _read(session, place, file, celery, django)
+    parsed = [] if is_version else _read(session, place, file, celery, django, variable)
     with session.control() as control:
         if is_version:
             plans = [versions.compare(control, place, version)]
@@ -266,12 +266,13 @@ def diff(
 
 @apply_app.command(
     name="apply",
-    epilog="flowctl apply shop:app --wait\nflowctl apply recipe.yaml --canary 10% --wait",
+    epilog="flowctl apply shop:app --wait\nflowctl apply shop:app -f production.yaml --canary 10%",
 )
 def apply(
     ctx: typer.Context,
     place: Place = "",
-    file: FileOption = None,
+    file: Files = None,
+    variable: Variables = None,
     celery: Celery = None,
     django: Django = "",
     plan_file: Annotated[
@@ -295,9 +296,9 @@ def apply(
     """
     session = session_of(ctx)
     limit = seconds(timeout)
-    if plan_file and (place or file or celery or django):
+    if plan_file and (place or file or celery or django or variable):
         raise InvalidInput("give a recipe or --plan, not both")
-    parsed = [] if plan_file else _read(session, place, file, celery, django)
+    parsed = [] if plan_file else _read(session, place, file, celery, django, variable)
     with session.control() as control:
         plans = _saved_plans(control, plan_file) if plan_file else applying.plan(control, parsed)
         changed = _networks(_changing(plans))
@@ -408,7 +409,7 @@ def _show_applied(session: Session, applied: applying.Applied) -> None:
 
 @export_app.command(
     name="export",
-    epilog=("flowctl export shop@12\nflowctl export --from shop.flows:Shop"),
+    epilog=("flowctl export shop@12\nflowctl export --from shop:app -f production.yaml"),
 )
 def export(
     ctx: typer.Context,
@@ -424,18 +425,27 @@ def export(
         str,
         typer.Option(
             "--from",
-            metavar="MODULE:NAME",
-            help="Print the recipe of an App or a network class written in Python.",
+            metavar="MODULE:NAME|FILE|FOLDER",
+            help="Print the recipe of an App, a network class or files, instead of an applied one.",
         ),
     ] = "",
+    file: Files = None,
+    variable: Variables = None,
+    celery: Celery = None,
+    django: Django = "",
 ) -> None:
-    """Print an applied app or network as a recipe; applying that changes nothing."""
+    """Print an applied app or network as a recipe; applying that changes nothing.
+
+    With --from, -f, --celery or --django, print the merged recipe that `apply` would deploy.
+    """
     session = session_of(ctx)
-    if made_by:
+    if made_by or file or celery or django:
         if network:
             raise InvalidInput("give a name or --from, not both")
-        _show_authored(session, made_by)
+        _show_merged(session, _read(session, made_by, file, celery, django, variable))
         return
+    if variable:
+        raise InvalidInput("an applied app has no variables", remedy="add --from or -f")
     with session.control() as control:
         if versions.is_address(network):
             _show_text(session, versions.export(control, network))
@@ -444,10 +454,14 @@ def export(
         _show_text(session, recipes.export(control, name))
 
 
-def _show_authored(session: Session, made_by: str) -> None:
-    from flowctl.services.networks import python_flows
-
-    _show_text(session, recipes.text(python_flows.load(made_by)))
+def _show_merged(session: Session, parsed: Sequence[recipes.Recipe]) -> None:
+    recipe, *others = parsed
+    if others:
+        sources = ", ".join(found.source for found in parsed)
+        raise InvalidInput(f"found {len(parsed)} recipes", remedy=f"name one of {sources}")
+    for warning in recipe.warnings:
+        print_message(session.flags, f"warning: {warning}")
+    _show_text(session, recipes.text(recipe))
 
 
 def _show_text(session: Session, text: str) -> None:
@@ -467,49 +481,41 @@ def _show_text(session: Session, text: str) -> None:
 
 @ssh_calls.on_client
 def _read(
-    session: Session, argument: str, files: list[str] | None, celery: list[str] | None, django: str
+    session: Session,
+    argument: str,
+    files: list[str] | None,
+    celery: list[str] | None,
+    django: str,
+    assignments: list[str] | None,
 ) -> list[recipes.Recipe]:
-    """Read the recipes that the argument, each `--file`, `--celery` or `--django` names."""
-    ssh_calls.require_named(argument, *files or (), *celery or (), django)
-    places = list(dict.fromkeys(files or ()))
-    if argument and any(places):
-        raise InvalidInput(f"which recipe: {argument} or {places[0]}?", remedy="name one")
-    by_network: dict[str, recipes.Recipe] = {}
-    parsed = []
-    for place in places if any(places) else [argument]:
-        of_place = _read_place(session, place, celery, django)
-        for recipe in of_place:
-            if other := by_network.get(recipe.spec.name):
-                raise InvalidInput(
-                    f"{other.source} and {recipe.source} both describe {recipe.spec.name}",
-                    remedy="give one file for each app or network",
-                )
-        by_network |= {recipe.spec.name: recipe for recipe in of_place}
-        parsed += of_place
-    recipes.name_sources(recipe.spec for recipe in parsed)
-    return parsed
-
-
-def _read_place(
-    session: Session, given: str, celery: list[str] | None, django: str
-) -> list[recipes.Recipe]:
+    """Read the argument, `--celery` or `--django`, and then each `--file`, with the variables."""
     from flowctl.services.networks import python_flows
 
-    place = python_flows.place_of(given, celery=celery or (), django=django)
-    if not place:
+    ssh_calls.require_named(argument, *files or (), *celery or (), django, *assignments or ())
+    first = python_flows.place_of(argument, celery=celery or (), django=django)
+    places = [*filter(None, [first]), *(files or ())]
+    if not (places and all(places)):  # an empty name comes from an unset variable of a script
         raise InvalidInput(
-            "no app or recipe given", remedy="give MODULE:APP, a file or folder, or - for stdin"
+            "no app or recipe given" + (" after -f" if places else ""),
+            remedy="give MODULE:APP, a file or folder, or - for stdin",
         )
-    if application := next(filter(None, celery or ()), django):
-        print_message(session.flags, f"importing {application}")
-        with session.control() as control:
-            return python_flows.read(place, control=control)
+    variables = given_variables(assignments)
+    read = partial(
+        python_flows.read, places, variables=variables, stdin=read_stdin() if "-" in places else b""
+    )
 
     def applied(network: str) -> NetworkSpec | None:
         with session.control() as control:
             return recipes.find_applied(control, network)
 
-    return python_flows.read(place, stdin=read_stdin() if place == "-" else b"", applied=applied)
+    if application := next(filter(None, celery or ()), django):
+        print_message(session.flags, f"importing {application}")
+        with session.control() as control:
+            parsed = read(control=control)
+    else:
+        parsed = read(applied=applied)
+    recipes.name_sources(recipe.spec for recipe in parsed)
+    return parsed
 
 
 def show_plans(

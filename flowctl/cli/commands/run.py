@@ -25,8 +25,9 @@ from flowctl.cli.frame.output import (
     show_object,
     show_rows,
 )
-from flowctl.cli.frame.parameters import Timeout
+from flowctl.cli.frame.parameters import Files, Timeout, Variables
 from flowctl.cli.frame.progress import Progressing
+from flowctl.cli.frame.recipe_variables import given_variables
 from flowctl.cli.frame.results import whole_result
 from flowctl.cli.frame.session import Session, read_stdin, session_of
 from flowctl.clock import within
@@ -62,6 +63,12 @@ Inputs = Annotated[
         help="Input as TASK=JSON, TASK=@FILE or TASK=- for stdin (repeatable).",
     ),
 ]
+Slots = Annotated[
+    int,
+    typer.Option(
+        *option("slots"), min=0, help="Slots (executors) to offer; 0: as many as are needed."
+    ),
+]
 Recorded = Annotated[
     list[str] | None,
     typer.Option(
@@ -82,15 +89,10 @@ Recorded = Annotated[
 def run(
     ctx: typer.Context,
     recipe: RecipePlace,
+    file: Files = None,
+    variable: Variables = None,
     inputs: Inputs = None,
-    slots: Annotated[
-        int,
-        typer.Option(
-            *option("slots"),
-            min=0,
-            help="Slots (executors) to offer; 0: as many as are needed.",
-        ),
-    ] = 0,
+    slots: Slots = 0,
     here: Annotated[
         bool, typer.Option("--here", help="Use FLOWCTL_HOME instead of a temporary folder.")
     ] = False,
@@ -114,7 +116,9 @@ def run(
     limit = seconds(timeout)
     _refuse_mix(local=local, here=here, slots=slots, post_mortem=post_mortem)
     parsed, given = embedded_recipes.whole(
-        one_recipe(recipe), given_inputs(session, inputs, recorded), session.control
+        one_recipe(session, [recipe, *(file or ())], variable),
+        given_inputs(session, inputs, recorded),
+        session.control,
     )
     # SIGTERM must clean up as Ctrl-C does.
     signal.signal(signal.SIGTERM, signal.default_int_handler)
@@ -182,16 +186,24 @@ def given_inputs(
     return given
 
 
-def one_recipe(place: str) -> recipes.Recipe:
-    """Read the only recipe in a file, a folder or stdin, for a command that shows no plan."""
+def one_recipe(
+    session: Session, places: Sequence[str], assignments: Sequence[str] | None
+) -> recipes.Recipe:
+    """Read the only network of some places, for a command that shows no plan."""
     from flowctl.services.networks import python_flows
 
-    parsed = python_flows.read(place, stdin=read_stdin() if place == "-" else b"", warns=False)
+    if not all(places):
+        raise InvalidInput("the name of a recipe is empty")
+    stdin = read_stdin() if "-" in places else b""
+    variables = given_variables(assignments)
+    parsed = python_flows.read(places, variables=variables, stdin=stdin, warns=False)
     if len(parsed) > 1:
         raise InvalidInput(
-            f"{place} contains {len(parsed)} recipes",
+            f"{' -f '.join(places)} contains {len(parsed)} recipes",
             remedy="name one of " + ", ".join(recipe.source for recipe in parsed),
         )
+    for warning in parsed[0].warnings:
+        print_message(session.flags, f"warning: {warning}")
     return parsed[0]
 
 

@@ -21,6 +21,7 @@ from flowctl.cli.frame.output import (
     show_object,
     show_rows,
 )
+from flowctl.cli.frame.parameters import Files, Variables
 from flowctl.cli.frame.session import Session, session_of
 from flowctl.errors import FlowError, TimedOut
 from flowctl.model.local_run import Trial
@@ -51,6 +52,8 @@ TimeLimit = Annotated[
 def try_recipe(
     ctx: typer.Context,
     recipe: RecipePlace,
+    file: Files = None,
+    variable: Variables = None,
     inputs: Inputs = None,
     recorded: Recorded = None,
     timeout: TimeLimit = "",
@@ -63,7 +66,9 @@ def try_recipe(
     session = session_of(ctx)
     limit = seconds(timeout) or trials.TIME_LIMIT
     parsed, given = embedded_recipes.whole(
-        one_recipe(recipe), given_inputs(session, inputs, recorded), session.control
+        one_recipe(session, [recipe, *(file or ())], variable),
+        given_inputs(session, inputs, recorded),
+        session.control,
     )
     if not recorded:
         given_network.warn_of_others(session, [parsed.spec.name])

@@ -22,7 +22,8 @@ import typer
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.listening import BehindProxy, Certificate, Key, refuse_unencrypted
 from flowctl.cli.frame.output import emit, emit_styled, is_given, print_message, warn_ignored
-from flowctl.cli.frame.parameters import Celery, Django
+from flowctl.cli.frame.parameters import Celery, Django, Files, Variables
+from flowctl.cli.frame.recipe_variables import given_variables
 from flowctl.cli.frame.session import Session, session_of
 from flowctl.cli.frame.streams import write_stderr
 from flowctl.errors import InvalidInput
@@ -201,6 +202,8 @@ def demo(ctx: typer.Context, theme: Theme = "") -> None:
 def dev(
     ctx: typer.Context,
     recipe: AppOrRecipe = "",
+    file: Files = None,
+    variable: Variables = None,
     celery: Celery = None,
     django: Django = "",
     log: Annotated[
@@ -227,6 +230,9 @@ def dev(
     statuses = SimpleQueue[service.Status]()
     recipe = place_of(recipe, celery=celery or (), django=django)
     place, folder = (recipe, Path.cwd()) if recipe else projects.find(Path.cwd())
+    refinement = service.Refinement(
+        tuple(map(os.path.abspath, file or ())), given_variables(variable)
+    )
     is_open = False
 
     def report(status: service.Status) -> None:
@@ -238,7 +244,8 @@ def dev(
             print_message(session.flags, status.text)
 
     _clean_up_at_signals()
-    with suppress(KeyboardInterrupt), service.running(place, folder, report) as instance:
+    running = service.running(place, folder, report, refinement)
+    with suppress(KeyboardInterrupt), running as instance:
         session.settings = instance.settings
         hint = f"to reach it from another terminal: export {instance.variable}"
         if not has_cockpit:

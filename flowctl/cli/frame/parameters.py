@@ -102,6 +102,20 @@ CallerSockets = Annotated[
         help="Task that a caller may call (repeatable); implies --role caller.",
     ),
 ]
+Files = Annotated[
+    list[str] | None,
+    typer.Option(
+        "-f",
+        "--file",
+        metavar="FILE",
+        help="Recipe, or file that refines the app or recipe before it; merged in order "
+        "(repeatable).",
+    ),
+]
+Variables = Annotated[
+    list[str] | None,
+    typer.Option("--var", metavar="NAME=VALUE", help="Set a variable of the recipes (repeatable)."),
+]
 Celery = Annotated[
     list[str] | None,
     typer.Option(

@@ -29,7 +29,7 @@ def report_error(error: FlowError, words: Sequence[str]) -> int:
     if isinstance(error, NotFound):
         details = {"object": f"{error.kind}/{error.name}", "near": error.near}
     if isinstance(error, RecipeError):
-        details = {"problems": [_problem(problem) for problem in error.problems]}
+        details = {"problems": [_problem(error.source, problem) for problem in error.problems]}
         lines = [_line(error.source, problem) for problem in error.problems]
     if error.outcomes:
         details["may_be_accepted"] = error.may_be_accepted
@@ -108,11 +108,13 @@ def _print_error(
 
 def _line(source: str, problem: Problem) -> str:
     """Return a problem in the form that editors parse: `file:line:column: message`."""
+    source = problem.source or source
     return f"{source}:{problem}" if problem.line else f"{source}: {problem}"
 
 
-def _problem(problem: Any) -> dict[str, Any]:
+def _problem(source: str, problem: Problem) -> dict[str, Any]:
     return {
+        "file": problem.source or source,
         "line": problem.line,
         "column": problem.column,
         "path": problem.path,

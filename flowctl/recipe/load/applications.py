@@ -27,9 +27,9 @@ from flowctl.portable.celery.names import BEAT_PROCESSOR, OTHER_TASKS, name_of
 from flowctl.recipe.load.beat_entries import BeatEntry, with_entries
 from flowctl.recipe.load.build import TIMES, Values, build
 from flowctl.recipe.load.protections import extend_protections, is_protected
-from flowctl.recipe.load.read import plain_value, read
+from flowctl.recipe.load.read import read
 from flowctl.recipe.syntax.diagnostics import Notes
-from flowctl.recipe.syntax.document import MappingNode, Node, tree_of
+from flowctl.recipe.syntax.document import MappingNode, Node, child, entries_of, tree_of
 from flowctl.recipe.syntax.schema import PROCESSOR
 
 _OF_CODE = frozenset(
@@ -61,15 +61,18 @@ Discover = Callable[[ProcessorSpec], Application | None]
 """Imports the application of a processor; None leaves it as it is declared."""
 
 
-def with_socket_names(document: Node) -> Node:
-    """Return a document with the names of sockets where those of applications have task names."""
-    recipe = plain_value(document) if isinstance(document, MappingNode) else {}
-    processors = recipe.get("processors")
-    owners = [recipe, *(processors.values() if isinstance(processors, dict) else ())]
-    sources = (owner.get("source") for owner in owners if isinstance(owner, dict))
-    if not any(isinstance(source, dict) and source.keys() & _KEYS for source in sources):
-        return document
-    return _renamed(document, ("processors", None, "sockets"))
+def has_application(document: Node) -> bool:
+    """Return whether a document names a Celery or Django application."""
+    owners = [document, *(entry.value for entry in entries_of(child(document, "processors")))]
+    sources = (entries_of(child(owner, "source")) for owner in owners)
+    return any(entry.key in _KEYS for source in sources for entry in source)
+
+
+def with_socket_names(document: MappingNode) -> MappingNode:
+    """Return the document of an application with names of sockets where it has names of tasks."""
+    renamed = _renamed(document, ("processors", None, "sockets"))
+    assert isinstance(renamed, MappingNode)
+    return renamed
 
 
 def _renamed(node: Node, path: tuple[str | None, ...]) -> Node:

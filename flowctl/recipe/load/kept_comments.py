@@ -29,9 +29,10 @@ class _FoundComment(Struct, frozen=True):
     beside: bool
 
 
-def with_comments(spec: NetworkSpec, text: str) -> NetworkSpec:
-    """Return the network of a valid recipe with the comments in its text."""
-    if not (comments := _comments(spec, text)):
+def with_comments(spec: NetworkSpec, *texts: str) -> NetworkSpec:
+    """Return the network of a valid recipe with the comments in the texts of its files."""
+    comments = tuple(comment for text in dict.fromkeys(texts) for comment in _comments(spec, text))
+    if not comments:
         return spec
     # As an export writes them, so that reading an export changes nothing.
     written = dump(structs.replace(spec, comments=comments))
@@ -42,7 +43,7 @@ def _comments(spec: NetworkSpec, text: str) -> tuple[Comment, ...]:
     comments = list(_scan(text)) if "#" in text else []
     if not comments:
         return ()
-    node = compose(text.removeprefix("\ufeff"), Notes())
+    node = compose(text.removeprefix("\ufeff"), Notes(), source="")
     paths: dict[int, str] = {}
     for path, line in places_in(node):
         paths.setdefault(line, path)
@@ -68,8 +69,11 @@ def _names_of_plugs(spec: NetworkSpec, node: Node) -> dict[str, str]:
     value = next((entry.value for entry in entries if entry.key == "plugs"), None)
     paths = {}
     for number, item in enumerate(value.items if isinstance(value, Listing) else ()):
-        plug = plug_within(spec.name, read(PLUG, item, "", Notes()))
-        name = plug_name(canvases.from_completion(spec.processors, plug))
+        values = read(PLUG, item, "", Notes()) or {}
+        name = values.get("name", "")
+        if {"from", "to"} <= values.keys():  # unless it has variables, or only refines a plug
+            plug = plug_within(spec.name, values)
+            name = plug_name(canvases.from_completion(spec.processors, plug))
         paths[f"plugs[{number}]"] = f"plugs[{name}]"
     return paths
 

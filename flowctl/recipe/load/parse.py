@@ -8,31 +8,44 @@ function of the caller.
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
 from typing import Any
 
 import yaml
 from msgspec import structs
-from msgspec.structs import replace
 
 from flowctl.errors import NotText, Problem, RecipeError
 from flowctl.model.addresses import socket_name
 from flowctl.model.networks.flow import NetworkSpec
-from flowctl.recipe.load.applications import Discover, with_applications, with_socket_names
+from flowctl.model.networks.naming import plug_name
+from flowctl.recipe.load.applications import (
+    Discover,
+    has_application,
+    with_applications,
+    with_socket_names,
+)
 from flowctl.recipe.load.build import build, in_order
 from flowctl.recipe.load.check import check
 from flowctl.recipe.load.embedding import Networks, check_crossings, expand_networks
+from flowctl.recipe.load.layers import Layer
+from flowctl.recipe.load.merging import Merger, Removal, check_refinements, without_removed
 from flowctl.recipe.load.read import plain_value
 from flowctl.recipe.load.read import read as read_by
 from flowctl.recipe.load.tasks import Read
+from flowctl.recipe.load.variables import Outside, Variables
 from flowctl.recipe.syntax.diagnostics import Notes
 from flowctl.recipe.syntax.document import (
+    OVERRIDE,
+    RESET,
     KeyValue,
     Listing,
     MappingNode,
     Node,
     Position,
     Scalar,
+    child,
+    entries_of,
     extent,
     resolve,
 )
@@ -64,9 +77,20 @@ TOO_DEEP = f"nested more than {DEEPEST} levels deep"
 _SPACE = "type a plain space, or put the text into quotes"
 _TEXT_TAGS = frozenset({None, "!", "tag:yaml.org,2002:str"})
 _ODD = re.compile("[^\t\n\r -~\x85\xa0-\ud7ff\ue000-\ufffd\U00010000-\U0010ffff]")
-_VARIABLE = re.compile(r"\$\{(\w+)\}")
-_MOST_INSERTED = 1 << 20
-"""Characters that variables may insert, over all references."""
+
+
+@dataclass(frozen=True)
+class Parsed:
+    """A valid network, with what its documents say beyond it."""
+
+    spec: NetworkSpec
+    document: MappingNode
+    """The merged document, with its variables inserted."""
+    places: Mapping[str, Position]
+    """The position of each path."""
+    plug_paths: Mapping[str, str]
+    """The path of each plug, by its name."""
+    warnings: tuple[str, ...]
 
 
 def parse(
@@ -89,85 +113,142 @@ def parse(
     Raises:
         RecipeError: the recipe is invalid; contains all problems.
     """
+    return parse_layers(
+        [read_layer(text, source, folder)],
+        read=read,
+        auto_concurrency=auto_concurrency,
+        networks=networks,
+        discover=discover,
+    ).spec
+
+
+def read_layer(text: str | bytes, source: str, folder: str) -> Layer:
+    """Return the layer that a text describes.
+
+    Raises:
+        RecipeError: the text is not a document of a recipe.
+    """
     notes = Notes()
-    node = read_tree(text, notes)
-    if node and is_for_pyfi(node):
-        raise RecipeError((_for_pyfi(node, source),), source=source)
-    built = (
-        build_checked(
-            node,
-            notes,
-            folder=folder,
-            read=read,
-            auto_concurrency=auto_concurrency,
-            networks=networks,
-            discover=discover,
-        )
-        if node
-        else None
-    )
-    if notes.problems or not built:
-        raise RecipeError(notes.in_order(), source=source)
-    return built
+    try:
+        text = _decode(text)
+        document = compose(text, notes, source=source)
+    except _Unreadable as error:
+        notes.problems.append(error.problem)
+        problems = tuple(replace(problem, source="") for problem in notes.in_order())
+        raise RecipeError(problems, source=source) from None
+    if is_for_pyfi(document):
+        raise RecipeError((_for_pyfi(document, source),), source=source)
+    return Layer(document, source, folder, text, tuple(notes.problems))
 
 
-def build_checked(
-    node: Node,
-    notes: Notes,
+def source_of(layers: Sequence[Layer]) -> str:
+    """Return the name of merged layers, as a command line has it: `shop:app -f production.yaml`."""
+    return " -f ".join(layer.source for layer in layers)
+
+
+def parse_layers(
+    layers: Sequence[Layer],
+    outside: Outside | None = None,
     *,
-    folder: str,
-    read: Read | None,
+    read: Read | None = None,
     auto_concurrency: int = 1,
     networks: Networks | None = None,
     discover: Discover | None = None,
-) -> NetworkSpec | None:
-    """Return the network of a document; add its problems to `notes`."""
-    values = read_by(RECIPE, with_socket_names(_with_variables(node, notes)), "", notes)
-    if values is None:
-        return None
-    values = with_applications(values, folder, notes, discover)
+    accepted: Collection[str] = (),
+) -> Parsed:
+    """Return the network of layers, which are merged in their order; see `parse`.
+
+    Problems whose message is in `accepted` are ignored.
+    """
+    notes = Notes()
+    notes.problems += (problem for layer in layers for problem in layer.problems)
+    table = child(_merge(layers, _only_variables(layers), notes)[0], "variables")
+    variables = Variables(table, outside or Outside(), notes)
+    if not variables.are_complete:
+        raise _error(notes.in_order(), layers, variables)
+    documents = [variables.insert(layer.document) for layer in layers]
+    is_application = any(map(has_application, documents))
+    if is_application:
+        documents = [*map(with_socket_names, documents)]
+    document, removals = _merge(layers, documents, notes)
+    if layers[1:] and not is_application:
+        check_refinements(document, notes)
+    folder = layers[0].folder
+    values = with_applications(read_by(RECIPE, document, "", notes), folder, notes, discover)
+    if not is_application or (discover and not notes.problems):
+        values = without_removed(values, removals, notes)
     built = build(values, folder, notes, auto_concurrency=auto_concurrency)
     check(built.spec, notes, plug_paths=built.plug_paths, read=read)
     if networks and not notes.problems:
         expand_networks(built.spec, networks, notes, plug_paths=built.plug_paths)
         check_crossings(built.spec, networks, notes, plug_paths=built.plug_paths)
-    return in_order(built.spec)
+    if problems := [problem for problem in notes.in_order() if problem.message not in accepted]:
+        raise _error(problems, layers, variables)
+    plug_paths = dict(zip(map(plug_name, built.spec.plugs), built.plug_paths, strict=True))
+    warnings = variables.warnings(document, [layer.source for layer in layers if layer.text])
+    return Parsed(in_order(built.spec), document, notes.places, plug_paths, tuple(warnings))
 
 
-def resumed_sockets(recipe: str | Mapping[str, Any]) -> frozenset[str]:
-    """Return the sockets that have `paused: false` in the text or the values of a valid recipe."""
-    if isinstance(recipe, str):
-        node = read_tree(recipe, Notes()) if "paused" in recipe else None
-        return resumed_sockets(plain_value(node) if node else {})
-    return frozenset(
-        socket_name(processor, name)
-        for processor, values in (recipe.get("processors") or {}).items()
-        for name, socket in (values.get("sockets") or {}).items()
-        if isinstance(socket, Mapping) and socket.get("paused") is False
+def _only_variables(layers: Sequence[Layer]) -> list[MappingNode]:
+    """Return the documents with no other key than `variables`."""
+    return [
+        structs.replace(
+            layer.document,
+            entries=tuple(entry for entry in layer.document.entries if entry.key == "variables"),
+        )
+        for layer in layers
+    ]
+
+
+def _merge(
+    layers: Sequence[Layer], documents: Sequence[MappingNode], notes: Notes
+) -> tuple[MappingNode, list[Removal]]:
+    if not (layers[1:] or RESET in layers[0].text):
+        return documents[0], []
+    merger = Merger({layer.source: layer.folder for layer in layers}, notes)
+    return merger.merge(documents), merger.removals
+
+
+def _error(
+    problems: Sequence[Problem], layers: Sequence[Layer], variables: Variables
+) -> RecipeError:
+    """Return the error for problems, in the order of the layers."""
+    numbers = {layer.source: number for number, layer in enumerate(layers)}
+    texts_by_source = {layer.source for layer in layers if layer.text}
+
+    def as_reported(problem: Problem) -> Problem:
+        cause = variables.cause(Position(problem.line, problem.column, problem.source))
+        if problem.source not in texts_by_source:
+            problem = replace(problem, line=0, column=0)
+        source = problem.source if layers[1:] else ""
+        return replace(problem, source=source, remedy=cause or problem.remedy)
+
+    ordered = sorted(problems, key=lambda problem: numbers.get(problem.source, len(numbers)))
+    return RecipeError(
+        tuple(map(as_reported, ordered if layers[1:] else problems)), source=source_of(layers)
     )
 
 
-def has_pages(recipe: str) -> bool:
-    """Return whether the text of a valid recipe has the key `pages`, which may be empty."""
-    node = read_tree(recipe, Notes()) if "pages" in recipe else None
-    return node is not None and any(entry.key == "pages" for entry in _entries(node))
+def resumed_sockets(document: Node) -> frozenset[str]:
+    """Return the sockets that have `paused: false` in a valid document."""
+    return frozenset(
+        socket_name(processor.key, socket.key)
+        for processor in entries_of(child(document, "processors"))
+        for socket in entries_of(child(processor.value, "sockets"))
+        if (paused := child(socket.value, "paused")) and plain_value(paused) is False
+    )
 
 
 def is_for_pyfi(node: Node) -> bool:
     """Return whether a document describes a network for PYFI, which `flowctl import` converts."""
-    networks = (entry.value for entry in _entries(node) if entry.key == "network")
-    return any(isinstance(value, MappingNode) for value in networks)
+    return isinstance(child(node, "network"), MappingNode)
 
 
 def _for_pyfi(node: Node, source: str) -> Problem:
-    place = next(entry.place for entry in _entries(node) if entry.key == "network")
+    place = next(entry.place for entry in entries_of(node) if entry.key == "network")
     message = "this file describes a network for PYFI, it is not a recipe"
     remedy = f"convert it: flowctl import {source}"
     return Problem(message, place.line, place.column, remedy=remedy)
-
-
-def _entries(node: Node) -> tuple[KeyValue, ...]:
-    return node.entries if isinstance(node, MappingNode) else ()
 
 
 def read_tree(text: str | bytes, notes: Notes, *, keep_last: bool = False) -> Node | None:
@@ -221,11 +302,16 @@ def _text_of(content: bytes) -> str:
         raise _Unreadable(error.reason, place, error.remedy) from error
 
 
-def compose(text: str, notes: Notes, *, keep_last: bool = False) -> Node:
-    """Return the tree of a text; report duplicate keys."""
+def compose(
+    text: str, notes: Notes, *, keep_last: bool = False, source: str | None = None
+) -> MappingNode:
+    """Return the tree of a text; report duplicate keys.
+
+    Only the text of a layer, which has a `source`, may have the tags that control merging.
+    """
     try:
         events = _single_document(yaml.parse(text, Loader=_LOADER))
-        return _Composer(events, notes, keep_last=keep_last).document(text)
+        return _Composer(events, notes, keep_last=keep_last, source=source).document(text)
     except yaml.MarkedYAMLError as error:
         raise _unreadable(error, text) from error
     except yaml.YAMLError as error:
@@ -269,7 +355,11 @@ _FRAMES = (
 class _Composer:
     """Builds a tree from events, within the limits."""
 
-    def __init__(self, events: Iterator[Any], notes: Notes, *, keep_last: bool) -> None:
+    def __init__(
+        self, events: Iterator[Any], notes: Notes, *, keep_last: bool, source: str | None
+    ) -> None:
+        self._source = source or ""
+        self._tags = () if source is None else (RESET, OVERRIDE)
         self._events = events
         self._notes = notes
         self._keep_last = keep_last
@@ -278,7 +368,7 @@ class _Composer:
         self._count = 0
         self._characters = 0
 
-    def document(self, text: str) -> Node:
+    def document(self, text: str) -> MappingNode:
         """Return the tree of the whole document."""
         first = next(self._events, None)
         if first is None or _is_blank(first):
@@ -289,7 +379,9 @@ class _Composer:
             raise _Unreadable(
                 "a recipe is a mapping of keys", first.start_mark, 'begin with "network: NAME"'
             )
+        _refuse_tag(first)
         root = self._node(first, "", 1)
+        assert isinstance(root, MappingNode)
         for _ in self._events:  # this also refuses a second document
             pass
         return root
@@ -305,9 +397,13 @@ class _Composer:
         return node
 
     def _new_node(self, event: Any, path: str, level: int) -> Node:
-        if isinstance(event, yaml.ScalarEvent):
-            return _scalar(event)
+        if (tag := event.tag) in self._tags:
+            event.tag = None
+            return structs.replace(self._new_node(event, path, level), tag=tag)
         _refuse_tag(event)
+        if isinstance(event, yaml.ScalarEvent):
+            value = resolve(event.value) if _is_plain(event) else event.value
+            return Scalar(self._place(event), event.value, value)
         if isinstance(event, yaml.SequenceStartEvent):
             return self._listing(event, path, level)
         return self._table(event, path, level)
@@ -339,9 +435,9 @@ class _Composer:
         while not isinstance(event := next(self._events), yaml.SequenceEndEvent):
             inner = f"{path}[{len(items)}]"
             if _is_plain(event) and (complaint := blank_after_colon(event.value)):
-                self._notes.add(inner, complaint, _SPACE, place=_place(event))
+                self._notes.add(inner, complaint, _SPACE, place=self._place(event))
             items.append(self._node(event, inner, level + 1))
-        return Listing(_place(start), tuple(items), *extent(items))
+        return Listing(self._place(start), tuple(items), *extent(items))
 
     def _table(self, start: Any, path: str, level: int) -> MappingNode:
         entries: dict[str, KeyValue] = {}
@@ -354,7 +450,7 @@ class _Composer:
                 message = f"this key and those above it are longer than {LONGEST_PATH:,} characters"
                 raise _Unreadable(message, event.start_mark, "use shorter keys")
             if _is_plain(event) and (complaint := blank_in_key(key)):
-                self._notes.add(inner, complaint, _SPACE, place=_place(event))
+                self._notes.add(inner, complaint, _SPACE, place=self._place(event))
             value = self._node(next(self._events), inner, level + 1)
             if key == "<<" and not event.style:
                 merged.append(value)
@@ -362,17 +458,21 @@ class _Composer:
             if key in entries:
                 self._report_duplicate(key, inner, entries[key].place, event)
             if key not in entries or self._keep_last:
-                entries[key] = KeyValue(key, _place(event), value)
+                entries[key] = KeyValue(key, self._place(event), value)
         for entry in _merge_entries(merged):
             entries.setdefault(entry.key, structs.replace(entry, merged=True))
         size, depth = extent([entry.value for entry in entries.values()])
-        return MappingNode(_place(start), tuple(entries.values()), size + len(entries), depth)
+        return MappingNode(self._place(start), tuple(entries.values()), size + len(entries), depth)
 
     def _report_duplicate(self, key: str, path: str, first: Position, event: Any) -> None:
         remedy = f"the first is in line {first.line}"
         if self._keep_last:
             remedy += "; the last is used"
-        self._notes.add(path, f'duplicate key "{key}"', remedy, place=_place(event))
+        self._notes.add(path, f'duplicate key "{key}"', remedy, place=self._place(event))
+
+    def _place(self, event: Any) -> Position:
+        mark = event.start_mark
+        return Position(mark.line + 1, mark.column + 1, self._source)
 
 
 def _merge_entries(nodes: list[Node]) -> Iterator[KeyValue]:
@@ -388,20 +488,9 @@ def _merge_entries(nodes: list[Node]) -> Iterator[KeyValue]:
             yield from table.entries
 
 
-def _place(event: Any) -> Position:
-    mark = event.start_mark
-    return Position(mark.line + 1, mark.column + 1)
-
-
 def _is_plain(event: Any) -> bool:
     """Return whether an event is an unquoted text."""
     return isinstance(event, yaml.ScalarEvent) and event.style in {None, ""} and event.tag is None
-
-
-def _scalar(event: Any) -> Scalar:
-    _refuse_tag(event)
-    value = resolve(event.value) if _is_plain(event) else event.value
-    return Scalar(_place(event), event.value, value)
 
 
 def _key(event: Any) -> str:
@@ -420,44 +509,3 @@ def _refuse_tag(event: Any) -> None:
 
 def _is_blank(event: Any) -> bool:
     return isinstance(event, yaml.ScalarEvent) and not event.value and not event.style
-
-
-def _with_variables(document: Node, notes: Notes) -> Node:
-    """Return a document with its variables inserted.
-
-    Other names stay, since shells and pip use the syntax too.
-    """
-    entries = document.entries if isinstance(document, MappingNode) else ()
-    table = next((entry.value for entry in entries if entry.key == "variables"), None)
-    if not isinstance(table, MappingNode):
-        return document
-    values: dict[str, Scalar] = {}
-    left = _MOST_INSERTED
-
-    def insert(match: re.Match[str]) -> str:
-        nonlocal left
-        text = values[match[1]].text if match[1] in values else match[0]
-        left -= len(text)
-        return text if left >= 0 else ""
-
-    def expand(node: Node) -> Node:
-        if isinstance(node, Listing):
-            return replace(node, items=tuple(map(expand, node.items)))
-        if isinstance(node, MappingNode):
-            return replace(
-                node, entries=tuple(replace(e, value=expand(e.value)) for e in node.entries)
-            )
-        if (text := _VARIABLE.sub(insert, node.text)) == node.text:
-            return node
-        whole = _VARIABLE.fullmatch(node.text)  # then a number stays a number
-        return replace(node, text=text, value=values[whole[1]].value if whole and text else text)
-
-    # Lazily, so that each variable may use earlier ones.
-    expanded_variables = ((entry.key, expand(entry.value)) for entry in table.entries)
-    values.update((name, node) for name, node in expanded_variables if isinstance(node, Scalar))
-    expanded = expand(document)
-    if left < 0:
-        notes.add(
-            "variables", f"they insert more than {_MOST_INSERTED:,} characters", place=table.place
-        )
-    return expanded

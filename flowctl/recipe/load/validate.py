@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 from collections.abc import Collection, Mapping
-from dataclasses import replace
 from typing import Any
 
 from msgspec import structs
@@ -13,6 +12,7 @@ from flowctl.errors import Problem, RecipeError
 from flowctl.model.networks.flow import NetworkSpec
 from flowctl.recipe.load.applications import Discover
 from flowctl.recipe.load.dump import recipe_values
+from flowctl.recipe.load.layers import Layer
 from flowctl.recipe.load.parse import (
     DEEPEST,
     LARGEST,
@@ -20,12 +20,11 @@ from flowctl.recipe.load.parse import (
     TOO_DEEP,
     TOO_LONG,
     TOO_MANY,
-    build_checked,
+    parse_layers,
 )
 from flowctl.recipe.load.partitions import ON_CANVAS
 from flowctl.recipe.load.tasks import Read
-from flowctl.recipe.syntax.diagnostics import Notes
-from flowctl.recipe.syntax.document import Node, tree_of
+from flowctl.recipe.syntax.document import MappingNode, Node, tree_of
 
 
 def validate(
@@ -66,18 +65,26 @@ def from_values(
     Raises:
         RecipeError: it is invalid. The problems have paths, but no lines.
     """
-    notes = Notes()
-    node = tree_of(values)
-    if problem := _size_problem(values, node):
+    return parse_layers(
+        [layer_of(values, source, folder)],
+        read=read,
+        auto_concurrency=auto_concurrency,
+        discover=discover,
+        accepted=accepted,
+    ).spec
+
+
+def layer_of(values: Mapping[str, Any], source: str, folder: str) -> Layer:
+    """Return the layer that has these plain values.
+
+    Raises:
+        RecipeError: they exceed the limits of a recipe.
+    """
+    document = tree_of(values, source)
+    assert isinstance(document, MappingNode)
+    if problem := _size_problem(values, document):
         raise RecipeError((Problem(problem),), source=source)
-    built = build_checked(
-        node, notes, folder=folder, read=read, auto_concurrency=auto_concurrency, discover=discover
-    )
-    refused = [problem for problem in notes.in_order() if problem.message not in accepted]
-    if refused or built is None:
-        problems = (replace(problem, line=0, column=0) for problem in refused)
-        raise RecipeError(tuple(problems), source=source)
-    return built
+    return Layer(document, source, folder)
 
 
 def _size_problem(values: Mapping[str, Any], node: Node) -> str:

@@ -8,7 +8,7 @@ of that path, or of the nearest one above it that the text has.
 from __future__ import annotations
 
 import difflib
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from itertools import islice
 
 from flowctl.errors import Problem
@@ -31,6 +31,11 @@ class Notes:
         """Record the position of a path."""
         self._places[path] = place
 
+    @property
+    def places(self) -> Mapping[str, Position]:
+        """The positions of all paths."""
+        return self._places
+
     def add(
         self, path: str, message: str, remedy: str = "", *, place: Position | None = None
     ) -> None:
@@ -39,7 +44,7 @@ class Notes:
             self._left_out += 1
             return
         at = place or self._place(path) or Position(0, 0)
-        self.problems.append(Problem(message, at.line, at.column, path, remedy))
+        self.problems.append(Problem(message, at.line, at.column, path, remedy, at.source))
 
     def has(self, path: str) -> bool:
         """Return whether there is a problem at a path or below it."""

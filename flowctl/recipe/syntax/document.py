@@ -9,7 +9,7 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Iterator, Mapping
-from itertools import count
+from itertools import count, repeat
 from typing import Any
 
 from msgspec import Struct
@@ -28,6 +28,11 @@ FLOAT = re.compile(r"[-+]?(\.[0-9]{1,300}|[0-9]{1,300}(\.[0-9]{0,300})?)([eE][-+
 _LOSSY = re.compile(r"\+|-?0[0-9]")
 """The beginning of a number that is not valid in JSON."""
 
+RESET = "!reset"
+"""The tag that removes what an earlier file has."""
+OVERRIDE = "!override"
+"""The tag that replaces what an earlier file has, instead of merging with it."""
+
 Value = None | bool | int | float | str
 
 
@@ -36,6 +41,8 @@ class Position(Struct, frozen=True, gc=False):
 
     line: int
     column: int
+    source: str = ""
+    """The file or application."""
 
 
 class Scalar(Struct, frozen=True, gc=False):
@@ -46,6 +53,7 @@ class Scalar(Struct, frozen=True, gc=False):
     value: Value
     size: int = 1
     depth: int = 1
+    tag: str = ""
 
 
 class Listing(Struct, frozen=True):
@@ -55,6 +63,7 @@ class Listing(Struct, frozen=True):
     items: tuple[Node, ...]
     size: int
     depth: int
+    tag: str = ""
 
 
 class KeyValue(Struct, frozen=True):
@@ -74,6 +83,7 @@ class MappingNode(Struct, frozen=True):
     entries: tuple[KeyValue, ...]
     size: int
     depth: int
+    tag: str = ""
 
 
 Node = Scalar | Listing | MappingNode
@@ -120,24 +130,51 @@ def name_of(node: Node) -> str:
 
 def extent(children: list[Node]) -> tuple[int, int]:
     """Return the size and depth of a node with these children."""
-    size = 1 + sum(child.size for child in children)
-    return size, 1 + max((child.depth for child in children), default=0)
+    size = 1 + sum(node.size for node in children)
+    return size, 1 + max((node.depth for node in children), default=0)
 
 
-def tree_of(value: Any) -> Node:
+def entries_of(node: Node | None) -> tuple[KeyValue, ...]:
+    """Return the entries of a mapping; other nodes have none."""
+    return node.entries if isinstance(node, MappingNode) else ()
+
+
+def child(node: Node | None, key: str) -> Node | None:
+    """Return the value of a key of a mapping, if there is one."""
+    return next((entry.value for entry in entries_of(node) if entry.key == key), None)
+
+
+def scalars_in(node: Node, path: str = "") -> Iterator[tuple[str, Scalar]]:
+    """Yield each single value with its path, such as `plugs[0].to`."""
+    if isinstance(node, Scalar):
+        yield path, node
+    elif isinstance(node, Listing):
+        for index, item in enumerate(node.items):
+            yield from scalars_in(item, f"{path}[{index}]")
+    else:
+        for entry in node.entries:
+            yield from scalars_in(entry.value, f"{path}.{entry.key}" if path else entry.key)
+
+
+def tree_of(value: Any, source: str = "") -> Node:
     """Return plain values as a tree. Its lines only keep problems in the order of the values."""
-    return _node(value, (Position(line, 1) for line in count(1)))
+    return _node(value, (Position(line, 1, source) for line in count(1)))
+
+
+def tree_at(value: Any, place: Position) -> Node:
+    """Return plain values as a tree whose nodes all have one position."""
+    return _node(value, repeat(place))
 
 
 def _node(value: Any, places: Iterator[Position]) -> Node:
     place = next(places)
     if isinstance(value, Mapping):
         entries = tuple(
-            KeyValue(str(key), next(places), _node(child, places)) for key, child in value.items()
+            KeyValue(str(key), next(places), _node(inner, places)) for key, inner in value.items()
         )
         size, depth = extent([entry.value for entry in entries])
         return MappingNode(place, entries, size + len(entries), depth)
     if isinstance(value, list | tuple):
-        items = tuple(_node(child, places) for child in value)
+        items = tuple(_node(inner, places) for inner in value)
         return Listing(place, items, *extent([*items]))
     return Scalar(place, value if isinstance(value, str) else json.dumps(value), value)

@@ -94,7 +94,7 @@ _ENV_FILE = RecordKind(
     ),
     either=("path", "shell"),
 )
-_ENV_FILES = Forms(scalars.ENV_FILES, ListOf(Forms(scalars.ENV_FILE, _ENV_FILE)))
+ENV_FILE_LIST = Forms(scalars.ENV_FILES, ListOf(Forms(scalars.ENV_FILE, _ENV_FILE)))
 _ENV_FILE_HELP = (
     "Files of environment variables in dotenv syntax{}; stored as secrets. env overrides them."
 )
@@ -207,7 +207,9 @@ SOCKET_KEYS = (
 SOCKET = Forms(scalars.SOCKET, RecordKind("a socket", SOCKET_KEYS))
 _type, *_settings = keys(ProcessorSpec)
 _env = next(key for key in _settings if key.name == "env")
-_settings.insert(_settings.index(_env) + 1, Key("env_file", _ENV_FILES, _ENV_FILE_HELP.format("")))
+_settings.insert(
+    _settings.index(_env) + 1, Key("env_file", ENV_FILE_LIST, _ENV_FILE_HELP.format(""))
+)
 PROCESSOR = RecordKind(
     "a processor",
     (
@@ -241,6 +243,22 @@ DEPLOYMENT = RecordKind(
         _concurrency,
     ),
 )
+_VARIABLE = RecordKind(
+    "a variable that is set from outside",
+    (
+        Key(
+            "shell",
+            scalars.VARIABLE,
+            "Variable of the shell that gives the value, unless it is unset or empty.",
+        ),
+        Key(
+            "default",
+            scalars.TEXT,
+            "Value if neither --var nor the shell gives one.",
+            default="none: the variable is required",
+        ),
+    ),
+)
 RECIPE = RecordKind(
     "a flowctl recipe",
     (
@@ -267,11 +285,12 @@ RECIPE = RecordKind(
             _env.kind,
             "Environment variables of all processors with code; theirs override them.",
         ),
-        Key("env_file", _ENV_FILES, _ENV_FILE_HELP.format(", for all processors with code")),
+        Key("env_file", ENV_FILE_LIST, _ENV_FILE_HELP.format(", for all processors with code")),
         Key(
             "variables",
-            MapOf(scalars.VARIABLE, scalars.TEXT),
-            "Values to insert wherever this recipe has ${NAME}; exports contain the result.",
+            MapOf(scalars.VARIABLE, Forms(scalars.TEXT, _VARIABLE)),
+            "Values to insert wherever this recipe has ${NAME}; --var overrides them, and exports "
+            "contain the result.",
         ),
         Key("processors", MapOf(scalars.NAMED, PROCESSOR), "Processors, by name."),
         Key("plugs", ListOf(PLUG), "Connections between sockets."),

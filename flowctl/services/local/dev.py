@@ -29,6 +29,7 @@ from flowctl.services.daemons import local_daemons
 from flowctl.services.local import run_recipe
 from flowctl.services.local.dev_webhooks import WebhookServer
 from flowctl.services.local.fresh_recipes import RecipeReader, explain
+from flowctl.services.local.fresh_recipes import Refinement as Refinement
 from flowctl.services.logs import logs
 from flowctl.services.networks import applying, embedded_recipes, recipes
 from flowctl.services.networks.python_flows import project_around
@@ -61,7 +62,9 @@ class Instance(NamedTuple):
 
 
 @contextmanager
-def running(place: str, folder: Path, report: Callable[[Status], None]) -> Iterator[Instance]:
+def running(
+    place: str, folder: Path, report: Callable[[Status], None], refinement: Refinement
+) -> Iterator[Instance]:
     """Run the App or recipe that `place` names in `folder` for a `with` block.
 
     `report` is also called from another thread.
@@ -74,7 +77,7 @@ def running(place: str, folder: Path, report: Callable[[Status], None]) -> Itera
     """
     with ExitStack() as stack:
         empty = stack.enter_context(run_recipe.private_home())  # for modules that open a `Flow`
-        reader = RecipeReader(place, folder, os.environ | empty.environment())
+        reader = RecipeReader(place, folder, os.environ | empty.environment(), refinement)
         recipe = _read_when_valid(stack.enter_context(closing(reader)), place, folder, report)
         network = recipe.spec.name
         home = dev_instances.home_of(network)
@@ -114,7 +117,7 @@ def _read_when_valid(
         statuses: dict[str, os.stat_result] = {}
         with suppress(OSError):
             statuses.update(islice(file_statuses(str(root)), MAX_FILES))
-        return _stamps(statuses, [folder / place, *root.glob(".env*")])
+        return _stamps(statuses, [*reader.files, *root.glob(".env*")])
 
     while True:
         before = scan()
@@ -345,4 +348,4 @@ class Watcher:
         env_files = (
             Path(file.path) for processor in processors for file in processor.env_file if file.path
         )
-        return _stamps(statuses, {self._file, *env_files})
+        return _stamps(statuses, {self._file, *self._reader.files, *env_files})

@@ -26,8 +26,16 @@ _PAUSE = 0.5
 """Seconds between two looks at whether a slow import is still needed."""
 
 
+class Refinement(msgspec.Struct, frozen=True):
+    """The files that refine a recipe, with absolute paths, and the values of its variables."""
+
+    files: tuple[str, ...] = ()
+    variables: dict[str, str] = {}
+
+
 class _Request(msgspec.Struct, frozen=True):
     applied: NetworkSpec | None
+    refinement: Refinement
 
 
 class _Answer(msgspec.Struct, frozen=True):
@@ -38,11 +46,24 @@ class _Answer(msgspec.Struct, frozen=True):
 class RecipeReader:
     """Keeps the next process ready, so that a read takes only the imports of the project."""
 
-    def __init__(self, place: str, folder: Path, environ: Mapping[str, str]) -> None:
+    def __init__(
+        self,
+        place: str,
+        folder: Path,
+        environ: Mapping[str, str],
+        refinement: Refinement | None = None,
+    ) -> None:
+        self._refinement = refinement or Refinement()
         self._place = place
         self._folder = folder
         self._environ = environ
         self._process: subprocess.Popen[bytes] | None = None
+
+    @property
+    def files(self) -> list[Path]:
+        """The files that it reads, if its places are files or folders."""
+        places = [self._folder / place for place in (self._place, *self._refinement.files)]
+        return [*places, *(file for place in places for file in place.glob("*.y*ml"))]
 
     def prepare(self) -> subprocess.Popen[bytes]:
         """Start the process for the next read, unless it waits already."""
@@ -69,7 +90,7 @@ class RecipeReader:
             InvalidInput: it is invalid, or its modules cannot be imported.
         """
         process = self.prepare()
-        start = msgspec.json.encode(_Request(applied)) + b"\n"
+        start = msgspec.json.encode(_Request(applied, self._refinement)) + b"\n"
         text = None
         try:
             while text is None:
@@ -101,7 +122,9 @@ class RecipeReader:
 def explain(error: FlowError) -> str:
     """Return an error with its problems and its remedy."""
     if isinstance(error, RecipeError):
-        return "\n".join(f"{error.source}: {problem}" for problem in error.problems)
+        return "\n".join(
+            f"{problem.source or error.source}: {problem}" for problem in error.problems
+        )
     return "; ".join(filter(None, (error.message, error.remedy)))
 
 
@@ -111,9 +134,15 @@ def _main(place: str) -> None:
     for module in ("parse", "validate"):
         import_module(f"flowctl.recipe.load.{module}")
     if line := sys.stdin.buffer.readline():
-        applied = decoding.decode(line, _Request).applied
+        request = decoding.decode(line, _Request)
         try:
-            answer = _Answer(python_flows.read(place, is_private=True, applied=lambda _: applied))
+            found = python_flows.read(
+                [place, *request.refinement.files],
+                variables=request.refinement.variables,
+                is_private=True,
+                applied=lambda _: request.applied,
+            )
+            answer = _Answer(found)
         except FlowError as error:
             answer = _Answer(error=explain(error))
         output.write(msgspec.json.encode(answer))

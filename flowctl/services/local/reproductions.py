@@ -23,7 +23,7 @@ from flowctl.model.calls.values import JSON, Value
 from flowctl.portable.formats.references import full_size
 from flowctl.services.calls import replays
 from flowctl.services.control import Control
-from flowctl.services.networks import renamed_queues
+from flowctl.services.networks import recipes, renamed_queues
 from flowctl.services.values.payloads import self_contained
 from flowctl.text.formatting import one_line, printable
 
@@ -97,10 +97,11 @@ def write_test(
             f"the input of {call.id} is over the limit of {MOST_BYTES >> 20} MiB for a test",
             remedy=f"flowctl try RECIPE --from {call.id} runs it",
         )
-    loaded = _recipe(recipe or control.store.flows.network(network).recipe, network, file)
+    places = recipes.places_in(recipe or control.store.flows.network(network).recipe)
+    loaded = [_recipe(merged, network, file) for merged in places]
     _create(
         file,
-        source(explanation, address_of(network, socket), self_contained(control, given), loaded),
+        source(explanation, address_of(network, socket), self_contained(control, given), *loaded),
     )
     doubt = (
         "" if _is_caused_by_input(explanation) else "; no input stands out, so the test may pass"
@@ -122,10 +123,14 @@ def _is_caused_by_input(explanation: Explanation) -> bool:
     )
 
 
-def source(explanation: Explanation, socket: str, given: Value, recipe: str | Path) -> str:
+def source(explanation: Explanation, socket: str, given: Value, *places: str | Path) -> str:
     """Return the source of a test; a `Path` of a recipe is relative to the folder of the test."""
     value = _literal(given)
-    is_file = isinstance(recipe, Path)
+    is_file = any(isinstance(place, Path) for place in places)
+    recipe = ", ".join(
+        f"Path(__file__).parent / {str(place)!r}" if isinstance(place, Path) else repr(place)
+        for place in places
+    )
     is_crash = explanation.type == "killed"
     imports = ""
     if value.startswith("json."):
@@ -140,7 +145,7 @@ def source(explanation: Explanation, socket: str, given: Value, recipe: str | Pa
         name=re.sub(
             r"[^a-z0-9]+", "_", f"{explanation.socket} raises no {explanation.type}".lower()
         ),
-        recipe=f"Path(__file__).parent / {str(recipe)!r}" if is_file else repr(recipe),
+        recipe=f"[{recipe}]" if places[1:] else recipe,
         socket=socket,
         named=", named=True" if given.content_type == ARGUMENTS else "",
     )

@@ -14,6 +14,7 @@ from msgspec import structs
 from flowctl.errors import NotFound, RecipeError, SchemaMismatch, StateUnavailable
 from flowctl.model.local_run import SocketInputs
 from flowctl.model.networks.flow import NetworkSpec
+from flowctl.model.networks.naming import plug_name
 from flowctl.recipe.load.embedding import (
     Networks,
     check_crossings,
@@ -21,7 +22,6 @@ from flowctl.recipe.load.embedding import (
     expand_networks,
     with_copies,
 )
-from flowctl.recipe.load.parse import parse
 from flowctl.recipe.syntax.diagnostics import Notes
 from flowctl.services.control import Control
 from flowctl.services.networks import recipes
@@ -41,11 +41,7 @@ def check(control: Control, read_recipes: Sequence[Recipe]) -> None:
     together = {recipe.spec.name: recipe.spec for recipe in read_recipes}
     networks = with_copies(lambda name: together.get(name) or _applied_spec(control, name))
     for recipe in read_recipes:
-        if not any(processor.network for processor in recipe.spec.processors):
-            continue
-        if recipe.text:
-            parse(recipe.text, source=recipe.source, networks=networks)
-        else:
+        if any(processor.network for processor in recipe.spec.processors):
             _expand(recipe, networks)
 
 
@@ -65,8 +61,14 @@ def _applied_spec(control: Control, name: str) -> NetworkSpec | None:
 
 def _expand(recipe: Recipe, networks: Networks) -> NetworkSpec:
     notes = Notes()
-    expanded = expand_networks(recipe.spec, networks, notes)
-    check_crossings(recipe.spec, networks, notes)
+    for path, place in recipe.places.items():
+        notes.mark(path, place)
+    paths = [
+        recipe.plug_paths.get(plug_name(plug), f"plugs[{plug_name(plug)}]")
+        for plug in (recipe.spec.plugs if recipe.plug_paths else ())
+    ]
+    expanded = expand_networks(recipe.spec, networks, notes, plug_paths=paths)
+    check_crossings(recipe.spec, networks, notes, plug_paths=paths)
     if notes.problems:
         raise RecipeError(notes.in_order(), source=recipe.source)
     return expanded
@@ -113,7 +115,7 @@ def _with_code(recipe: Recipe, opening: Opening) -> Recipe:
 
 def _network_finder(source: str, opening: Opening) -> Networks:
     def find(name: str) -> NetworkSpec | None:
-        file = Path(source).parent / f"{name}.yaml"
+        file = Path(recipes.places_in(source)[0]).parent / f"{name}.yaml"
         if source and file.is_file():
             spec = recipes.read(str(file), warns=False)[0].spec
             if spec.name == name:

@@ -53,8 +53,7 @@ def as_copy(control: Control, recipe: Recipe) -> Recipe:
     if spec.agents and control.environment:
         warnings += (f"`agents` is ignored in {name}: these settings apply to all networks",)
         spec = replace(spec, agents=())
-    # The text has the names of production.
-    return replace(recipe, spec=spec, text="", warnings=warnings)
+    return replace(recipe, spec=spec, warnings=warnings)
 
 
 def _named_before(control: Control, network: str) -> set[str]:

@@ -1,16 +1,21 @@
-"""Reads recipes from Python: an `App`, decorated classes, or a Celery or Django application."""
+"""Reads the recipes that a user names, and merges those of one network.
+
+They are files, an `App`, decorated classes, or a Celery or Django application.
+"""
 
 from __future__ import annotations
 
 import re
 import sys
 import traceback
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
+from dataclasses import dataclass
 from functools import partial
 from importlib import import_module
+from os import PathLike
 from pathlib import Path
-from types import ModuleType
+from types import MappingProxyType, ModuleType
 from typing import TYPE_CHECKING, Any
 
 from msgspec.structs import replace
@@ -21,20 +26,38 @@ from flowctl.authoring.parameters import parameters_of
 from flowctl.authoring.positions import with_position
 from flowctl.authoring.type_checks import type_warnings
 from flowctl.errors import InvalidInput, RecipeError
+from flowctl.model.networks.flow import NetworkSpec
 from flowctl.model.networks.naming import nearest
 from flowctl.portable.django import loading as django
 from flowctl.portable.tasks import sending
 from flowctl.portable.tasks.app import App
+from flowctl.recipe.load.layers import Layer, by_network
+from flowctl.recipe.load.variables import Outside
+from flowctl.recipe.syntax.document import child
 from flowctl.services.control import Control
 from flowctl.services.daemons.host_limits import usable_cores
 from flowctl.services.networks import recipes
 from flowctl.services.networks.recipes import FindApplied, Recipe
 from flowctl.services.sources.workspaces import upload_workspace
+from flowctl.text.environments import original_of
 
 if TYPE_CHECKING:
     from flowctl.services.sources.applications import Discovery
 
 _PROJECT_MARKS = ("pyproject.toml", "requirements.txt", ".git")
+_APPLICATION = re.compile(r"--(celery|django) (.*)", re.DOTALL)
+
+Place = str | PathLike[str] | NetworkSpec | App | type
+"""`module:app`, `--celery APP`, what `recipes.read` takes, or an object that declares a network."""
+
+
+@dataclass(frozen=True)
+class _AppLayer(Layer):
+    """The layer of an `App`."""
+
+    app: App | None = None
+    plugs: int = 0
+    """The number of its plugs."""
 
 
 def place_of(place: str, *, celery: str | Sequence[str] = "", django: str = "") -> str:
@@ -55,33 +78,85 @@ def place_of(place: str, *, celery: str | Sequence[str] = "", django: str = "") 
 
 
 def read(
-    place: str,
+    places: Place | Sequence[Place],
     *,
+    variables: Mapping[str, str] = MappingProxyType({}),
     stdin: bytes = b"",
     is_private: bool = False,
     control: Control | None = None,
     applied: FindApplied | None = None,
     warns: bool = True,
 ) -> list[Recipe]:
-    """Return the recipes that a user names.
-
-    `place` is `module:app`, `--celery APP`, or what `recipes.read` takes.
+    """Return a recipe for each network of some places, with the values of `variables`.
 
     The hosts of `control` decide whether an application is uploaded; without it, it runs in its
     directory. `applied` is for callers that have no `control`. For `warns`, see `recipes.plan`.
+
+    Raises:
+        RecipeError: a recipe is invalid.
+        InvalidInput: a place cannot be read, or no recipe has one of `variables`.
     """
     if control:
         applied = partial(recipes.find_applied, control)
-    if named := re.fullmatch(r"--(celery|django) (.*)", place, re.DOTALL):
+    given = [places] if isinstance(places, str) or not isinstance(places, Sequence) else places
+    if not given:
+        raise InvalidInput("no app or recipe given")
+    outside = recipes.outside_with(variables)
+    if isinstance(given[0], str) and (named := _APPLICATION.fullmatch(given[0])):
+        files = [layer for place in given[1:] for layer in _layers(place, stdin)]
         discovery = _discovery(control, applied, is_private=is_private, warns=warns)
-        return [_application(named[1], named[2], discovery)]
+        found = [_application(named[1], named[2], discovery, files, outside)]
+    else:
+        networks = by_network((_layers(place, stdin) for place in given), outside)
+        found = [_complete(layers, outside, applied, warns=warns) for layers in networks]
+    for name in sorted(variables.keys() - outside.known):
+        near = nearest(name, outside.known)
+        remedy = f'did you mean "{near}"?' if near else f"write ${{{name}}} in a recipe, or omit it"
+        raise InvalidInput(f'no recipe declares or uses the variable "{name}"', remedy=remedy)
+    return found
+
+
+def _layers(place: Place, stdin: bytes) -> list[Layer]:
+    if isinstance(place, NetworkSpec):
+        from flowctl.recipe.load.dump import recipe_values
+
+        return [recipes.layer_of(recipe_values(place), "program")]
+    if isinstance(place, App | type):
+        return [_declared_layer(place)]
+    place = str(place)
     module = place.removesuffix(".py")
     if Path(f"{module}.py").is_file() and (module != place or not Path(place).exists()):
         remedy = f"add the name of its App, as in {module.replace('/', '.')}:app"
         raise InvalidInput(f"{place} is a Python module", remedy=remedy)
     if re.fullmatch(r"[\w./]+:\w+", place) and not Path(place).exists():
-        return [load(place, warns=warns)]
-    return recipes.read(place, stdin=stdin, applied=applied, warns=warns)
+        return [_imported_layer(place)]
+    return recipes.read_layers(place, stdin)
+
+
+def _complete(
+    layers: Sequence[Layer], outside: Outside, applied: FindApplied | None, *, warns: bool
+) -> Recipe:
+    """Return the recipe of the layers of one network, with what the code of its `App` tells."""
+    declared = next((layer for layer in layers if isinstance(layer, _AppLayer)), None)
+    if not (declared and (app := declared.app)):
+        return recipes.complete(layers, outside, applied=applied, warns=warns)
+    try:
+        loaded = recipes.complete(layers, outside, applied=applied, warns=warns)
+    except RecipeError as error:
+        # Files that have plugs change the numbers of plugs.
+        is_renumbered = sum(child(layer.document, "plugs") is not None for layer in layers) > 1
+        problems = tuple(
+            problem
+            if problem.line or (is_renumbered and problem.path.startswith("plugs"))
+            else with_position(app, problem, declared.plugs)
+            for problem in error.problems
+        )
+        raise RecipeError(problems, source=error.source) from None
+    if not warns:
+        return loaded
+    with _importing_from(Path.cwd(), Path.cwd() / "src"):  # annotations may import
+        warnings = (*loaded.warnings, *type_warnings(app))
+        return replace(loaded, warnings=warnings, parameters=parameters_of(app))
 
 
 def _discovery(
@@ -103,7 +178,10 @@ def _discovery(
     )
 
 
-def _application(framework: str, target: str, discovery: Discovery) -> Recipe:
+def _application(
+    framework: str, target: str, discovery: Discovery, files: Sequence[Layer], outside: Outside
+) -> Recipe:
+    """Return the recipe of a Celery or Django application, which `files` refine."""
     project = project_around(Path.cwd())
     inner = str(Path.cwd().relative_to(project))
     source = {
@@ -113,9 +191,15 @@ def _application(framework: str, target: str, discovery: Discovery) -> Recipe:
     }
     values = {"network": framework, "source": source}
     upload_workspace(values, project)
-    discovered = recipes.from_values(
-        _with_both(values), f"--{framework} {target}", project, discovery.find
-    )
+    base = recipes.layer_of(_with_both(values), f"--{framework} {target}", project)
+    discovered = recipes.from_layers([base, *files], outside, discovery.find)
+    network = original_of(discovery.network.name)
+    for file in files:
+        if (name := file.name(outside)) not in ("", network, discovery.network.name):
+            raise InvalidInput(
+                f"{file.source} is for network {name}, but the application uses {network}",
+                remedy="remove `network` from the file",
+            )
     named = replace(discovered, spec=replace(discovered.spec, name=discovery.network.name))
     return recipes.with_findings(named, discovery)
 
@@ -130,6 +214,10 @@ def load(place: str, *, warns: bool = True) -> Recipe:
             decorators.
         RecipeError: its declarations are invalid.
     """
+    return _complete([_imported_layer(place)], recipes.outside_with({}), None, warns=warns)
+
+
+def _imported_layer(place: str) -> Layer:
     module_name, colon, name = place.partition(":")
     if not (module_name and colon and name):
         remedy = "write module:app or module:Class"
@@ -138,7 +226,7 @@ def load(place: str, *, warns: bool = True) -> Recipe:
         module = _import_module(module_name.removesuffix(".py").replace("/", "."))
         declared = getattr(module, name, None)
         if isinstance(declared, App | type):
-            return recipe(declared, warns=warns)
+            return _declared_layer(declared)
     if any(kind.__module__ == "celery.app.base" for kind in type(declared).__mro__):
         raise InvalidInput(f"{place} is a Celery application", remedy=f"write --celery {place}")
     apps = [key for key, value in vars(module).items() if isinstance(value, App)]
@@ -155,9 +243,13 @@ def recipe(declared: App | type, *, warns: bool = True) -> Recipe:
         InvalidInput: the class has no decorators, or a module of the app cannot be imported.
         RecipeError: its declarations are invalid.
     """
+    return read(declared, warns=warns)[0]
+
+
+def _declared_layer(declared: App | type) -> Layer:
     if not isinstance(declared, App):
         source = f"{declared.__module__}:{declared.__qualname__}"
-        return recipes.from_values(recipe_of(declared), source)
+        return recipes.layer_of(recipe_of(declared), source)
     _prepare_import(declared)
     for name in declared.include:
         _import_module(name)
@@ -165,16 +257,8 @@ def recipe(declared: App | type, *, warns: bool = True) -> Recipe:
     values = recipe_of_app(declared, str(project))
     for processor in values["processors"].values():
         upload_workspace(processor, project)
-    try:
-        loaded = recipes.from_values(values, place_of_app(declared), project)
-    except RecipeError as error:
-        plugs = len(values["plugs"])
-        problems = tuple(with_position(declared, problem, plugs) for problem in error.problems)
-        raise RecipeError(problems, source=error.source) from None
-    if not warns:
-        return loaded
-    warnings = (*loaded.warnings, *type_warnings(declared))
-    return replace(loaded, warnings=warnings, parameters=parameters_of(declared))
+    layer = recipes.layer_of(values, place_of_app(declared), project)
+    return _AppLayer(**vars(layer), app=declared, plugs=len(values["plugs"]))
 
 
 def project_of(app: App) -> Path:

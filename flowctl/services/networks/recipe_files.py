@@ -63,8 +63,12 @@ _NO_NEWLINE = "\\ No newline at end of file\n"
 
 
 def source_file(network: Network) -> str:
-    """Return the recipe file that a network was applied from last; empty if there is none."""
-    return network.recipe if network.recipe.endswith(_RECIPES) else ""
+    """Return the recipe file that a network was applied from last; empty if there is none.
+
+    Of merged files, that is the first.
+    """
+    first = recipes.places_in(network.recipe)[0]
+    return first if first.endswith(_RECIPES) else ""
 
 
 def plan_change(draft: Draft, place: str) -> FileChange:

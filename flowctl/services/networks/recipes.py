@@ -8,6 +8,7 @@ revision is still the same. Commands go through `applying.py`, which adds warnin
 from __future__ import annotations
 
 import json
+import os
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import partial
@@ -44,6 +45,7 @@ from flowctl.model.summaries import AffectedWork
 from flowctl.portable.celery.support import WITHOUT_DJANGO_TASKS
 from flowctl.recipe.changes.diff import Changes, diff, with_edited
 from flowctl.recipe.load.tasks import text_of
+from flowctl.recipe.syntax.document import Position, child
 from flowctl.services import change_log
 from flowctl.services.access import former_rights
 from flowctl.services.cluster import extensions
@@ -69,6 +71,8 @@ from flowctl.text.environments import environment_of, in_environment
 
 if TYPE_CHECKING:
     from flowctl.recipe.load.applications import Discover
+    from flowctl.recipe.load.layers import Layer
+    from flowctl.recipe.load.variables import Outside
     from flowctl.recipe.pyfi.convert import Converted
     from flowctl.services.sources.applications import Discovery
 
@@ -93,8 +97,10 @@ class Recipe(msgspec.Struct, frozen=True, kw_only=True):
 
     spec: NetworkSpec
     source: str
-    text: str = ""
-    """The text, for the lines of problems, if it uses other networks as processors."""
+    places: dict[str, Position] = {}
+    """The position of each path, if it has files and uses other networks as processors."""
+    plug_paths: dict[str, str] = {}
+    """The path of each plug by its name, if it has `places`."""
     resumed: frozenset[str] = frozenset()
     """The sockets for which it has `paused: false`.
 
@@ -105,7 +111,7 @@ class Recipe(msgspec.Struct, frozen=True, kw_only=True):
     blobs: dict[str, bytes] = {}
     """The files of its projects, which a plan has read and `apply` stores."""
     warnings: tuple[str, ...] = ()
-    """What the import of its application has shown."""
+    """Its undefined variables, and what the import of its application has shown."""
     notes: tuple[str, ...] = ()
     """The same, as far as it is harmless."""
     unset_variables: frozenset[str] = frozenset()
@@ -164,25 +170,54 @@ def read(
         RecipeError: a recipe is invalid.
         InvalidInput: the file cannot be read, the folder contains no recipe, or an import fails.
     """
-    complete = partial(_complete, applied=applied, warns=warns)
+    from flowctl.recipe.load.layers import by_network
+
+    outside = outside_with({})
+    networks = by_network([read_layers(place, stdin)], outside)
+    return [complete(layers, outside, applied=applied, warns=warns) for layers in networks]
+
+
+def outside_with(given: Mapping[str, str]) -> Outside:
+    """Return the values for variables: the given ones, and those of this process."""
+    from flowctl.recipe.load.variables import Outside
+
+    return Outside(given, os.environ)
+
+
+def read_layers(place: str, stdin: bytes = b"") -> list[Layer]:
+    """Return the layer of a file or of `-`, or those of a folder in the order of their names."""
+    from flowctl.recipe.load.parse import read_layer
+
     if place == "-":
-        return [complete(_text(stdin, "stdin"), "stdin", Path.cwd())]
+        return [read_layer(_text(stdin, "stdin"), "stdin", str(Path.cwd()))]
     path = Path(place)
     files = sorted(_recipes_in(path)) if path.is_dir() else [path]
     if not files:
         raise InvalidInput(f"no recipe in {place}", remedy="names of recipes end in .yaml or .yml")
-    return [complete(_load(file), str(file), file.absolute().parent) for file in files]
+    return [read_layer(_load(file), str(file), str(file.absolute().parent)) for file in files]
 
 
-def _complete(
-    text: str, source: str, folder: Path, *, applied: FindApplied | None, warns: bool
+def complete(
+    layers: Sequence[Layer], outside: Outside, *, applied: FindApplied | None, warns: bool
 ) -> Recipe:
-    if not re.search("celery|django", text):
-        return parse_recipe(text, source, folder)
+    """Return the recipe of layers, with the tasks of the applications that their files name."""
+    if not any(re.search("celery|django", layer.text) for layer in layers):
+        return from_layers(layers, outside)
     from flowctl.services.sources.applications import Discovery
 
     discovery = Discovery(usable_cores(), applied=applied, warns=warns)
-    return with_findings(parse_recipe(text, source, folder, discovery.find), discovery)
+    return with_findings(from_layers(layers, outside, discovery.find), discovery)
+
+
+def places_in(source: str) -> list[str]:
+    """Return the application or file of a recipe's source, and the files that refine it.
+
+    >>> places_in("shop:app -f live.yaml"), places_in("--celery celery worker -f log")
+    (['shop:app', 'live.yaml'], ['--celery celery worker -f log'])
+    """
+    first, *others = source.split(" -f ")
+    is_merged = all(other.endswith((*_ENDINGS, ".json")) for other in others)
+    return [first, *others] if is_merged else [source]
 
 
 def with_findings(recipe: Recipe, discovery: Discovery) -> Recipe:
@@ -193,7 +228,7 @@ def with_findings(recipe: Recipe, discovery: Discovery) -> Recipe:
         warnings = [text for text in warnings if not text.startswith(WITHOUT_DJANGO_TASKS)]
     return msgspec.structs.replace(
         recipe,
-        warnings=tuple(warnings),
+        warnings=(*recipe.warnings, *warnings),
         notes=tuple(discovery.notes),
         unset_variables=frozenset(discovery.unset),
     )
@@ -236,68 +271,70 @@ def _text(content: bytes, source: str) -> str:
         raise RecipeError((problem,), source=source) from error
 
 
-def parse_recipe(text: str, source: str, folder: Path, discover: Discover | None = None) -> Recipe:
+def parse_recipe(text: str, source: str, folder: Path) -> Recipe:
     """Return the recipe in a text with its comments; relative paths in it are relative to `folder`.
 
     Raises:
         RecipeError: it is invalid.
     """
-    from flowctl.recipe.load.parse import has_pages, parse, resumed_sockets
+    from flowctl.recipe.load.parse import read_layer
 
-    cores = usable_cores()
-    spec = parse(
-        text,
-        source=source,
-        folder=str(folder),
-        read=source_text,
-        auto_concurrency=cores,
-        discover=discover,
+    return from_layers([read_layer(text, source, str(folder))], outside_with({}))
+
+
+def from_layers(
+    layers: Sequence[Layer], outside: Outside, discover: Discover | None = None
+) -> Recipe:
+    """Return the recipe of the merged layers of one network, with their comments.
+
+    Raises:
+        RecipeError: it is invalid.
+    """
+    from flowctl.recipe.load import parse
+
+    parsed = parse.parse_layers(
+        layers, outside, read=source_text, auto_concurrency=usable_cores(), discover=discover
     )
-    if "#" in text:
+    spec = parsed.spec
+    if commented := [layer.text for layer in layers if "#" in layer.text]:
         from flowctl.recipe.load.kept_comments import with_comments
 
-        spec = with_comments(spec, text)
+        spec = with_comments(spec, *commented)
+    files = {layer.source for layer in layers if layer.text}
     uses_networks = any(processor.network for processor in spec.processors)
+    places = {
+        path: place if place.source in files else Position(0, 0, place.source)
+        for path, place in (parsed.places.items() if uses_networks else ())
+    }
     return Recipe(
         spec=spec,
-        source=source,
-        text=text if uses_networks else "",
-        resumed=resumed_sockets(text),
-        has_pages=has_pages(text),
+        source=parse.source_of(layers),
+        places=places,
+        plug_paths=dict(parsed.plug_paths) if places else {},
+        resumed=parse.resumed_sockets(parsed.document),
+        has_pages=child(parsed.document, "pages") is not None,
+        warnings=parsed.warnings,
     )
 
 
-def from_values(
-    values: Mapping[str, Any],
-    source: str,
-    folder: Path | None = None,
-    discover: Discover | None = None,
-) -> Recipe:
-    """Return the recipe whose document has these values.
+def from_values(values: Mapping[str, Any], source: str) -> Recipe:
+    """Return the recipe whose document has these values; its problems have no lines."""
+    return from_layers([layer_of(values, source)], outside_with({}))
 
-    Relative paths start in `folder`, or else in the current directory.
+
+def layer_of(values: Mapping[str, Any], source: str, folder: Path | None = None) -> Layer:
+    """Return the layer with these values; relative paths start in `folder`, or else here.
 
     Raises:
         InvalidInput: a value cannot be written in a recipe.
-        RecipeError: the recipe is invalid; the problems have paths, but no lines.
     """
-    from flowctl.recipe.load import parse, validate
+    from flowctl.recipe.load import validate
 
     try:
         json.dumps(values, allow_nan=False)  # only a check: recipes hold what JSON can
     except (TypeError, ValueError, RecursionError) as error:
         raise InvalidInput(f"{source} contains a value that a recipe cannot: {error}") from error
-    spec = validate.from_values(
-        values,
-        source=source,
-        folder=str(folder or Path.cwd()),
-        read=source_text,
-        auto_concurrency=usable_cores(),
-        discover=discover,
-    )
-    return Recipe(
-        spec=spec, source=source, resumed=parse.resumed_sockets(values), has_pages="pages" in values
-    )
+    return validate.layer_of(values, source, str(folder or Path.cwd()))
 
 
 def from_spec(spec: NetworkSpec, source: str = "program") -> Recipe:

@@ -256,7 +256,8 @@ class TestExamples:
     def test_each_file_is_applied(self, run: Trials) -> None:
         both = run("apply -f recipe.yaml -f second.yaml -y -o name")
         assert both.out.split() == ["network/shop", "network/depot"]
-        assert "both describe depot" in run("apply -f second.yaml -f old.yaml -y").err
+        merged = run("apply -f second.yaml -f old.yaml -y -o name")
+        assert merged.out.split() == ["network/depot"]
 
     @pytest.mark.parametrize(
         ("line", "warning"),
