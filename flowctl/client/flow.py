@@ -325,6 +325,7 @@ class Flow:
         comment: str = "",
         canary: str | Literal[0] | None = None,
         decide_within: Duration = 0.0,
+        allow_older: bool = False,
     ) -> bool:
         """Apply recipes, and return whether anything changed.
 
@@ -339,18 +340,21 @@ class Flow:
 
         With a `canary` such as `"10%"`, new code gets that share of the runs until its verdict, for
         which `wait` waits; `0` overrides the `canary` of the recipe. After `decide_within` (default
-        15 minutes) it is undecided.
+        15 minutes) it is undecided. `allow_older` accepts a git commit older than the live one.
 
         Raises:
             RecipeError: the recipe is invalid. Nothing was changed.
             InvalidInput: the recipe is for another network than this flow.
-            Conflict: another user changed the network at the same time.
+            Conflict: another user changed the network at the same time, or during the wait.
             Withdrawn: with `wait`, the canary was withdrawn.
             Undecided: with `wait`, the canary got no verdict in time.
             TimedOut: with `wait`, the processors were not ready in time.
             Refused: the code does not exist, or was withdrawn and no `canary` is given; with
-                `wait`, a processor cannot start.
+                `wait`, a processor cannot start; the commit is that of a late pipeline.
         """
+        from flowctl.services.networks import release_order
+        from flowctl.services.networks.checkouts import with_checkout
+
         control = self._session.control.with_comment(comment)
         database.require_own_schema(control)
         if celery or django:
@@ -364,7 +368,8 @@ class Flow:
             self._refuse_other(parsed)
         timeout = timeout_seconds(timeout)
         with within(timeout or None):
-            plans = applying.plan(control, parsed_recipes)
+            plans = applying.plan(control, [with_checkout(parsed) for parsed in parsed_recipes])
+            plans = release_order.review(control, plans, may_refuse=True, allow_older=allow_older)
             share = None if canary is None else str(canary)
             plans = rollouts.with_canaries(control, plans, share, timeout_seconds(decide_within))
             plans = withdrawn_code.review(control, plans, may_refuse=canary is None)

@@ -52,7 +52,7 @@ def record_network_change(
     """
     if control.author is None:
         return act()
-    journal = control.store.journal
+    journal, checkout = control.store.journal, control.author.checkout
     recipe = changes if isinstance(changes, Changes) else None
     names = _with_settings(changes) if isinstance(changes, Changes) else changes
     parts = recipe.changes if recipe else ()
@@ -78,7 +78,7 @@ def record_network_change(
         served = (f"processor/{name}" for name in replaced)
         objects = tuple(dict.fromkeys((*entry.objects, *served)))
         result = entry.result or f"new workers for processor {first_of(replaced)}"
-        return value, replace(entry, objects=objects, result=result)
+        return value, replace(entry, objects=objects, result=result, checkout=checkout)
 
     return journal.keep(work)
 

@@ -30,6 +30,7 @@ from flowctl.model.addresses import address_of
 from flowctl.model.cluster.access import DAEMONS, Account, Right, Role, Token
 from flowctl.model.cluster.journal import Author
 from flowctl.model.ids import new_id
+from flowctl.model.networks.commit import Checkout
 from flowctl.services import priority_broker, requested_queues
 from flowctl.text import environments
 
@@ -153,6 +154,12 @@ class Control:
         if self.author is None:
             return self
         return replace(self, author=structs.replace(self.author, comment=comment))
+
+    def with_checkout(self, checkout: Checkout | None) -> Control:
+        """Return this control for a change of a recipe whose files have this git commit."""
+        if self.author is None:
+            return self
+        return replace(self, author=structs.replace(self.author, checkout=checkout))
 
     @property
     def broker(self) -> Broker:

@@ -324,8 +324,8 @@ ELSEWHERE = {
     "library update": "--overwrite",
     "up": "--agents --detach --slots",
     "down": "--force",
-    "plan": "--against --celery --django --sample --strict --task --timeout",
-    "apply": "--celery --django --strict",
+    "plan": "--against --allow-older --celery --django --sample --strict --task --timeout",
+    "apply": "--allow-older --celery --django --strict",
     "diff": "--celery --django",
     "export": "--celery --django",
     "ui": "--ascii --behind-proxy --bell --certificate --command --host --key --keymap --mouse --port "

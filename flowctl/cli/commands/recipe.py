@@ -40,7 +40,15 @@ from flowctl.recipe.syntax.times import moment, seconds
 from flowctl.render.basics.table import builtin
 from flowctl.render.networks.changes import diff_text, plan_document, plan_text
 from flowctl.services.control import Control
-from flowctl.services.networks import applying, recipes, rollouts, versions, withdrawn_code
+from flowctl.services.networks import (
+    applying,
+    recipes,
+    release_order,
+    rollouts,
+    versions,
+    withdrawn_code,
+)
+from flowctl.services.networks.checkouts import with_checkout
 from flowctl.services.networks.recipes import Plan
 from flowctl.services.object_names import the_network
 from flowctl.system import ssh_calls
@@ -85,6 +93,10 @@ Within = Annotated[
 ExitCode = Annotated[
     bool,
     typer.Option("--exit-code", help=f"Exit with code {exit_codes.CHANGES} if there are changes."),
+]
+AllowOlder = Annotated[
+    bool,
+    typer.Option("--allow-older", help="Accept a git commit that is older than the live one."),
 ]
 Strict = Annotated[
     bool,
@@ -142,6 +154,7 @@ def plan(
     ] = "",
     exit_code: ExitCode = False,
     strict: Strict = False,
+    allow_older: AllowOlder = False,
     canary: Share = None,
     against: Against = "",
     socket: NamedSockets = None,
@@ -163,6 +176,7 @@ def plan(
     with session.control() as control:
         plans = rollouts.with_canaries(control, applying.plan(control, parsed), canary)
         plans = withdrawn_code.review(control, plans, may_refuse=False)
+        plans = release_order.review(control, plans, may_refuse=False, allow_older=allow_older)
         plans = [recipes.with_affected(control, planned) for planned in plans]
         given_network.check_recipes(session, control, (), _networks(plans))
         warn(session, plans)
@@ -282,6 +296,7 @@ def apply(
     canary: Share = None,
     decide_within: Within = "",
     strict: Strict = False,
+    allow_older: AllowOlder = False,
     yes: Yes = False,
     wait: Wait = False,
     timeout: Timeout = "",
@@ -289,7 +304,9 @@ def apply(
     """Deploy an app or recipes, each in one transaction.
 
     Tasks and other objects that it no longer has are removed. On a terminal, the changes are shown
-    and confirmed first. Each change makes a new version: `flowctl versions` lists them.
+    and confirmed first. Each change makes a new version: `flowctl versions` lists them,
+    with their git commits. A commit that is older than the live one, as from a late pipeline, is
+    refused unless it was applied before.
 
     The scheduler promotes or withdraws a canary by its failures and durations. --wait then ends
     with the verdict: exit code 0 if it is promoted, 11 if withdrawn, 12 if undecided.
@@ -303,6 +320,7 @@ def apply(
         plans = _saved_plans(control, plan_file) if plan_file else applying.plan(control, parsed)
         changed = _networks(_changing(plans))
         given_network.check_recipes(session, control, changed, _networks(plans))
+        plans = release_order.review(control, plans, may_refuse=True, allow_older=allow_older)
         plans = rollouts.with_canaries(control, plans, canary, seconds(decide_within))
         # With --canary, even of 0, the code of a withdrawn canary causes only a warning.
         plans = withdrawn_code.review(control, plans, may_refuse=canary is None)
@@ -515,7 +533,7 @@ def _read(
     else:
         parsed = read(applied=applied)
     recipes.name_sources(recipe.spec for recipe in parsed)
-    return parsed
+    return [with_checkout(recipe) for recipe in parsed]
 
 
 def show_plans(

@@ -10,6 +10,7 @@ import msgspec
 from msgspec import Struct, structs
 
 from flowctl.model.addresses import QueueName
+from flowctl.model.networks.commit import Checkout
 from flowctl.model.networks.flow import NetworkSpec, Task
 from flowctl.model.networks.locks import Lock
 from flowctl.model.states import Desired
@@ -28,10 +29,16 @@ class Author(Struct, frozen=True, kw_only=True):
     """Changes with the same batch were made by one command and are undone together."""
     comment: str = ""
     """The reason that the user gives for the changes."""
+    checkout: Checkout | None = None
+    """The git commit of the recipe that the user applies."""
 
 
 FOLLOW = "follow"
 """The action of changes that a renaming in another network caused; they are undone with it."""
+SAME_FILES = "commit"
+"""The action of an apply that changed nothing but the commit of a network."""
+KEEP_CODE = ("scale", "rename", FOLLOW)
+"""Actions that make a version, after which a network still runs the same release."""
 RECIPE_KINDS = frozenset({"network", "processor", "socket", "plug", "agent", "deployment"})
 """The kinds of differences that make a new version of a network."""
 
@@ -109,6 +116,8 @@ class Entry(Struct, frozen=True, kw_only=True):
     """The version of the network that this change of its recipe made; 0 for other changes."""
     comment: str = ""
     """The reason that the user gave."""
+    checkout: Checkout | None = None
+    """The git commit of a version, if it is known."""
 
     @property
     def can_be_undone(self) -> bool:

@@ -19,7 +19,10 @@ def versions(entries: Sequence[Entry], now: datetime, processor: str = "") -> Ta
     def name(entry: Entry) -> str:
         return f"{entry.network}{processor and f'/{processor}'}@{entry.version}"
 
-    return build("versions", (Field("name", name), *_FIELDS), entries, now, name=name)
+    has_commits = any(entry.checkout for entry in entries)
+    commit = Field("commit", _commit, text=_commit_text, wide=not has_commits)
+    fields = (Field("name", name), *_FIELDS[:4], commit, *_FIELDS[4:])
+    return build("versions", fields, entries, now, name=name)
 
 
 def version_sheet(
@@ -30,6 +33,7 @@ def version_sheet(
         ("version", name),
         ("at", f"{clock_time(entry.at)} ({age(entry.at, now)} ago)"),
         ("who", entry.who),
+        ("commit", _commit_text(entry, is_full=True)),
         ("command", entry.command or "-"),
         ("comment", entry.comment or "-"),
         ("change", f"{entry.id} of flowctl history"),
@@ -46,11 +50,24 @@ def version_sheet(
     return Sheet(kind="version", name=name, properties=pairs, document=document, texts=texts)
 
 
+def _commit(entry: Entry) -> str | None:
+    return entry.checkout.commit if entry.checkout else None
+
+
+def _commit_text(entry: Entry, *, is_full: bool = False) -> str:
+    """Return the commit of a version, with `-dirty` as in `git describe` if files differed."""
+    if (checkout := entry.checkout) is None:
+        return "-"
+    name = checkout.commit if is_full else checkout.short_id
+    return f"{name}-dirty" if checkout.is_dirty else name
+
+
 _FIELDS = (
     Field("number", lambda entry: entry.version, right=True, wide=True),
     Field("network", wide=True),
     Field("at", show=age, title="AGE"),
     Field("who"),
+    Field("dirty", lambda entry: entry.checkout and entry.checkout.is_dirty, wide=True),
     Field("action", wide=True),
     Field("result", show=lambda value, _now: one_line(value, 70), title="CHANGE"),
     Field("comment", show=lambda value, _now: one_line(value, 60) or "-"),

@@ -32,6 +32,7 @@ from flowctl.services.networks import (
     environment_plans,
     outdated_copies,
     recipes,
+    release_order,
     renamed_queues,
     rollouts,
     webhook_addresses,
@@ -140,13 +141,17 @@ def carry_out(
 
     `action` is their name in the change log. With `wait`, it returns when the networks are in their
     desired state, and their canaries are promoted. For errors, see `recipes.apply`,
-    `rollouts.require_promotion` and `health.await_network`.
+    `rollouts.require_promotion`, `health.await_network` and `release_order.check_not_replaced`.
     """
     is_changed = False
     begun = list[Rollout]()
+    awaited = list[tuple[Plan, int]]()
     with within(timeout or None):
         since = health.before(control) if wait else health.NOTHING_BEFORE
         for planned in by_dependency(plans):
+            if wait:
+                last = release_order.last_version(control, planned.changes.network)
+                awaited.append((planned, last))
             has_changes = planned.changes.new or not planned.changes.is_empty
             applied = (apply if has_changes else _refresh)(control, planned, action)
             on_applied(applied)
@@ -165,11 +170,11 @@ def carry_out(
             if rollout.state is RolloutState.PROMOTED:
                 on_progress(rollout_reports.sentence(rollout))
         rollouts.require_promotion(verdicts)
-        awaited = plans if wait else ()
-        for planned in awaited:
+        for planned, last in awaited:
             reached = health.await_network(
                 control, planned.changes.network, since=since, timeout=timeout, on_change=report
             )
+            release_order.check_not_replaced(control, planned, last)
             on_progress(reached)
     return is_changed
 
@@ -213,6 +218,7 @@ def _refresh(control: Control, planned: Plan, action: str) -> Applied:
     """Carry out a plan without changes: update comments, and copies of other networks."""
     name = planned.changes.network
     done = "nothing to change"
+    release_order.record_commit(control, planned)
     with suppress(Denied):
         if recipes.apply_comments(control, planned, action):
             done = "comments changed"

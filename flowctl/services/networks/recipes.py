@@ -32,6 +32,7 @@ from flowctl.errors import (
 from flowctl.model.addresses import QueueName, has_network, network_in
 from flowctl.model.cluster.access import Right
 from flowctl.model.cluster.rollouts import PlannedRollout
+from flowctl.model.networks.commit import Checkout
 from flowctl.model.networks.flow import (
     Argument,
     Network,
@@ -118,6 +119,8 @@ class Recipe(msgspec.Struct, frozen=True, kw_only=True):
     """Those that its application looks up, and that have no value."""
     parameters: dict[str, tuple[Argument, ...]] = {}
     """Those of the tasks of its `App`, with their schemas, by socket."""
+    checkout: Checkout | None = None
+    """The git commit of its files; see `checkouts.with_checkout`."""
 
 
 class Plan(msgspec.Struct, frozen=True, kw_only=True):
@@ -135,6 +138,8 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True):
     """What is valid, but may not be what the user expects."""
     env_files: EnvFiles | None = None
     canary: PlannedRollout | None = None
+    live_commit: str | None = None
+    """The commit that `release_order.review` has found live; empty for none."""
 
     @property
     def words(self) -> Words:
@@ -567,6 +572,7 @@ def apply(control: Control, planned: Plan, action: str = "apply") -> Network:
         renamed_queues.follow_soon(control)  # first: a new socket may take a former name
 
     def act() -> Network:
+        check_live_commit(control, planned)
         upload(control, planned)
         store: Callable[..., Network] = control.store.flows.apply
         if action == "restore":
@@ -582,7 +588,7 @@ def apply(control: Control, planned: Plan, action: str = "apply") -> Network:
         return network
 
     applied = change_log.record_network_change(
-        control,
+        control.with_checkout(planned.recipe.checkout),
         planned.changes.network,
         action,
         _command(planned),
@@ -592,6 +598,19 @@ def apply(control: Control, planned: Plan, action: str = "apply") -> Network:
     )
     renamed_queues.follow_changes(control, planned.changes)
     return applied
+
+
+def check_live_commit(control: Control, planned: Plan) -> None:
+    """Raise `Conflict` if another commit was applied since the plan; call it in the transaction."""
+    checkout = planned.recipe.checkout
+    if checkout is None or planned.live_commit is None:
+        return
+    for live in control.store.journal.checkouts(planned.changes.network, limit=1):
+        if live.commit not in (planned.live_commit, checkout.commit):
+            raise Conflict(
+                f"commit {live.short_id} was applied to {planned.subject} since the plan was made",
+                remedy="apply again if this commit is the newer one",
+            )
 
 
 def upload(control: Control, planned: Plan) -> None:
@@ -686,6 +705,7 @@ def reload(control: Control, content: bytes, source: str = "FILE") -> list[Plan]
         spec = validate(old.recipe.spec, source=source)
         environment_plans.check_saved(control, spec, source)
         recipe = Recipe(spec=spec, source=old.recipe.source, resumed=old.recipe.resumed)
+        recipe = msgspec.structs.replace(recipe, checkout=old.recipe.checkout)
         fresh = plan(control, recipe, origin=Origin.VERSION)
         if fresh.revision != old.revision:
             raise Conflict(

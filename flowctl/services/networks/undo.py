@@ -20,6 +20,7 @@ from flowctl.model.addresses import is_trash
 from flowctl.model.cluster.access import Right
 from flowctl.model.cluster.journal import (
     FOLLOW,
+    SAME_FILES,
     DesiredState,
     Difference,
     Entry,
@@ -146,7 +147,7 @@ def due(control: Control) -> Due:
     """
     over = None
     for entry in change_log.history(control, who=control.who, limit=_RECENT):
-        if entry.undoes or entry.undone_by or entry.action == FOLLOW:
+        if entry.undoes or entry.undone_by or entry.action in (FOLLOW, SAME_FILES):
             continue
         if undoable := [other for other in _batch(control, entry) if other.can_be_undone]:
             return Due(entries=undoable, made=entry, over=over)

@@ -18,6 +18,7 @@ from msgspec import Struct, structs
 from flowctl.errors import InvalidInput, NotFound, Refused
 from flowctl.model.addresses import address_of, socket_prefix
 from flowctl.model.cluster.journal import RECIPE_KINDS, Difference, Entry
+from flowctl.model.networks.commit import Checkout
 from flowctl.model.networks.flow import NetworkSpec
 from flowctl.recipe.changes.diff import Changes, diff, differences, revert
 from flowctl.services.control import Control
@@ -219,9 +220,20 @@ def plan(control: Control, text: str) -> Plan:
     change: network_edits.Edit = lambda _present: target  # noqa: E731
     if place.processor:
         change = network_edits.with_processor_restored(target.processors[0])
-    return network_edits.edit(
+    planned = network_edits.edit(
         control, place.network, change, may_create=not place.processor, origin=Origin.VERSION
     )
+    recipe = structs.replace(planned.recipe, checkout=_restored_checkout(control, place))
+    return structs.replace(planned, recipe=recipe)
+
+
+def _restored_checkout(control: Control, place: VersionAddress) -> Checkout | None:
+    """Return the commit of a version; with one processor of it, the live commit, as modified."""
+    if place.processor:
+        live = control.store.journal.live_checkout(place.network)
+        return live and structs.replace(live, is_dirty=True)
+    changed = control.store.journal.since_version(place.network, place.number or 0)[1]
+    return changed[-1].checkout if place.number else None
 
 
 def restore(control: Control, text: str) -> Plan:

@@ -22,6 +22,7 @@ from flowctl.model.cluster.charts import Traffic
 from flowctl.model.cluster.extensions import SchedulerExtensions
 from flowctl.model.cluster.journal import Difference, Shift
 from flowctl.model.cluster.requests import RequestKind
+from flowctl.model.networks.commit import Checkout
 from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.state.db.fields import BytesColumn, EnumColumn, JsonColumn, TextColumn, TimeColumn
 from flowctl.state.db.tables import Table
@@ -450,6 +451,7 @@ class JournalRow(Table):
     # With a default, peewee would name it in the inserts of senders, which fail before the
     # migration.
     is_of_deleted = BooleanField()
+    checkout = JsonColumn(Checkout, null=True)
 
     class Meta:
         primary_key = False

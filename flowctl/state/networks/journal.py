@@ -24,6 +24,7 @@ from flowctl.model.cluster.journal import (
     Trash,
     reversed_differences,
 )
+from flowctl.model.networks.commit import Checkout
 from flowctl.model.networks.flow import NetworkSpec, Processor, Task
 from flowctl.model.networks.locks import Lock
 from flowctl.model.networks.nodes import ProcessorType
@@ -44,6 +45,7 @@ from flowctl.state.db.rows import (
 )
 from flowctl.state.db.tables import NetworkRow, ProcessorRow, TaskRow
 from flowctl.state.db.traffic_tables import JournalRow, TrashRow
+from flowctl.state.networks import version_commits
 from flowctl.state.networks.apply_changes import last_version, request_processor
 from flowctl.state.networks.locks import (
     locks,
@@ -210,6 +212,16 @@ class Journal(Repository):
             where.append(JournalRow.id < before)
         return self._entries(*where, limit=limit)
 
+    @reading
+    def checkouts(self, network: str, limit: int = 1000) -> list[Checkout]:
+        """Return the git commits that a network has run, newest first."""
+        return version_commits.recent(self.database, network, limit)
+
+    @reading
+    def live_checkout(self, network: str) -> Checkout | None:
+        """Return the git commit that a network runs; None if it is unknown."""
+        return version_commits.live(self.database, network)
+
     @snapshot
     def since_version(self, network: str, number: int) -> tuple[NetworkSpec | None, list[Entry]]:
         """Return a network (None if it is missing), and its recipe's changes from a version on.
@@ -370,12 +382,14 @@ class Journal(Repository):
 
     def _insert(self, entry: Entry) -> None:
         row = structs.asdict(entry) | {"shift": encode(entry.shift)}
-        del row["id"]
+        del row["id"], row["checkout"]  # the schema of 0.7.0, on which senders work, lacks it
+        checkout = entry.checkout
         if _is_version(entry):
+            checkout = version_commits.of_new_version(self.database, entry)
             earlier: Any = JournalRow.alias()  # numbered in the statement, which saves a query
             number = earlier.select(fn.COALESCE(fn.MAX(earlier.version), 0) + 1)
             row["version"] = number.where(earlier.network == entry.network)
-        insert(self.database, JournalRow, [row])
+        insert(self.database, JournalRow, [row | ({"checkout": checkout} if checkout else {})])
 
     def _restore_code(self, network: str, stale: Sequence[Task], fresh: Sequence[Task]) -> None:
         for task in (*(structs.replace(old, code="") for old in stale), *fresh):

@@ -48,7 +48,7 @@ from flowctl.state.db.rows import (
     write_stamp,
 )
 from flowctl.state.db.tables import DeploymentRow, ProcessorRow, RolloutRow, WorkerRow
-from flowctl.state.networks import embedded_networks, flow_queries
+from flowctl.state.networks import embedded_networks, flow_queries, version_commits
 from flowctl.state.networks.apply_changes import carry_out, last_version
 from flowctl.state.networks.flows import Flows
 from flowctl.state.networks.journal import Journal
@@ -202,7 +202,10 @@ class Rollouts(Repository):
                 return False, None
             changes = self._keep_one_side(rollout, is_promoted=state is RolloutState.PROMOTED)
             self._record(rollout, state, reason.partition("\n")[0])
-            return True, structs.replace(entry, differences=differences(changes))
+            stable = changes and version_commits.before_version(
+                self.database, rollout.network, rollout.version
+            )
+            return True, structs.replace(entry, differences=differences(changes), checkout=stable)
 
         return Journal(self.database).keep(work)
 
