@@ -9,10 +9,10 @@ import typer
 from msgspec import structs
 
 from flowctl.cli.frame.completion import complete_context
+from flowctl.cli.frame.handled_options import note_handled
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import print_message, show_done, show_sheet, show_table
 from flowctl.cli.frame.session import read_text, session_of
-from flowctl.cli.frame.settled import settle
 from flowctl.config.contexts import DEFAULT, Context
 from flowctl.config.paths import expand
 from flowctl.config.settings import load, redact
@@ -33,7 +33,7 @@ Name = Annotated[
 def ls(ctx: typer.Context) -> None:
     """List the contexts; a star marks the current one."""
     session = session_of(ctx)
-    settle("--context")
+    note_handled("--context")
     known_contexts = contexts.list_contexts(session.own_settings)
     current = session.own_settings.context
     rows = tuple(
@@ -81,7 +81,7 @@ def show(
     session = session_of(ctx)
     settings = session.own_settings
     if not name:
-        settle("--context")
+        note_handled("--context")
     context = contexts.find(settings, name or settings.context)
     document = contexts.document(context) | {"current": context.name == settings.context}
     chosen = {} if name else {"chosen": settings.origin["context"]}

@@ -19,6 +19,7 @@ from flowctl import exit_codes
 from flowctl.cli.frame import given_network
 from flowctl.cli.frame.completion import complete_network
 from flowctl.cli.frame.flags import OutputFormat
+from flowctl.cli.frame.handled_options import WARNINGS, note_handled
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import (
     emit,
@@ -33,7 +34,6 @@ from flowctl.cli.frame.output import (
 from flowctl.cli.frame.parameters import Celery, Django, Files, Timeout, Variables, Wait, Yes
 from flowctl.cli.frame.recipe_variables import given_variables
 from flowctl.cli.frame.session import Session, read_bytes, read_stdin, session_of
-from flowctl.cli.frame.settled import WARNINGS, settle
 from flowctl.cli.frame.streams import write_stderr
 from flowctl.errors import InvalidInput, Warned
 from flowctl.recipe.syntax.times import moment, seconds
@@ -493,7 +493,7 @@ def _show_text(session: Session, text: str) -> None:
     if session.flags.output in (OutputFormat.JSON, OutputFormat.JSONL) or session.flags.jq:
         show_document(recipes.document(text), session.flags)
     else:
-        settle("-o yaml")
+        note_handled("-o yaml")
         emit(text)
 
 

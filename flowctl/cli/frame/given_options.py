@@ -18,10 +18,10 @@ from flowctl import exit_codes
 from flowctl.cli.frame import effects
 from flowctl.cli.frame.effects import Changes, Effect, Network, Prints
 from flowctl.cli.frame.flags import Flags
+from flowctl.cli.frame.handled_options import HANDLED
 from flowctl.cli.frame.occurrences import Given, given_options, is_leading
 from flowctl.cli.frame.output import print_message, warn_ignored
 from flowctl.cli.frame.session import BEFORE_COMMAND, Session, session_of
-from flowctl.cli.frame.settled import SETTLED
 from flowctl.config.cluster_use import PARENT_NETWORK
 from flowctl.errors import InvalidInput
 from flowctl.render.basics.kinds import is_kind
@@ -33,7 +33,7 @@ _ENDS_WITH_OUTPUT = (exit_codes.OK, exit_codes.UNHEALTHY, exit_codes.CHANGES)
 _FOR_ROWS = ("--filter", "--sort", "--columns")
 _FOR_OUTPUT = (*_FOR_ROWS, "--output", "--jq")
 _NEVER_USED = {Prints.LISTING: (), Prints.DOCUMENT: _FOR_ROWS, Prints.TEXT: _FOR_OUTPUT}
-_SETTLED_BY_USE = (*_FOR_OUTPUT, "--context")
+_HANDLED_BY_USE = (*_FOR_OUTPUT, "--context")
 
 
 @contextmanager
@@ -67,9 +67,9 @@ def checked(ctx: typer.Context) -> Iterator[None]:
         yield
     except typer.Exit as end:
         if end.exit_code in _ENDS_WITH_OUTPUT:
-            _warn_of_unused(session.flags, given, _SETTLED_BY_USE, f"on this use of `{command}`")
+            _warn_of_unused(session.flags, given, _HANDLED_BY_USE, f"on this use of `{command}`")
         raise
-    _warn_of_unused(session.flags, given, _SETTLED_BY_USE, f"on this use of `{command}`")
+    _warn_of_unused(session.flags, given, _HANDLED_BY_USE, f"on this use of `{command}`")
 
 
 def _may_have_environment(given: Sequence[Given]) -> bool:
@@ -130,7 +130,7 @@ def _check_repeats(ctx: typer.Context, effect: Effect, given: Sequence[Given]) -
         name = replaced[0].name
         where = f"before another {last.name}{key}"
         warn_ignored(session_of(ctx).flags, {f"{name}{key}": True}, where)
-        SETTLED.discard(name)  # the last one may be unused too
+        HANDLED.discard(name)  # the last one may be unused too
 
 
 def _check_empty(session: Session, effect: Effect, given: Sequence[Given], has_names: bool) -> None:
@@ -193,11 +193,11 @@ def _check_confirmation(session: Session) -> None:
 
 
 def _warn_of_unused(flags: Flags, given: Sequence[Given], names: Sequence[str], where: str) -> None:
-    """Warn of those among some global options that are given, and not settled."""
+    """Warn of those among some global options that are given, and not handled."""
     # `graph --output` and `logs --context N` are options of these commands.
     global_ones = [one for one in given if one.is_global]
     for name in names:
         value = _last(global_ones, name)
         option = f"-o {value}" if name == "--output" else name
-        if value and option != "-o table" and option not in SETTLED:
+        if value and option != "-o table" and option not in HANDLED:
             warn_ignored(flags, {option: True}, where)

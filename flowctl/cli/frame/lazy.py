@@ -16,8 +16,8 @@ from typer.core import TyperCommand, TyperGroup
 
 from flowctl import exit_codes
 from flowctl.cli.frame.effects import EFFECTS, Changes
+from flowctl.cli.frame.handled_options import WARNINGS
 from flowctl.cli.frame.occurrences import note_words
-from flowctl.cli.frame.settled import WARNINGS
 from flowctl.cli.frame.streams import write_stderr
 from flowctl.cli.frame.typer_internals import type_label
 

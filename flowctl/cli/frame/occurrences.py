@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Container, Iterator, Sequence
 from typing import Any, NamedTuple
 
-from flowctl.cli.frame.settled import SETTLED
+from flowctl.cli.frame.handled_options import HANDLED
 
 _LEADING = f"{__name__}.leading"
 
@@ -28,7 +28,7 @@ class Given(NamedTuple):
 def note_words(ctx: Any, words: Sequence[str]) -> None:
     """Keep the options among the words of a command or of the root, before Typer parses them."""
     if ctx.parent is None:
-        SETTLED.clear()
+        HANDLED.clear()
     ctx.meta.setdefault(__name__, []).extend(_occurrences(ctx, words))
 
 

@@ -21,8 +21,8 @@ from typing import TYPE_CHECKING, Any
 from msgspec.structs import replace
 
 from flowctl.cli.frame.flags import Flags, OutputFormat, colorful
+from flowctl.cli.frame.handled_options import HANDLED, WARNINGS, note_handled
 from flowctl.cli.frame.output_filters import run_jq, shape_table
-from flowctl.cli.frame.settled import SETTLED, WARNINGS, settle
 from flowctl.cli.frame.streams import is_utf8, write_stderr
 from flowctl.errors import InvalidInput
 from flowctl.regex import lazy_compile
@@ -55,7 +55,7 @@ def emit_styled(text: str) -> None:
 
 def emit_json(text: str) -> None:
     """Write JSON to stdout; escape control characters and, without UTF-8, all non-ASCII ones."""
-    settle("-o json", "-o jsonl")
+    note_handled("-o json", "-o jsonl")
     encodable = (
         _OTHER.sub(lambda match: json.dumps(match[0])[1:-1], text)
         if not is_utf8(sys.stdout)
@@ -66,13 +66,13 @@ def emit_json(text: str) -> None:
 
 def emit_yaml(text: str) -> None:
     """Write YAML to stdout; if it is not UTF-8, escape non-ASCII characters."""
-    settle("-o yaml")
+    note_handled("-o yaml")
     emit(text if is_utf8(sys.stdout) else _OTHER.sub(lambda match: f"\\U{ord(match[0]):08x}", text))
 
 
 def emit_csv(text: str) -> None:
     """Write CSV to stdout, always in UTF-8: it has no escapes for characters."""
-    settle("-o csv")
+    note_handled("-o csv")
     if isinstance(sys.stdout, io.TextIOWrapper) and not is_utf8(sys.stdout):
         sys.stdout.reconfigure(encoding="utf-8", errors="backslashreplace")
     emit(text.replace("\r\n", "\n") if sys.stdout.isatty() else text)
@@ -91,7 +91,7 @@ def warn_ignored(flags: Flags, options: Mapping[str, object], where: str) -> Non
     """Warn of each option with a true value that it has no effect; `where` ends the sentence."""
     for option, value in options.items():
         if value:
-            settle(option)
+            note_handled(option)
             print_message(flags, f"warning: {option} has no effect {where}")
 
 
@@ -158,7 +158,7 @@ def show_pages(tables: Iterable[Table], flags: Flags) -> None:
     if is_queried_whole:
         show_document(listing(next(pages)), flags)
         return
-    settle(f"-o {flags.output}")
+    note_handled(f"-o {flags.output}")
     write = _WRITERS[flags.output]
     for _ in write(pages, flags):
         sys.stdout.flush()
@@ -282,7 +282,7 @@ def show_object(
 
 def show_names(names: Iterable[object]) -> None:
     """Write names, one per line."""
-    settle("-o name")
+    note_handled("-o name")
     emit("".join(f"{name}\n" for name in names))
 
 
@@ -290,7 +290,7 @@ def show_rows(values: Iterable[Any], flags: Flags) -> None:
     """Write values as CSV: keys of objects are columns, other values are in the column `value`."""
     from flowctl.portable.formats import tables
 
-    settle("-o csv")
+    note_handled("-o csv")
     rows = [
         value if isinstance(value, dict) else {"value": value} for value in map(builtin, values)
     ]
@@ -313,7 +313,7 @@ def item_writer(kind: str, flags: Flags) -> Iterator[Callable[[Sequence[Document
     """
     is_whole_query = bool(flags.jq) and flags.output is not OutputFormat.JSONL
     if is_for_programs(flags) and not flags.jq:
-        settle(f"-o {flags.output}")
+        note_handled(f"-o {flags.output}")
     pages: list[Table] = []
     # A writer pulls pages, but here they are pushed: `write` adds one page and lets the writer take
     # it. Advanced without a page, the writer ends the document.
@@ -352,12 +352,12 @@ def show_lines(values: Iterable[Any], flags: Flags) -> None:
     """
     if flags.output is OutputFormat.CSV:
         raise InvalidInput("-o csv cannot follow changes", remedy="use -o jsonl")
-    if flags.output is OutputFormat.YAML and "-o yaml" not in SETTLED:
+    if flags.output is OutputFormat.YAML and "-o yaml" not in HANDLED:
         warn_ignored(flags, {"-o yaml": True}, "on lines of JSON")
     if not flags.jq:
         emit_json("".join(json_line(value) for value in values))
         return
-    settle("--jq", "-o json", "-o jsonl")
+    note_handled("--jq", "-o json", "-o jsonl")
     results = [result for value in values for result in run_jq(builtin(value), flags.jq)]
     for result in results:
         if isinstance(result, str):
@@ -399,7 +399,7 @@ def json_line(value: Any) -> str:
 
 def grid(table: Table, flags: Flags) -> str:
     """Return a table as text; without rows, the text is empty, so that pipes get no header."""
-    settle("-o wide")
+    note_handled("-o wide")
     if not table.rows:
         return ""
     wide = flags.output is OutputFormat.WIDE
@@ -485,7 +485,7 @@ def colorize_status(line: str) -> str:
 
 def sheet_text(sheet: Sheet, flags: Flags) -> str:
     """Return everything about one object as text."""
-    settle("-o wide")
+    note_handled("-o wide")
     width = max((len(key) for key, _ in sheet.properties), default=0) + 1
     properties = ((printable(key), harmless(value)) for key, value in sheet.properties)
     parts = ["".join(f"{key + ':':<{width}}  {value}\n" for key, value in properties)]

@@ -8,7 +8,7 @@ from typing import Any
 from msgspec.structs import replace
 
 from flowctl.cli.frame.flags import Flags
-from flowctl.cli.frame.settled import settle
+from flowctl.cli.frame.handled_options import note_handled
 from flowctl.errors import InvalidInput
 from flowctl.render.basics.columns import Pick, column_keys, only, pick_columns, sort_table
 from flowctl.render.basics.filters import parse
@@ -21,7 +21,7 @@ def shape_table(table: Table, flags: Flags) -> Table:
     Raises:
         InvalidInput: it has no such column.
     """
-    settle("--filter", "--sort", "--columns")
+    note_handled("--filter", "--sort", "--columns")
     if flags.filter:
         table = _filter_rows(table, flags.filter)
     if flags.sort:

@@ -6,8 +6,8 @@ import sys
 from collections.abc import Iterable
 
 from flowctl.cli.frame.flags import Flags, OutputFormat
+from flowctl.cli.frame.handled_options import note_handled
 from flowctl.cli.frame.output import emit, emit_json, print_message, show_document, show_rows
-from flowctl.cli.frame.settled import settle
 from flowctl.model.calls.values import JSON, Value, unmarked_value
 from flowctl.portable.formats.references import MARK, whole_reference
 from flowctl.render.basics.message_bodies import with_descriptions
@@ -25,7 +25,7 @@ def write_result(control: Control, result: Value, flags: Flags) -> None:
         value = body_value(whole_result(control, result))
         show_rows(value if isinstance(value, list) else [value], flags)
     elif sys.stdout.isatty():
-        settle("-o jsonl")
+        note_handled("-o jsonl")
         shown = with_descriptions(result)
         emit(harmless(shown.body.decode(errors="replace")).rstrip("\n") + "\n")
         if shown is not result:

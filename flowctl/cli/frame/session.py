@@ -15,7 +15,7 @@ from typing import BinaryIO
 import typer
 
 from flowctl.cli.frame.flags import Flags
-from flowctl.cli.frame.settled import settle
+from flowctl.cli.frame.handled_options import note_handled
 from flowctl.cli.frame.streams import write_stderr
 from flowctl.clock import within
 from flowctl.config.settings import Settings, load
@@ -55,7 +55,7 @@ class Session:
     @cached_property
     def settings(self) -> Settings:
         """The settings, overridden by the command line."""
-        settle("--context")
+        note_handled("--context")
         return load(overrides=self._overrides)
 
     @cached_property

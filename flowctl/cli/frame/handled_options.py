@@ -6,11 +6,11 @@ output format has the form `-o json`.
 
 from __future__ import annotations
 
-SETTLED: set[str] = set()
+HANDLED: set[str] = set()
 WARNINGS: list[str] = []
 """All warnings of the command so far, also those that `--quiet` has suppressed."""
 
 
-def settle(*options: str) -> None:
+def note_handled(*options: str) -> None:
     """Note that these options need no further warning."""
-    SETTLED.update(options)
+    HANDLED.update(options)
