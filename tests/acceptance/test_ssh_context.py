@@ -188,6 +188,14 @@ def test_errors_keep_their_exit_codes_and_positions(runner: Runner) -> None:
     (runner.project / "bad.yaml").unlink()
 
 
+def test_files_are_merged_with_the_variables_of_the_runner(runner: Runner) -> None:
+    more = runner.folder / "more.yaml"
+    more.write_text("variables: {a: {shell: REGION}}\ndescription: ${a} ${b}\n")
+    line = ("export", "--from", "shop:app", "-f", str(more), "--var=b=c")
+    assert "description: south c\n" in runner.ok(*line, REGION="south")
+    assert "more.yaml:1:13: variables.a" in runner.fails(exit_codes.BAD_INPUT, *line, REGION="")
+
+
 def test_a_saved_plan_is_written_and_applied_from_the_runner(runner: Runner) -> None:
     plan = str(runner.folder / "saved.plan")
     runner.ok("plan", runner.write_recipe("saved"), f"--out={plan}")

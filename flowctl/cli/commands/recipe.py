@@ -477,6 +477,8 @@ def _show_merged(session: Session, parsed: Sequence[recipes.Recipe]) -> None:
     if others:
         sources = ", ".join(found.source for found in parsed)
         raise InvalidInput(f"found {len(parsed)} recipes", remedy=f"name one of {sources}")
+    given_network.warn_of_others(session, [recipe.spec.name])
+    warn_ignored(session.flags, {"--environment": session.flags.environment}, "on a merged recipe")
     for warning in recipe.warnings:
         print_message(session.flags, f"warning: {warning}")
     _show_text(session, recipes.text(recipe))

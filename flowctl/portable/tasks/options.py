@@ -31,7 +31,8 @@ class NetworkOptions(Environment, total=False):
     """`balanced`, `efficient`, or the name of an extension."""
     description: str
     run_as: str
-    variables: Mapping[str, str]
+    variables: Mapping[str, str | Mapping[str, str]]
+    """A text, or `{"shell": NAME, "default": TEXT}`."""
     agents: Mapping[str, Mapping[str, Json]]
     nodes: Mapping[str, Mapping[str, Json]]
     deployments: Mapping[str, Mapping[str, Json]]

@@ -16,6 +16,7 @@ import pytest
 from flowctl import Flow, LocalFlow
 from flowctl.services.local.fresh_recipes import RecipeReader, Refinement
 from tests import warm_cli
+from tests.acceptance.test_django_tasks import programs_of
 from tests.projects import write
 
 Run = Callable[..., Any]
@@ -101,6 +102,20 @@ def test_a_file_refines_a_celery_application(run: Run) -> None:
     assert "jobs--staging" in run("--environment staging plan --celery merged_tasks -f live.yaml")
     Path("live.yaml").write_text("network: other")
     assert "the application uses jobs" in run(line, 2)
+
+
+@pytest.mark.slow
+def test_a_file_refines_a_django_project(run: Run) -> None:
+    for package in programs_of("django_tasks").parent.glob("lib/*/site-packages/django_*"):
+        Path(package.name).symlink_to(package)
+    settings = 'INSTALLED_APPS = ["letters"]\nTASKS = {"default": {"BACKEND": "flowctl.django.TaskBackend"}}'
+    tasks = "from django_tasks import task\n@task\ndef post(): pass"
+    live = "processors: {default: {concurrency: 7}}"
+    files = {"site_settings.py": settings, "letters/__init__.py": "", "letters/tasks.py": tasks}
+    write(Path.cwd(), files | {"live.yaml": live})
+    found = run("export --django site_settings -f live.yaml -o json")["processors"]["default"]
+    assert found["concurrency"] == 7
+    assert "letters-tasks-post" in found["sockets"]
 
 
 @pytest.mark.slow
