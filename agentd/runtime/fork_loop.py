@@ -69,6 +69,9 @@ class ForkLoop:
         """Return the head of FORKED, or None in the new executor."""
         self._hooks.before_fork()
         close_django_connections()  # a hook may have opened one
+        if obstacles := self._import.fatal_obstacles():
+            # The worker replaces this server. Closed descriptors would look like an exit to it.
+            return {"error": f"a signal handler or control command has left {obstacles[0]}"}
         return self._forker.fork(token, descriptors)
 
     def _next_request(self) -> tuple[str, list[int]] | None:

@@ -1,8 +1,10 @@
-"""Finds what a forked process would lose or share: threads, connections and open files."""
+"""Finds what a forked process would lose or share: threads, connections and open files.
+
+Each obstacle is a phrase that continues "the import leaves".
+"""
 
 from __future__ import annotations
 
-import fcntl
 import gc
 import os
 import socket
@@ -12,18 +14,28 @@ from collections.abc import Collection
 from contextlib import suppress
 
 from . import greenlets
+from .log_files import is_appending, is_locked
+from .native_threads import python_threads, unsafe_libraries
 from .process import open_descriptors
 
 _STATELESS = ("/dev/null", "/dev/zero", "/dev/random", "/dev/urandom")
 
 
-def find_obstacles(own: Collection[int]) -> list[str]:
-    """Return a phrase for each obstacle; `own` are the descriptors from before the import."""
+def find_fatal_obstacles(own_threads: Collection[int]) -> list[str]:
+    """Return the obstacles that Python code cannot repair after a fork."""
     if library := greenlets.library():
         return [f"the patches of {library}"]
-    others = (thread for thread in threading.enumerate() if thread is not threading.main_thread())
-    obstacles = [f'the thread "{thread.name}"' for thread in others]
-    for descriptor in sorted(open_descriptors().difference(own)):
+    return [f"threads of {library}" for library in unsafe_libraries(own_threads)]
+
+
+def find_obstacles(own_threads: Collection[int], own_descriptors: Collection[int]) -> list[str]:
+    """Return all obstacles, the fatal ones first; the arguments are from before the import."""
+    obstacles = find_fatal_obstacles(own_threads)
+    if greenlets.library():
+        return obstacles
+    others = (thread for thread in python_threads() if thread is not threading.main_thread())
+    obstacles += [f'the thread "{thread.name}"' for thread in others]
+    for descriptor in sorted(open_descriptors().difference(own_descriptors)):
         with suppress(OSError):  # a thread has closed it
             obstacles.append(_describe(descriptor))
     return list(dict.fromkeys(filter(None, obstacles)))
@@ -37,11 +49,15 @@ def has_temporary_folder() -> bool:
 
 
 def _describe(descriptor: int) -> str:
-    """Return what a descriptor refers to; empty if processes can share it, as they can a log."""
+    """Return what a descriptor refers to; empty if each executor can use it, as it can a log."""
     target = os.readlink(f"/proc/self/fd/{descriptor}")
     if target.startswith("socket:"):
         return _describe_socket(descriptor)
-    if target in _STATELESS or fcntl.fcntl(descriptor, fcntl.F_GETFL) & os.O_APPEND:
+    if target in _STATELESS:
+        return ""
+    if is_locked(descriptor):
+        return f"a lock on {target}"
+    if is_appending(descriptor) and os.access(f"/proc/self/fd/{descriptor}", os.W_OK):
         return ""
     if target.startswith("/"):
         return f"the open file {target}"

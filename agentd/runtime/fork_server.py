@@ -56,25 +56,34 @@ class ForkServer:
         """After the import: become a fork server if that is desired and safe.
 
         Then this returns only in the forked executors, and the hooks run in the server. Code that
-        `expects_forks` is forked in spite of threads and connections. Only the first call counts.
+        `expects_forks` is forked in spite of Python's threads, connections and files, but not of
+        fatal obstacles. Only the first call counts.
         """
         mode, self._mode = self._mode, ""
         if mode == FORK_MEASURE:
             self.report = self._import.avoidable_cost()
         if not mode or self._forker is None:
             return
-        is_desired = mode == FORK_ALWAYS or expects_forks
-        obstacles = self._import.obstacles() if is_desired else []
-        is_server = is_desired and not self._import.forbids_forks(obstacles, expects_forks)
-        if is_server:
-            hooks.on_start()
-        elif mode == FORK_ALWAYS:
-            self.report = {"fork_obstacles": obstacles}
+        is_server = False
+        tolerated: list[str] = []
+        if mode == FORK_ALWAYS or expects_forks:
+            tolerated = self._import.obstacles() if expects_forks else []
+            is_server = self._start_server(expects_forks, hooks)
         self._forker.end_import()
         if self._offer.answer(self._forker, self._import):
             return  # in the executor of the other worker
         if is_server:
-            ForkLoop(self._forker, self._import, hooks).run(obstacles)
+            ForkLoop(self._forker, self._import, hooks).run(tolerated)
+
+    def _start_server(self, expects_forks: bool, hooks: ServerHooks) -> bool:
+        """Run `on_start` if forks are safe; return whether they still are, or else report why."""
+        obstacles = self._import.fatal_obstacles() if expects_forks else self._import.obstacles()
+        if not obstacles:
+            hooks.on_start()
+            obstacles = self._import.fatal_obstacles()  # the hook may have loaded a model
+        if obstacles:
+            self.report = {"fork_obstacles": obstacles}
+        return not obstacles
 
     def end_offer(self) -> None:
         """After a failed import: let no other worker wait for it."""

@@ -7,7 +7,7 @@ import sys
 import time
 from contextlib import suppress
 
-from .process import open_descriptors, private_memory
+from .process import open_descriptors, private_memory, thread_ids
 
 _HEAVY_BYTES = 20 << 20
 _HEAVY_SECONDS = 1.0
@@ -19,6 +19,7 @@ class ImportWatch:
 
     def __init__(self) -> None:
         self._descriptors = open_descriptors()
+        self._threads = thread_ids()
         self._memory = private_memory()
         self._cpu_seconds = time.process_time()
 
@@ -37,16 +38,16 @@ class ImportWatch:
         gc.collect()  # garbage may have open files
         return self._find_obstacles()
 
-    def forbids_forks(self, obstacles: list[str], expects_forks: bool) -> bool:
-        """Return whether these obstacles prevent a fork server."""
-        from . import greenlets
+    def fatal_obstacles(self) -> list[str]:
+        """Describe the obstacles with which forked executors can hang, whatever the code does."""
+        from .fork_obstacles import find_fatal_obstacles  # most executors never need it
 
-        return bool(obstacles and (greenlets.library() or not expects_forks))
+        return find_fatal_obstacles(self._threads)
 
     def _find_obstacles(self) -> list[str]:
-        from .fork_obstacles import find_obstacles  # most executors never need it
+        from .fork_obstacles import find_obstacles
 
-        return find_obstacles(self._descriptors)
+        return find_obstacles(self._threads, self._descriptors)
 
 
 def close_django_connections() -> None:

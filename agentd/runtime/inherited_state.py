@@ -8,7 +8,9 @@ import sys
 import weakref
 from typing import Any
 
+from .log_files import open_again
 from .orderly_exit import BUFFERED, flush_files_at_exit, frozen_files
+from .process import open_descriptors
 from .random_generators import SeedWatch, generator_kinds, renew_seeds
 
 
@@ -27,7 +29,8 @@ class InheritedState:
         gc.freeze()
 
     def renew(self) -> None:
-        """In a new executor: seed the random generators, and leave the exit to the fork server."""
+        """In a new executor: renew seeds and log files, and leave the exit to the fork server."""
+        open_again(open_descriptors())
         renew_seeds(self._unseeded)
         # As in `multiprocessing`: a handler from the import may remove what other executors use.
         atexit._clear()  # noqa: SLF001

@@ -76,6 +76,11 @@ def open_descriptors() -> set[int]:
     return {int(name) for name in listed if os.path.lexists(f"/proc/self/fd/{name}")}
 
 
+def thread_ids() -> set[int]:
+    """Return the kernel's IDs of all threads of this process."""
+    return set(map(int, os.listdir("/proc/self/task")))
+
+
 def lift(number: int) -> int:
     """Move a file to a high descriptor that child processes do not inherit."""
     soft = resource.getrlimit(resource.RLIMIT_NOFILE)[0]

@@ -12,9 +12,12 @@ from typing import Any
 import psutil
 import pytest
 
+from flowctl.features.monitoring.services import overview
 from flowctl.system import procfs
 from tests.cluster import Cluster, until
 from tests.cluster_fixtures import start_cluster
+from tests.forked_pool import OPENMP, need_openmp
+from tests.projects import write
 
 CODE = """
 import os, sys, threading, time
@@ -36,6 +39,22 @@ def which(gate: str = "") -> dict:
         time.sleep(0.05)
     found = {"import": IMPORT, "started": STARTED, "pid": os.getpid(), "worker": os.getppid()}
     return {**found, "level": os.environ.get("LEVEL"), "python": sys.executable}
+"""
+CELERY = """
+import os
+from celery import Celery, signals
+app = Celery("models")
+app.conf.broker_transport = "flowctl.celery:Transport"
+IMPORT, READY = os.getpid(), []
+
+@signals.worker_ready.connect
+def ready(**_):
+    READY.append(1)
+
+@app.task
+def predict():
+    in_parallel()
+    return {"is_forked": IMPORT != os.getpid(), "ready": len(READY)}
 """
 
 
@@ -116,3 +135,38 @@ def test_a_canary_has_a_separate_server(cluster: Cluster, tmp_path: Path) -> Non
     assert imports["old"] != imports["new"]
     cluster.flowctl("-n", "forks", "rollout", "abort")
     until(lambda: not procfs.exists(imports["new"]), "the end of the canary's server")
+
+
+@pytest.mark.parametrize(
+    "loading",
+    ["in_parallel()", "signals.worker_ready.connect(lambda **_: in_parallel(), weak=False)"],
+    ids=["import", "worker_ready"],
+)
+def test_a_prefork_pool_is_not_forked_with_threads_of_a_c_library(
+    cluster: Cluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, loading: str
+) -> None:
+    need_openmp()
+    monkeypatch.chdir(write(tmp_path / "project", {"models.py": OPENMP + CELERY + loading}))
+    cluster.flowctl("apply", "--celery", "celery -A models worker -c 1", "-y", "--wait")
+    result = cluster.flowctl("-n", "models", "call", "celery.models-predict", "--timeout", "30s")
+    assert json.loads(result) == {"is_forked": False, "ready": 1}
+    refusal = "executors are not forked, because the import leaves threads of libgomp"
+    until(lambda: refusal in cluster.invoke("-n", "models", "status").stdout, "the finding")
+    with cluster.control() as control:
+        shown = overview.read(control, "models").findings  # what the cockpit shows
+    assert any(
+        refusal in finding.text and "worker_process_init" in finding.remedy for finding in shown
+    )
+    cluster.flowctl("delete", "network", "models", "--purge", "-y")
+
+
+def test_a_server_refuses_a_fork_after_a_handler_has_started_such_threads(
+    cluster: Cluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    need_openmp()
+    loading = "signals.worker_before_create_process.connect(lambda **_: in_parallel(), weak=False)"
+    monkeypatch.chdir(write(tmp_path / "project", {"models.py": OPENMP + CELERY + loading}))
+    cluster.invoke("apply", "--celery", "celery -A models worker -c 1", "-y")
+    refusal = "a signal handler or control command has left threads of libgomp"
+    until(lambda: refusal in cluster.invoke("-n", "models", "status").stdout, "the error")
+    cluster.flowctl("delete", "network", "models", "--purge", "-y")

@@ -53,6 +53,7 @@ class Worker(WorkController):  # type: ignore[misc]
         self.startup_time = datetime.now(timezone.utc)  # noqa: TID251 - for Celery's `info`
         self._process_sender = self.hostname if celery.VERSION >= (5, 7) else None
         self._stderr = _Stderr()
+        self._is_announced = False
 
     @property
     def is_beat(self) -> bool:
@@ -146,8 +147,9 @@ class Worker(WorkController):  # type: ignore[misc]
             logging.getLogger("flowctl").warning("bootsteps do not run: %s", ", ".join(names))
 
     def announce(self) -> None:
-        """Report that tasks can run."""
-        if not (fork_server.is_forked or self.is_beat):
+        """Report once that tasks can run; a fork server does it for its executors."""
+        if not (self._is_announced or self.is_beat):
+            self._is_announced = True
             signals.worker_ready.send(sender=self)
 
     def _before_fork(self) -> None:

@@ -10,6 +10,9 @@ from flowctl.model.networks.flow import Processor
 from flowctl.planning.findings import about
 from flowctl.text.formatting import duration, plural, size
 
+_REMEDY = "move that into `on_start`, or remove `fork_executors`"
+_CELERY_REMEDY = "move that into a handler of `worker_process_init`, or set `fork_executors: false`"
+
 
 def has_findings(worker: Worker) -> bool:
     """Return whether `of_executors` needs a worker."""
@@ -54,11 +57,10 @@ def _of_forks(processor: Processor, reports: Sequence[ForkReport]) -> Finding:
             f"{processor.name}: the import leaves {inherited}; forked executors share "
             "connections and files, and lose threads"
         )
-        remedy = "move that into a handler of `worker_process_init`, or set `fork_executors: false`"
-        return about(processor, text, remedy)
+        return about(processor, text, _CELERY_REMEDY)
     if obstacles := max(report.obstacles for report in reports):
         text = f"{processor.name}: executors are not forked, because the import leaves {obstacles}"
-        return about(processor, text, "move that into `on_start`, or remove `fork_executors`")
+        return about(processor, text, _CELERY_REMEDY if processor.spec.source.celery else _REMEDY)
     memory = size(sum(report.saved_bytes for report in reports))
     seconds = duration(sum(report.saved_seconds for report in reports))
     text = (

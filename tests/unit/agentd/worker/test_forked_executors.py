@@ -2,117 +2,25 @@
 
 from __future__ import annotations
 
-import ctypes
-import json
 import os
 import signal
-import sys
 import time
-from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
 
 import pytest
-from msgspec.structs import replace
 
-from agentd.execution.identity import Identity
-from agentd.execution.launch import is_marked, reap_orphans
-from agentd.worker.call.routing import CallEnd
+from agentd.execution.launch import is_marked
 from agentd.worker.executors import fork_servers
-from agentd.worker.executors.executor import Executor
-from agentd.worker.executors.executor_setup import make_executor
 from agentd.worker.executors.pool import EARLY_RENEWALS, REPEATS_SHOWN
 from flowctl.model.cluster.fleet import ForkReport
-from flowctl.model.networks.flow import Source, SourceKind
 from flowctl.model.networks.limits import Replacement
 from flowctl.system import procfs
-from tests import executor_harness
-from tests.agent_transcript import make_assignment
-from tests.flows import item, route
+from tests import forked_pool
+from tests.forked_pool import OPENMP, Start, need_openmp
 
 MIB = 1 << 20
-SUBREAPER = 36
-CODE = """
-import atexit, os, random, signal, socket, tempfile, threading, time
-IMPORT = os.getpid()
-generator = random.Random()
-folder = tempfile.TemporaryDirectory()
-kept = []
-{}
-def rows(order):
-    print("in", os.getpid())
-    if order == "await":
-        return later()
-    return {{"import": IMPORT, "pid": os.getpid(), "value": eval(order)}}
-"""
-
-
-class Stand(executor_harness.Stand):
-    def __init__(self, folder: Path, executors: int, imported: str, **settings: Any) -> None:
-        source = Source(kind=SourceKind.CODE, code=CODE.format(imported))
-        found = make_assignment()
-        spec = replace(found.processor.spec, source=source, **settings)
-        self.calls_per_executor = spec.calls_per_executor
-        self.assignment = replace(found, processor=replace(found.processor, spec=spec), sockets=())
-        self.identity = Identity(
-            worker="w1", deployment="parse.deploy1", network="shop", agent="a1",
-            python=sys.executable, status=str(folder / "w1.status"), token=os.urandom(16).hex(),
-        )  # fmt: skip
-        super().__init__(folder, executors)
-
-    def _make(self, number: int) -> Executor | None:
-        return make_executor(self.assignment, self.identity, self.callbacks, self.clock, number)
-
-    def turn_until(self, condition: Callable[[], object]) -> None:
-        """Wait with the ticks of a worker, which start executors."""
-
-        def has_happened() -> object:
-            self.crew.maintain(0.0)
-            self.crew.supervise()
-            return condition()
-
-        super().turn_until(has_happened)
-
-    def run(self, *orders: str) -> list[CallEnd]:
-        """Run calls at the same time."""
-        self.turn_until(lambda: self.crew.pool.is_idle)
-        self.ended.clear()
-        for number, order in enumerate(orders):
-            body = json.dumps(order).encode()
-            assert self.crew.take(item(route(), call_id=f"c{number}", body=body))
-        self.crew.flush()
-        self.turn_until(lambda: len(self.ended) == len(orders))
-        return [outcome for _, outcome in self.ended]
-
-    def results(self, *orders: str) -> list[dict[str, Any]]:
-        outcomes = self.run(*orders)
-        assert [outcome.failure for outcome in outcomes] == [None] * len(orders)
-        return [json.loads(outcome.result.body) for outcome in outcomes]
-
-    @property
-    def server(self) -> int:
-        return self.crew.pool.forks.current.process.pid
-
-
-Start = Callable[..., Stand]
-
-
-@pytest.fixture
-def start(tmp_path: Path) -> Iterator[Start]:
-    stands: list[Stand] = []
-
-    def make(executors: int = 2, imported: str = "", **settings: Any) -> Stand:
-        stands.append(Stand(tmp_path, executors, imported, **{"fork_executors": True, **settings}))
-        return stands[-1]
-
-    ctypes.CDLL(None).prctl(SUBREAPER, 1, 0, 0, 0)
-    yield make
-    for stand in stands:
-        stand.crew.close()
-        token = stand.identity.token
-        assert [entry for entry in procfs.process_table() if is_marked(entry.pid, token)] == []
-    ctypes.CDLL(None).prctl(SUBREAPER, 0, 0, 0, 0)
-    reap_orphans(())
+start = forked_pool.start
 
 
 @pytest.mark.slow
@@ -170,13 +78,56 @@ def test_a_crash_has_its_status_and_kills_only_its_own_descendants(start: Start)
         ("t = threading.Thread(target=time.sleep, args=[60], name='poll', daemon=True); t.start()", 'the thread "poll"'),
         ("s = socket.create_server(('127.0.0.1', 0)); c = socket.create_connection(s.getsockname())", "a connection to 127.0.0.1:"),
         ("f = open('table', 'w')", "/table"),
+        ("import fcntl; f = open('log', 'a'); fcntl.flock(f, fcntl.LOCK_SH)", "a lock on /"),
     ],
-    ids=["thread", "connection", "file"],
+    ids=["thread", "connection", "file", "lock"],
 )  # fmt: skip
 def test_what_the_import_leaves_prevents_forks(start: Start, imported: str, named: str) -> None:
     stand = start(imported=imported)
     assert all(result["import"] == result["pid"] for result in stand.results("0", "0"))
     assert named in stand.crew.pool.forks.report(2).obstacles
+
+
+@pytest.mark.slow
+def test_threads_of_a_c_library_prevent_forks(start: Start) -> None:
+    need_openmp()
+    stand = start(1, OPENMP + "in_parallel()")
+    (result,) = stand.results("in_parallel()")
+    assert result["import"] == result["pid"]
+    assert stand.crew.pool.forks.report(1) == ForkReport(obstacles="threads of libgomp")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "used",
+    ["", "import numpy; numpy.ones((500, 500)) @ numpy.ones((500, 500))"],
+    ids=["unused", "numpy"],
+)
+def test_a_c_library_that_survives_forks_is_forked(start: Start, used: str) -> None:
+    need_openmp()
+    stand = start(1, OPENMP + used)
+    assert stand.results("in_parallel()")[0]["import"] == stand.server
+
+
+@pytest.mark.slow
+def test_forks_are_not_recommended_with_threads_of_a_c_library(start: Start) -> None:
+    need_openmp()
+    imported = OPENMP + "in_parallel(); table = b'x' * (60 << 20)"
+    assert start(1, imported, fork_executors=None).crew.pool.forks.report(8) is None
+
+
+@pytest.mark.slow
+def test_executors_do_not_share_the_lock_of_a_log_file(start: Start) -> None:
+    imported = (
+        "import fcntl; log = open('log', 'a')\n"
+        "def lock():\n"
+        "    try: return fcntl.flock(log, fcntl.LOCK_EX | fcntl.LOCK_NB) or 'held'\n"
+        "    except BlockingIOError: return 'refused'"
+    )
+    stand = start(2, imported)
+    results = stand.results("lock()", "lock()")
+    assert {result["import"] for result in results} == {stand.server}
+    assert sorted(result["value"] for result in results) == ["held", "refused"]
 
 
 @pytest.mark.slow
