@@ -13,7 +13,7 @@ SUBMAKE = $(MAKE) --no-print-directory
 unexport PYTHONDONTWRITEBYTECODE
 
 .PHONY: help install demo test test-slow test-newest check servers programs format bench figures reference docs simulate mutants chaos faults screens versions clean
-.PHONY: .quick-servers .oldest-tests .hosts-tests .slow-tests
+.PHONY: .quick-servers .oldest-tests .hosts-tests .libraries-tests .slow-tests
 .DEFAULT_GOAL := help
 
 help:  ## List the targets
@@ -68,9 +68,9 @@ check: $(VENV)/.installed-dev  ## Check format, lint, import rules and types
 	$(BIN)/mypy
 
 PART := slow oldest
-PARALLEL_PARTS = $(filter-out oldest hosts,$(PART))
+PARALLEL_PARTS = $(filter-out oldest hosts libraries,$(PART))
 test-slow: $(VENV)/.installed-dev  ## Run all other tests (PART="kills ssh" selects parts; see CONTRIBUTING.md)
-	@$(SUBMAKE) --keep-going $(patsubst %,.%-tests,$(filter oldest hosts,$(PART))) $(if $(PARALLEL_PARTS),.slow-tests)
+	@$(SUBMAKE) --keep-going $(patsubst %,.%-tests,$(filter oldest hosts libraries,$(PART))) $(if $(PARALLEL_PARTS),.slow-tests)
 
 OLDEST_COCKPIT := $(patsubst %,tests/tui/test_tui_%.py,basics keyboard textual_internals themes)
 .oldest-tests: $(VENV)-lowest/.installed
@@ -81,6 +81,11 @@ OLDEST_COCKPIT := $(patsubst %,tests/tui/test_tui_%.py,basics keyboard textual_i
 	@sh .ci/servers hosts
 	$(PY) -m tests.bare_hosts.downloads
 	$(PY) -m pytest -v -s tests/bare_hosts
+
+.libraries-tests:
+	@sh .ci/servers libraries
+	@sh .ci/libraries $(VENV) $(VENV)-libraries
+	sh tests/faults/isolated $(PY) -m pytest -q -s tests/libraries
 
 .slow-tests:
 	@sh .ci/servers slow || true
@@ -148,4 +153,4 @@ format: $(VENV)/.installed-dev  ## Format the code
 	$(BIN)/ruff check --fix .
 
 clean:  ## Remove generated files
-	rm -rf $(VENV) $(VENV)-lowest $(VENV)-servers $(NEWEST) $(NEWEST)-programs build dist *.egg-info .mypy_cache .ruff_cache .pytest_cache .import_linter_cache
+	rm -rf $(VENV) $(VENV)-lowest $(VENV)-servers $(VENV)-libraries $(NEWEST) $(NEWEST)-programs build dist *.egg-info .mypy_cache .ruff_cache .pytest_cache .import_linter_cache

@@ -35,8 +35,11 @@ SLOW_PARTS = {
 """In the order in which they run: short tests come last, so that parallel processes end together."""
 LONGEST_PARTS = ("ssh", "containers", "kills")
 """Their files take minutes each."""
-ON_REQUEST = "hosts"
-"""Clusters on bare hosts and in `make faults`. They take too long for `slow`, and need an idle machine."""
+ON_REQUEST = {
+    "hosts": "clusters on bare hosts and in `make faults`, which take long and need an idle machine",
+    "libraries": "forks after the import of large packages, which are downloaded",
+}
+"""The parts that `slow` does not include."""
 CODE_OF_PARTS = {
     "ssh": (
         "flowctl/*host*", "flowctl/*upgrade*", "systemd/*",
@@ -56,8 +59,9 @@ QUICK_LIMIT = 120
 
 _BY_FIXTURE = {"engine": "containers", "rabbit_server": "outages", "postgres_server": "outages"}
 _BY_FOLDER = {
-    "bare_hosts": ON_REQUEST,
-    "faults": ON_REQUEST,
+    "bare_hosts": "hosts",
+    "faults": "hosts",
+    "libraries": "libraries",
     "chaos": "kills",
     "acceptance": "daemons",
     "integration": "daemons",
@@ -80,7 +84,7 @@ _WITHOUT_DAEMONS = {
 _SERVER_FIXTURES = {"shared_rabbit", "shared_postgres"}
 _SERVER_PARAMETERS = ("rabbit", "postgres", "postgres-rabbit", "servers")
 """Values for which a fixture requests a server while it runs."""
-_ORDER = (ON_REQUEST, *SLOW_PARTS, QUICK)
+_ORDER = (*ON_REQUEST, *SLOW_PARTS, QUICK)
 _ROOT = Path(__file__).parents[2]
 
 
@@ -88,8 +92,8 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption(
         "--part",
         action="append",
-        choices=(QUICK, "slow", *SLOW_PARTS, ON_REQUEST),
-        help="run only this part of the tests; slow is all but quick and hosts; can be repeated",
+        choices=(QUICK, "slow", *SLOW_PARTS, *ON_REQUEST),
+        help="run only this part of the tests; slow is all but quick, hosts and libraries; can be repeated",
     )
 
 
