@@ -129,8 +129,9 @@ class ApplicationCluster(ABC, Generic[App]):
             return self._choose(self._networks(is_urgent=True), app, task)
 
     def applied_networks(self) -> set[str]:
-        """Return the networks of all applications."""
-        return set(self._networks())
+        """Return the networks of all applications in the sender's environment."""
+        environment = self.session.settings.environment_name
+        return {name for name in self._networks() if environment_of(name) == environment}
 
     def sockets(self, app: App, task: str = "") -> dict[str, Socket]:
         """Return the sockets of an application by name; raises as `network` does."""

@@ -21,10 +21,11 @@ from flowctl.services.networks import plugs, sockets
 
 
 def _list_networks(control: Control, _selection: Selection) -> Table:
+    from flowctl.services.cluster import health
     from flowctl.services.networks import networks
 
     listed = locks.with_locks(control, networks.list_networks(control))
-    table = flow_views.networks(listed, control.clock.now())
+    table = flow_views.networks(listed, health.with_live_status(control, ""), control.clock.now())
     return table if listed else replace(table, footer="no apps or networks")
 
 

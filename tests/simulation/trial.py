@@ -9,6 +9,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
+from flowctl.services.networks import environment_plans
 from flowctl.client.values import arguments, payload, value_of
 from flowctl.errors import Refused
 from flowctl.model.calls.approvals import Approval, Verdict
@@ -64,6 +65,7 @@ def apply(control: Control, documents: dict[str, Document]) -> None:
     """Plan and apply recipes in their order."""
     for name, document in documents.items():
         recipe = recipes.from_values(json.loads(json.dumps(document)), name)
+        recipe = environment_plans.as_copy(control, recipe)
         embedded_recipes.check(control, [recipe])
         recipes.apply(control, recipes.plan(control, recipe))
 

@@ -13,6 +13,8 @@ from typing import TYPE_CHECKING, Any
 
 from msgspec.structs import replace
 
+from flowctl.text.environments import PRODUCTION, environment_of
+from flowctl.model.networks.flow import Network
 from flowctl.model.addresses import address_of, short_name_of
 from flowctl.model.networks.flow import (
     Plug,
@@ -92,7 +94,25 @@ NETWORKS = (
     Field("updated_at", show=age, title="UPDATED"),
     Field("created_at", show=age, wide=True, title="CREATED"),
 )
-networks = partial(with_rare, "networks", NETWORKS)
+_BY_URGENCY = ("error", "pending", "starting", "stopping", "paused", "running", "ready", "stopped")
+"""The status of a network is the first of these that one of its processors has."""
+
+
+def networks(listed: Sequence[Network], processors: Iterable[Processor], now: datetime) -> Table:
+    """Return the table of networks, each with the most urgent status of its processors."""
+    found = {(processor.network, processor.status.value) for processor in processors}
+
+    def status(network: Network) -> str:
+        return next((name for name in _BY_URGENCY if (network.name, name) in found), "ready")
+
+    has_copies = any(environment_of(network.name) for network in listed)
+    environment = Field(
+        "environment",
+        lambda network: environment_of(network.name) or PRODUCTION,
+        wide=not has_copies,
+    )
+    name, *others = NETWORKS
+    return with_rare("networks", (name, environment, Field("status", status), *others), listed, now)
 
 
 def source_text(source: Source) -> str:

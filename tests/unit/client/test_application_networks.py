@@ -9,21 +9,23 @@ from flowctl.celery.cluster import Cluster
 from flowctl.client.applications import _Applied
 from flowctl.clock import SystemClock
 from flowctl.config.cluster_use import PARENT_NETWORK
-from flowctl.errors import InvalidInput
+from flowctl.errors import InvalidInput, NotFound
 
 NETWORKS = {
     "shop": ("shop", ["mail", "erase"]),
     "staging": ("shop", ["mail", "erase", "refund"]),
     "reports": ("reports", ["render", "erase"]),
+    "shop--pr-1": ("shop", ["mail", "erase", "refund", "render"]),
     "trial": ("reports", ["render", "erase"]),
 }
 
 
-def network_for(monkeypatch, task, parent="", *, sender="shop", selected=""):
-    settings = SimpleNamespace(network=selected)
+def network_for(monkeypatch, task, parent="", *, sender="shop", selected="", environment="", option=""):
+    settings = SimpleNamespace(network=selected, environment_name=environment)
     monkeypatch.setattr(Cluster, "session", SimpleNamespace(settings=settings))
     monkeypatch.setenv(PARENT_NETWORK, parent)
-    app = SimpleNamespace(main=sender, conf=SimpleNamespace(broker_transport_options={}))
+    options = {"network": option} if option else {}
+    app = SimpleNamespace(main=sender, conf=SimpleNamespace(broker_transport_options=options))
     networks = {network: sockets(*applied) for network, applied in NETWORKS.items()}
     return Cluster()._choose(networks, app, task)
 
@@ -40,6 +42,20 @@ def sockets(application, tasks):
 )
 def test_a_program_of_a_task_stays_in_its_network(monkeypatch, parent, chosen):
     assert network_for(monkeypatch, "mail", parent) == chosen
+
+
+@pytest.mark.parametrize("parent", ["", "shop--pr-1"])
+@pytest.mark.parametrize("option", ["", "shop"])
+def test_a_sender_in_an_environment_reaches_the_copy(monkeypatch, parent, option):
+    chosen = network_for(monkeypatch, "mail", parent, environment="pr-1", option=option)
+    assert chosen == "shop--pr-1"
+
+
+def test_a_sender_in_an_environment_never_falls_back_to_production(monkeypatch):
+    with pytest.raises(NotFound, match="reports--pr-1"):
+        network_for(monkeypatch, "render", environment="pr-1", option="reports")
+    with pytest.raises(NotFound, match="in environment pr-2"):
+        network_for(monkeypatch, "mail", environment="pr-2")
 
 
 def test_only_the_variable_selects_another_network_for_a_task(monkeypatch):
@@ -65,7 +81,7 @@ def test_a_task_waits_until_its_network_has_named_its_application(monkeypatch):
     unreported = reported | {"reports": {"erase": reported["reports"]["erase"]}}
     reads = [unreported, unreported, reported]
     control = SimpleNamespace(clock=SystemClock(), author=None)
-    session = SimpleNamespace(settings=SimpleNamespace(network=""), control=control)
+    session = SimpleNamespace(settings=SimpleNamespace(network="", environment_name=""), control=control)
     monkeypatch.setattr(Cluster, "session", session)
     monkeypatch.setattr(Cluster, "_read", lambda *_: _Applied(math.inf, 1, reads.pop(0)))
     monkeypatch.setenv(PARENT_NETWORK, "reports")

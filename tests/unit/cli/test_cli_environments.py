@@ -1,0 +1,189 @@
+"""The names, schedules, links and rights of copies in environments, on the command line."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator
+
+import pytest
+
+from agentd.execution.cluster_variables import of_environment
+from flowctl import Flow, exit_codes
+from flowctl.config.contexts import is_true
+from flowctl.config.settings import load
+from flowctl.errors import Misconfigured, NotFound, Refused
+from flowctl.services.control import open_control
+from tests import stores
+from tests.options.trials import Trials, open_trials
+
+SHOP = """
+network: shop
+processors:
+  price:
+    source: {code: "def do(x): return x"}
+    sockets: {do: do, tick: {task: do, every: 1h%s}, hook: {task: do, webhook: true}%s}
+"""
+BOOKS = """
+network: books
+processors:
+  entry: {source: {code: "def add(x): return x"}, sockets: {add: add}}
+  line: {type: pipeline, steps: [shop/price.do, entry.add]}
+  inner: {network: shop}
+plugs: [shop/price.tick -> entry.add, entry.add -> shop/price.hook]
+"""
+STAGING = "--environment staging"
+
+pytestmark = pytest.mark.slow
+
+
+class Shell:
+    """Runs command lines whose changes stay."""
+
+    def __init__(self, trials: Trials) -> None:
+        self.trials = trials
+
+    def __call__(self, line: str, code: int = 0) -> str:
+        returned, out, err = self.trials._execute(f"--no-input {line}")
+        assert returned == code, err
+        return out + err
+
+    def write_shop(self, schedule: str = "", socket: str = "") -> None:
+        (self.trials.folder / "shop.yaml").write_text(SHOP % (schedule, socket))
+
+    def is_paused(self, network: str) -> bool:
+        with open_control(load()) as control:
+            schedule = control.store.flows.socket("price.tick", network).spec.schedule
+        assert schedule
+        return schedule.paused
+
+
+@pytest.fixture
+def shell(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Shell]:
+    with open_trials(tmp_path_factory.mktemp("environments")) as trials:
+        stores.migrate_home(trials.folder / "home")
+        made = Shell(trials)
+        made.write_shop()
+        (trials.folder / "books.yaml").write_text(BOOKS)
+        made("apply shop.yaml")
+        made(f"apply shop.yaml {STAGING}")
+        yield made
+
+
+def test_an_empty_or_invalid_name_never_means_production(
+    shell: Shell, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    line = "delete app shop -y"
+    assert "--environment is empty" in shell(f"{line} --environment ''", exit_codes.USAGE)
+    assert "such as fix-login" in shell(f"{line} --environment Fix/Login", exit_codes.USAGE)
+    assert "such as a-b" in shell(f"{line} --environment a--b", exit_codes.USAGE)
+    monkeypatch.setenv("FLOWCTL_ENVIRONMENT", "")
+    assert "FLOWCTL_ENVIRONMENT is empty" in shell(line, exit_codes.USAGE)
+    assert shell("ls apps -o name --environment production").split() == [
+        "shop",
+        "shop--staging",
+    ]
+
+
+def test_a_copy_starts_schedules_only_on_request_and_keeps_that(shell: Shell) -> None:
+    def is_paused_after_apply() -> bool:
+        shell(f"apply shop.yaml {STAGING}")
+        return shell.is_paused("shop--staging")
+
+    assert not shell.is_paused("shop")
+    assert is_paused_after_apply()
+    shell(f"schedule resume price.tick {STAGING}")
+    assert not is_paused_after_apply()
+    shell(f"schedule pause price.tick {STAGING}")
+    assert is_paused_after_apply()
+    shell.write_shop(schedule=", paused: false")
+    assert not is_paused_after_apply()
+    shell("copy network shop shop--test")
+    assert shell.is_paused("shop--test")
+
+
+def test_plugs_steps_and_subnetworks_lead_to_copies(shell: Shell) -> None:
+    shell(f"apply books.yaml {STAGING}")
+    exported = shell(f"export books {STAGING}")
+    assert exported.count("shop--staging") == exported.count("shop") == 4
+    assert "nothing to change" in shell(f"apply books.yaml {STAGING}")
+    refusal = shell("add plug price.do books--staging/entry.add -n shop", exit_codes.CONFLICT)
+    assert "shop cannot be connected with books--staging" in refusal
+    shell("add plug entry.add shop/price.do -n books--staging --allow-cycle")
+    assert "shop/" not in shell("export books--staging")
+    shell("delete environment staging -y")
+    assert shell("ls apps -o name").split() == ["shop"]
+    shell("delete environment staging -y", exit_codes.NOT_FOUND)
+    shell("delete environment production -y", exit_codes.USAGE)
+
+
+def test_short_names_keep_their_meaning_in_production(shell: Shell) -> None:
+    shell.write_shop(socket=", new: do")
+    shell(f"apply shop.yaml {STAGING}")
+    for line in ("send price.do 1", "send do 1", "scale price=2", "export", "queue peek price.do"):
+        assert "staging" not in shell(line)
+    assert "only in environment staging" in shell("send price.new 1", exit_codes.NOT_FOUND)
+    assert "use --environment staging" in shell("-n staging apply shop.yaml", exit_codes.USAGE)
+    shell("rename network shop--staging other", exit_codes.CONFLICT)
+
+
+def test_a_copy_has_separate_secrets_and_webhooks(shell: Shell) -> None:
+    shell("secret set shop/key < shop.yaml")
+    assert json.loads(shell(f"secret ls -q -o json {STAGING}"))["items"] == []
+    with Flow("shop") as original, Flow("shop--staging") as copy:
+        assert original.webhook_path("price.hook") != copy.webhook_path("price.hook")
+
+
+def test_a_pattern_of_rights_covers_only_copies(shell: Shell) -> None:
+    for pattern in ("*", "shop*", "*--production", "*-*"):
+        assert "invalid pattern" in shell(f"token add bad -n '{pattern}'", exit_codes.USAGE)
+    shell("token add ci -n '*--sta*'")
+    with open_control(load()) as control:
+        (token,) = control.store.tokens.list_tokens()
+        visible = control.limit_to(token).store.flows.networks()
+    assert [network.name for network in visible] == ["shop--staging"]
+
+
+def test_a_client_in_a_task_stays_in_the_environment_of_that_task(
+    shell: Shell, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    shell("apply books.yaml")
+    monkeypatch.setenv("FLOWCTL_PARENT_NETWORK", "shop--staging")
+    monkeypatch.setenv("FLOWCTL_ENVIRONMENT", "production")
+    with Flow("shop") as flow:
+        flow["price.do"].send(1)
+        with pytest.raises(NotFound, match="books has no copy in environment staging"):
+            flow["books/entry.add"].send(1)
+    with open_control(load()) as control:
+        depths = control.broker.depth(control.broker.queues())
+    assert [name for name in depths if depths[name].ready] == ["shop--staging.price.do"]
+    with pytest.raises(Refused):
+        load(overrides={"environment": "production"})
+
+
+def test_daemons_and_their_tasks_do_not_inherit_an_environment() -> None:
+    of_shell = {"FLOWCTL_HOME": "/nowhere", "FLOWCTL_ENVIRONMENT": "staging"}
+    assert load(of_shell | load(of_shell).environment()).environment_name == ""
+    assert load(of_shell | of_environment("shop")).environment_name == ""
+
+
+def test_only_earlier_releases_reject_the_variables_of_a_copy() -> None:
+    variables = of_environment("shop--staging")
+    settings = load(variables | {"FLOWCTL_HOME": "/nowhere"})
+    assert (settings.environment_name, settings.production) == ("staging", False)
+    with pytest.raises(Misconfigured, match=r"needs flowctl 0\.8\.0"):
+        is_true(variables["FLOWCTL_PRODUCTION"], "")  # as 0.7.0 reads it
+
+
+def test_a_new_copy_needs_agents_that_know_environments(shell: Shell) -> None:
+    with open_control(load()) as control:
+        stores.beat(control.store, "h1", version="0.7.0")
+    assert "older: h1" in shell("apply shop.yaml --environment pr-1", exit_codes.CONFLICT)
+
+
+def test_apps_are_listed_with_the_status_of_their_processors(shell: Shell) -> None:
+    shell(f"stop app shop {STAGING}")
+    listed = json.loads(shell("ls apps -o json"))["items"]
+    assert [(app["environment"], app["status"]) for app in listed] == [
+        ("production", "ready"),
+        ("staging", "stopped"),
+    ]
