@@ -9,7 +9,6 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from flowctl.services.networks import environment_plans
 from flowctl.client.values import arguments, payload, value_of
 from flowctl.errors import Refused
 from flowctl.model.calls.approvals import Approval, Verdict
@@ -20,7 +19,7 @@ from flowctl.model.calls.waits import Wait
 from flowctl.model.states import CallStatus
 from flowctl.services.calls import approvals, calls, cancellations, replays, schedules
 from flowctl.services.control import Control
-from flowctl.services.networks import embedded_recipes, recipes, sockets
+from flowctl.services.networks import embedded_recipes, environment_plans, recipes, sockets
 from flowctl.services.records import tags
 from flowctl.services.runs import run_cancellations
 from flowctl.services.waits import joins

@@ -13,10 +13,9 @@ from typing import TYPE_CHECKING, Any
 
 from msgspec.structs import replace
 
-from flowctl.text.environments import PRODUCTION, environment_of
-from flowctl.model.networks.flow import Network
 from flowctl.model.addresses import address_of, short_name_of
 from flowctl.model.networks.flow import (
+    Network,
     Plug,
     PlugKind,
     Processor,
@@ -34,6 +33,7 @@ from flowctl.model.networks.locks import Lock
 from flowctl.model.networks.waits import Join
 from flowctl.model.networks.webhooks import PATH, Webhook
 from flowctl.model.networks.words import OF_APPS, Words, words_for
+from flowctl.text.environments import PRODUCTION, environment_of
 from flowctl.text.formatting import NOTHING, age, clock_time, duration, first_of, plain, size
 
 if TYPE_CHECKING:

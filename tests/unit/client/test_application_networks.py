@@ -20,7 +20,9 @@ NETWORKS = {
 }
 
 
-def network_for(monkeypatch, task, parent="", *, sender="shop", selected="", environment="", option=""):
+def network_for(
+    monkeypatch, task, parent="", *, sender="shop", selected="", environment="", option=""
+):
     settings = SimpleNamespace(network=selected, environment_name=environment)
     monkeypatch.setattr(Cluster, "session", SimpleNamespace(settings=settings))
     monkeypatch.setenv(PARENT_NETWORK, parent)
@@ -81,7 +83,9 @@ def test_a_task_waits_until_its_network_has_named_its_application(monkeypatch):
     unreported = reported | {"reports": {"erase": reported["reports"]["erase"]}}
     reads = [unreported, unreported, reported]
     control = SimpleNamespace(clock=SystemClock(), author=None)
-    session = SimpleNamespace(settings=SimpleNamespace(network="", environment_name=""), control=control)
+    session = SimpleNamespace(
+        settings=SimpleNamespace(network="", environment_name=""), control=control
+    )
     monkeypatch.setattr(Cluster, "session", session)
     monkeypatch.setattr(Cluster, "_read", lambda *_: _Applied(math.inf, 1, reads.pop(0)))
     monkeypatch.setenv(PARENT_NETWORK, "reports")
