@@ -10,6 +10,8 @@ from pathlib import Path
 
 import pytest
 
+from flowctl.model.calls.call_queries import CallFilter
+from flowctl.model.states import CallStatus
 from flowctl import exit_codes
 from flowctl.state.db.catalogue import TABLES
 from tests.cluster import TIMEOUT, Cluster, until
@@ -29,8 +31,8 @@ def note(step):
 @app.task
 def order(number: int) -> int:
     note("order")
-    pack.send(number, key="same")
-    pack.send(number, delay="1h")
+    pack.options(key="same").send(number)
+    pack.options(delay="1h").send(number)
     subprocess.run([sys.executable, "-c", PROGRAM], check=True)
     return price.s(number) | pack.s()
 
@@ -123,7 +125,13 @@ def test_a_preview_reaches_only_itself_and_leaves_nothing(
         return done.stdout + done.stderr
 
     def expect(calls: dict[str, int]) -> None:
-        until(lambda: len(ledger.read_text().splitlines()) >= sum(calls.values()), "all calls")
+        def have_run() -> bool:
+            failed, _ = control.store.traffic.calls.page(CallFilter(status=(CallStatus.FAILED,)))
+            assert not failed, [(call.failure, call.output) for call in failed]
+            return len(ledger.read_text().splitlines()) >= sum(calls.values())
+
+        with cluster.control() as control:
+            until(have_run, "all calls")
         assert Counter(ledger.read_text().splitlines()) == calls
 
     def calls_of(suffix: str) -> dict[str, int]:
