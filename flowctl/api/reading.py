@@ -36,6 +36,7 @@ from flowctl.services.queues import queues
 from flowctl.services.records.call_selectors import selecting
 from flowctl.services.records.tagged_lines import with_tags
 from flowctl.services.runs import found_runs as search
+from flowctl.text.environments import name_in
 
 MAX_ROWS = 1000
 ROWS = 100
@@ -125,7 +126,8 @@ class ReadHandlers:
 
     def _read_one(self, request: Request, control: Control) -> Document:
         kind = _kind_of_request(request)
-        name = request.path_params["name"]
+        is_network = kind in ("network", "version", "rollout")
+        name = name_in(request.path_params["name"], control.environment, is_network=is_network)
         if kind == "call":
             name = call_id_of(request)
         if kind == "version" and "@" not in name:

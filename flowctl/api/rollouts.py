@@ -18,6 +18,7 @@ from flowctl.model.cluster.rollouts import RolloutState
 from flowctl.render.basics.table import single
 from flowctl.render.networks.rollouts import rollout_sheet
 from flowctl.services.networks import rollouts
+from flowctl.text.environments import name_in
 
 
 def rollout_routes(session: ClientSession) -> list[Route]:
@@ -29,7 +30,7 @@ def rollout_routes(session: ClientSession) -> list[Route]:
 
 
 async def _end(session: ClientSession, state: RolloutState, request: Request) -> Response:
-    name = request.path_params["name"]
+    name = name_in(request.path_params["name"], session.control.environment, is_network=True)
     token = await asyncio.to_thread(token_of, session, request)
     check(token, Right.DEVELOP, name.partition("@")[0])
     control = (

@@ -25,6 +25,8 @@ SEPARATOR = "--"
 LONGEST = 40
 NAME_PATTERN = "[a-z0-9]+(?:-[a-z0-9]+)*"
 _NAME = lazy_compile(NAME_PATTERN)
+_NETWORK = lazy_compile(r"^[A-Za-z][\w-]*(?=$|[/@])")
+_NETWORK_IN_NAME = lazy_compile(r"^[A-Za-z][\w-]*(?=[/@])")
 _OTHER_CHARACTERS = lazy_compile(r"[^a-z0-9]+")
 _PATTERN = lazy_compile(r"(?:\*|[A-Za-z][A-Za-z0-9_-]*)--(?:[a-z0-9]+-)*(?:[a-z0-9]*\*|[a-z0-9]+)")
 
@@ -98,6 +100,18 @@ def address_in(name: str, environment: str) -> str:
     """
     network, slash, rest = name.partition("/")
     return f"{in_environment(network, environment)}/{rest}" if slash else name
+
+
+def name_in(name: str, environment: str, *, is_network: bool = False) -> str:
+    """Return the name of any object with the network of an environment, if it begins with one.
+
+    >>> [name_in(name, "pr") for name in ("shop/price", "shop@7", "price")]
+    ['shop--pr/price', 'shop--pr@7', 'price']
+    >>> name_in("shop", "pr", is_network=True)
+    'shop--pr'
+    """
+    pattern = _NETWORK if is_network else _NETWORK_IN_NAME
+    return pattern.sub(lambda network: in_environment(network[0], environment), name)
 
 
 def originals_first(found: Sequence[T], network_of: Callable[[T], str]) -> list[T]:

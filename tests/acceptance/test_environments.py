@@ -10,16 +10,16 @@ from pathlib import Path
 
 import pytest
 
+from flowctl import exit_codes
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.states import CallStatus
-from flowctl import exit_codes
 from flowctl.state.db.catalogue import TABLES
 from tests.cluster import TIMEOUT, Cluster, until
 from tests.cluster_fixtures import BACKENDS, start_cluster
 from tests.projects import write
 
 SHOP = """
-import os, subprocess, sys
+import os, subprocess
 from flowctl import App
 
 app = App("shop", env=%r, concurrency=2)
@@ -33,7 +33,7 @@ def order(number: int) -> int:
     note("order")
     pack.options(key="same").send(number)
     pack.options(delay="1h").send(number)
-    subprocess.run([sys.executable, "-c", PROGRAM], check=True)
+    subprocess.run([os.environ["CLIENT_PYTHON"], "-c", PROGRAM], check=True)
     return price.s(number) | pack.s()
 
 @app.task
@@ -114,6 +114,7 @@ def test_a_preview_reaches_only_itself_and_leaves_nothing(
     ledger.touch()
     urls = {"FLOWCTL_STATE": cluster.settings.state, "FLOWCTL_BROKER": cluster.settings.broker}
     variables = urls | {"LEDGER": str(ledger), "FLOWCTL_HOME": str(cluster.home)}
+    variables["CLIENT_PYTHON"] = sys.executable
     write(tmp_path / "code", {"shop.py": SHOP % variables, "books.yaml": BOOKS % ledger})
     monkeypatch.chdir(tmp_path / "code")
     pipeline = _pipeline_variables(cluster, tmp_path / "runner")

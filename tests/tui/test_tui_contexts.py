@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator
 from contextlib import contextmanager
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -31,6 +32,27 @@ def named(home: Home, tmp_path: Path) -> Home:
     dead = f"postgresql://nobody@127.0.0.1:{port}/none"
     contexts.add(home.settings, Context("dead", state=dead, broker=f"amqp://127.0.0.1:{port}/"))
     return home
+
+
+@pytest.mark.slow
+def test_an_environment_shows_and_changes_only_its_copies(home: Home) -> None:
+    home.apply({**screen.shop(("first", "second")), "network": "shop--staging"})
+    home.settings = replace(home.settings, environment_name="staging")
+
+    async def play(screen: Screen) -> None:
+        await screen.press("5")
+        await screen.until_shows("2 processors")
+        assert "environment staging" in screen.lines()[0]
+        await screen.press("P")
+        await screen.until_shows("first is paused")
+
+    home.play(play)
+    paused = [
+        processor.address
+        for processor in processors.list_processors(home.control)
+        if processor.requested_status == "paused"
+    ]
+    assert paused == ["shop--staging/first"]
 
 
 @pytest.mark.slow

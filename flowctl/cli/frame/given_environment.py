@@ -20,13 +20,10 @@ from flowctl.cli.frame.output import warn_ignored
 from flowctl.cli.frame.session import Session, session_of
 from flowctl.errors import InvalidInput
 from flowctl.model.addresses import has_network
-from flowctl.regex import lazy_compile
 from flowctl.render.basics.kinds import is_kind, kind_of
 from flowctl.text import environments
 from flowctl.text.environments import PRODUCTION, in_environment
 
-_NETWORK_IN_NAME = lazy_compile(r"^[A-Za-z][\w-]*(?=[/@])")
-_NETWORK = lazy_compile(r"^[A-Za-z][\w-]*(?=$|[/@])")
 _NEW_LOGINS = ("token add", "user add")
 _NEW_NETWORKS = {"copy network": "target", "rename network": "new"}
 """By command, the argument that names a new network."""
@@ -121,5 +118,4 @@ def _renamed(word: str, kind: str, environment: str) -> str:
     head, slash, rest = word.partition("/")
     if slash and is_kind(head):
         return f"{head}/{_renamed(rest, kind_of(head), environment)}"
-    pattern = _NETWORK if kind == "network" else _NETWORK_IN_NAME
-    return pattern.sub(lambda network: in_environment(network[0], environment), word)
+    return environments.name_in(word, environment, is_network=kind == "network")

@@ -21,7 +21,7 @@ from flowctl.regex import lazy_compile
 from flowctl.render.basics.kinds import is_kind, kind_of, plural_of
 from flowctl.services.calls import named_networks
 from flowctl.services.control import Control, open_control
-from flowctl.text.environments import environment_of
+from flowctl.text.environments import environment_of, in_environment
 from flowctl.text.formatting import first_of
 
 _SHARED_KINDS = ("node", "agent", "scheduler", "channel")
@@ -85,6 +85,7 @@ def check_recipes(
     """
     if not session.flags.network:
         return
+    changed = [in_environment(name, control.environment) for name in changed]
     if others := named_networks.others(control, changed):
         switch = f"--environment {environment_of(session.flags.network) or session.flags.network}"
         raise InvalidInput(

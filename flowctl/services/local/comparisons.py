@@ -97,7 +97,7 @@ def compare(
         sockets = tuple(_Network(control, recipe, planned, request).compare())
         comparisons.append(
             Comparison(
-                network=recipe.spec.name,
+                network=planned.changes.network,
                 since=request.since,
                 conclusion=comparison_totals.conclude(sockets),
                 sockets=sockets,

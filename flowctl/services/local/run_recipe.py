@@ -43,8 +43,9 @@ from flowctl.services.control import Control, open_control
 from flowctl.services.daemons import local_daemons
 from flowctl.services.daemons.host_limits import usable_cores
 from flowctl.services.local import started_runs
-from flowctl.services.networks import recipes, sockets
+from flowctl.services.networks import environment_plans, recipes, sockets
 from flowctl.services.queues import backlog, queues, stored_calls
+from flowctl.services.sources.planned_code import Origin
 from flowctl.system.files import open_atomically
 from flowctl.system.processes import kill_tree
 from flowctl.text import texts
@@ -246,7 +247,11 @@ def _has_schedules(spec: NetworkSpec) -> bool:
 
 def apply(control: Control, recipe: recipes.Recipe) -> None:
     """Apply a recipe to a private instance, which shows no warnings of plans; see `prepare`."""
-    recipes.apply(control, recipes.plan(control, prepare(control, recipe), warns=False))
+    # An edit would start the schedules of a copy.
+    origin = Origin.RECIPE if control.environment else Origin.EDIT
+    recipes.apply(
+        control, recipes.plan(control, prepare(control, recipe), origin=origin, warns=False)
+    )
 
 
 def prepare(control: Control, recipe: recipes.Recipe) -> recipes.Recipe:
@@ -285,6 +290,7 @@ def execute(
         TimedOut: not all calls ended in time.
     """
     began = control.clock.monotonic()
+    recipe = environment_plans.as_copy(control, recipe)
     apply(control, recipe)
     begun = feeds(recipe.spec, given)
     run_id = RunId(new_id())

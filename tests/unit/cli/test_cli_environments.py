@@ -6,12 +6,16 @@ import json
 from collections.abc import Iterator
 
 import pytest
+from starlette.testclient import TestClient
 
 from agentd.execution.cluster_variables import of_environment
 from flowctl import Flow, exit_codes
+from flowctl.api.access import Limits
+from flowctl.api.application import application
 from flowctl.config.contexts import is_true
 from flowctl.config.settings import load
 from flowctl.errors import Misconfigured, NotFound, Refused
+from flowctl.services.calls.known_access import KnownAccess
 from flowctl.services.control import open_control
 from tests import stores
 from tests.options.trials import Trials, open_trials
@@ -143,6 +147,31 @@ def test_a_pattern_of_rights_covers_only_copies(shell: Shell) -> None:
     assert [network.name for network in visible] == ["shop--staging"]
 
 
+def test_the_http_server_of_an_environment_serves_only_its_copies(
+    shell: Shell, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    shell("apply books.yaml")
+    token = shell("token add web --role operator -q").strip()
+    with Flow("shop") as original:
+        hook = original.webhook_path("price.hook")
+    monkeypatch.setenv("FLOWCTL_ENVIRONMENT", "staging")
+    with Flow() as flow:
+        server = application(flow._session, Limits(), KnownAccess())[0]
+        headers = {"Authorization": f"Bearer {token}", "Prefer": "respond-async"}
+        client = TestClient(server, headers=headers)
+        assert client.post("/v1/networks/shop/sockets/price.do", json=1).status_code == 202
+        assert client.post("/v1/networks/books/sockets/entry.add", json=1).status_code == 404
+        assert client.post(hook, json=1).status_code == 404
+        assert client.get("/v1/networks/shop").json()["name"] == "shop--staging"
+    assert _filled_queues() == ["shop--staging.price.do"]
+
+
+def _filled_queues() -> list[str]:
+    with open_control(load()) as control:
+        depths = control.broker.depth(control.broker.queues())
+    return [name for name, depth in depths.items() if depth.ready]
+
+
 def test_a_client_in_a_task_stays_in_the_environment_of_that_task(
     shell: Shell, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -153,9 +182,7 @@ def test_a_client_in_a_task_stays_in_the_environment_of_that_task(
         flow["price.do"].send(1)
         with pytest.raises(NotFound, match="books has no copy in environment staging"):
             flow["books/entry.add"].send(1)
-    with open_control(load()) as control:
-        depths = control.broker.depth(control.broker.queues())
-    assert [name for name in depths if depths[name].ready] == ["shop--staging.price.do"]
+    assert _filled_queues() == ["shop--staging.price.do"]
     with pytest.raises(Refused):
         load(overrides={"environment": "production"})
 
@@ -184,6 +211,6 @@ def test_apps_are_listed_with_the_status_of_their_processors(shell: Shell) -> No
     shell(f"stop app shop {STAGING}")
     listed = json.loads(shell("ls apps -o json"))["items"]
     assert [(app["environment"], app["status"]) for app in listed] == [
-        ("production", "ready"),
+        ("production", "starting"),
         ("staging", "stopped"),
     ]
