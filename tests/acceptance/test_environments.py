@@ -3,14 +3,18 @@
 from __future__ import annotations
 
 import json
+import sqlite3
 import subprocess
 import sys
 from collections import Counter
+from contextlib import closing
 from pathlib import Path
 
+import psycopg2
 import pytest
 
 from flowctl import exit_codes
+from flowctl.model.addresses import QueueName
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.states import CallStatus
 from flowctl.state.db.catalogue import TABLES
@@ -31,10 +35,10 @@ def note(step):
 @app.task
 def order(number: int) -> int:
     note("order")
-    pack.options(key="same").send(number)
+    price.options(key="same").send(number)
     pack.options(delay="1h").send(number)
     subprocess.run([os.environ["CLIENT_PYTHON"], "-c", PROGRAM], check=True)
-    return price.s(number) | pack.s()
+    return wrap.s(number) | wrap
 
 @app.task
 def price(number: int) -> int:
@@ -44,6 +48,11 @@ def price(number: int) -> int:
 @app.task
 def pack(number: int) -> int:
     note("pack")
+    return number
+
+@app.task
+def wrap(number: int) -> int:
+    note("wrap")
     return number
 
 @app.task(every="1h")
@@ -67,12 +76,12 @@ processors:
         def add(value):
             with open(os.environ["LEDGER"], "a") as file:
                 print(os.environ["FLOWCTL_PARENT_NETWORK"], "entry", file=file)
-            return {"number": 1}
+            return 1
     env: {LEDGER: %s}
     sockets: {add: add, priced: add, hook: {task: add, webhook: true}}
 plugs: [shop/tasks.price -> entry.priced, entry.priced -> shop/tasks.pack]
 """
-STEPS = {"order": 1, "price": 1, "pack": 3}
+STEPS = {"order": 1, "price": 1, "pack": 1, "wrap": 2}
 """The calls of shop for one order; books has two."""
 
 
@@ -97,14 +106,20 @@ def _pipeline_variables(cluster: Cluster, home: Path) -> dict[str, str]:
 
 def _traces(cluster: Cluster, text: str) -> list[str]:
     """Return the rows of all tables and the queues that contain a text."""
+    url = cluster.settings.state
+    file = url.removeprefix("sqlite:///")
+    traces = []
+    with closing(psycopg2.connect(url) if url == file else sqlite3.connect(file)) as database:
+        cursor = database.cursor()
+        # The scheduler may add measurements that it has taken before the deletion.
+        for table in TABLES.keys() - {"sample", "counter"}:
+            cursor.execute(f'SELECT * FROM "{table}"')
+            traces += [f"{table} {row}" for row in cursor.fetchall()]
     with cluster.control() as control:
-        database = control.store._database
-        rows = [
-            f"{table} {row}"
-            for table in TABLES
-            for row in database.execute(f'SELECT * FROM "{table}"').fetchall()
-        ]
-        return [trace[:200] for trace in (*rows, *control.broker.queues()) if text in trace]
+        traces += control.broker.queues()
+        names = [f"shop--{text}.tasks.pack", f"books--{text}.entry.add", f"shop--{text}.unroutable"]
+        traces += control.broker.depth(map(QueueName, names))  # RabbitMQ lists no queues
+    return [trace[:200] for trace in traces if text in trace]
 
 
 def test_a_preview_reaches_only_itself_and_leaves_nothing(
@@ -158,5 +173,5 @@ def test_a_preview_reaches_only_itself_and_leaves_nothing(
         run("--environment", "staging", "apply", "shop:app", "-y", code=exit_codes.DENIED)
     run("delete", "environment", "-y", code=exit_codes.CONFLICT)
     run("delete", "environment", "pr-17", "--purge", "-y", env=pipeline)
-    assert _traces(cluster, "pr-17") == []
+    assert not (left := _traces(cluster, "pr-17")), "\n".join(left)
     assert cluster.flowctl("call", "price", "5").strip() == "5"

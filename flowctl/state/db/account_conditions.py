@@ -29,9 +29,12 @@ NOT_OF_DELETED = (
 )
 """The condition that a record is not that of a deleted network whose name is in use again."""
 
+_PATTERNS = f"ARRAY(SELECT own FROM unnest({NETWORKS}) AS own WHERE strpos(own, '%') > 0)"
+"""The limits that are patterns. They also cover deleted copies, which have no period."""
 IS_OWN_RECORD = (
-    "EXISTS (SELECT 1 FROM flowctl_periods() AS own"
+    "(EXISTS (SELECT 1 FROM flowctl_periods() AS own"
     " WHERE own.name = network AND at > own.since AND at <= own.until)"
+    f" OR network LIKE ANY ({_PATTERNS}))"
     f" AND {NOT_OF_DELETED}"
 )
 """The condition that a call, event or tag belongs to the networks of a limited account."""

@@ -51,7 +51,8 @@ _INDIRECT = {
     "dropped": _begins("id", ":"),
     "webhook_address": f"socket_id IN ({_SOCKETS})",
     "counter": (
-        "EXISTS (SELECT 1 FROM socket_identity AS own"
+        f"substr(name, 1, length({_NAME}) + 7) = 'calls/' || {_NAME} || '/'"
+        " OR EXISTS (SELECT 1 FROM socket_identity AS own"
         f" WHERE own.network = {_NAME} AND replace(counter.name, own.id, '') <> counter.name)"
     ),
     "sample": (

@@ -14,11 +14,12 @@ import pytest
 import flowctl
 from flowctl.cli.frame.effects import EFFECTS, Changes, Network
 from flowctl.config.settings import load
+from flowctl.model.cluster.reports import Sample
 from flowctl.services.control import open_control
 from tests import stores
 from tests.options import cases, sample
 from tests.options.laws import Line
-from tests.options.trials import Outcome, Trials, open_trials
+from tests.options.trials import NOW, Outcome, Trials, open_trials
 
 COPY = "shop--pr-1"
 SWITCH = "--environment pr-1"
@@ -57,6 +58,9 @@ def run(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Trials]:
             trials.prepare(f"apply old.yaml -y {SWITCH}")
         with open_control(load(), name="test") as control:
             sample._calls(control, COPY)
+            control.store.scheduling.sample(
+                [Sample(at=NOW, kind="network", object=COPY, metric="traffic", value=9)]
+            )
             _OWN_SOCKETS[:] = [socket.id for socket in control.store.flows.sockets(COPY)]
         trials.keep()
         yield trials
@@ -82,6 +86,16 @@ def test_a_line_changes_only_the_copy(run: Trials, text: str) -> None:
     assert _outside_copy(outcome) == []
     if EFFECTS[line.path].network is Network.SELECTS:
         assert "depot" not in outcome.out
+
+
+def test_the_deletion_of_an_environment_leaves_no_row_of_it(run: Trials) -> None:
+    outcome = run("delete environment pr-1 --purge -y")
+    before = set().union(*run._contents.values())
+    marks = ("--pr-1", *OWN_IDS.values(), *_OWN_SOCKETS)
+    rows = (row for row in (before - outcome.removed) | outcome.added if ".db" in row[-3:])
+    assert outcome.code == 0, outcome.err
+    assert [row[:200] for row in rows if any(mark in row for mark in marks)] == []
+    assert _outside_copy(outcome) == []
 
 
 @pytest.mark.parametrize(
