@@ -20,7 +20,14 @@ from flowctl.model.networks.flow import ProcessorSpec, SourceKind
 from flowctl.text import environments
 
 _OF_FILES = ("FLOWCTL_CONFIG", "FLOWCTL_DATA", "FLOWCTL_LOGS", "FLOWCTL_RUN", "FLOWCTL_CACHE")
-_SELECTING = {*_OF_FILES, "FLOWCTL_HOME", "FLOWCTL_CONTEXT", "FLOWCTL_STATE", "FLOWCTL_BROKER"}
+_SELECTING = {
+    *_OF_FILES,
+    "FLOWCTL_HOME",
+    "FLOWCTL_CONTEXT",
+    "FLOWCTL_STATE",
+    "FLOWCTL_BROKER",
+    "FLOWCTL_SSH",
+}
 
 
 def of_agent(settings: Settings) -> dict[str, str]:

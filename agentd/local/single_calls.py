@@ -38,7 +38,9 @@ from flowctl.services.values.payloads import self_contained
 _LEAST_LOAD_LIMIT = 30.0
 _BATCH_LIMITS = 3
 """Time limits after which the remaining parts of a batch that hangs or crashes fail like it."""
-_HOME = tuple(f"FLOWCTL_{name}" for name in ("CONTEXT", "STATE", "BROKER", "DATA", "CONFIG", "RUN"))
+_HOME = tuple(
+    f"FLOWCTL_{name}" for name in ("CONTEXT", "STATE", "BROKER", "SSH", "DATA", "CONFIG", "RUN")
+)
 
 
 class SingleCalls(LocalQueue):

@@ -215,6 +215,29 @@ def test_a_celery_application_is_imported_on_the_runner_and_uploaded(runner: Run
         (runner.project / "requirements.txt").unlink()
 
 
+def test_an_environment_gets_the_commit_and_variables_of_the_runner(runner: Runner) -> None:
+    staging = {"FLOWCTL_ENVIRONMENT": "staging", "REGION": "south"}
+    runner.ok("apply", "shop:app", "--wait", **staging)
+    assert json.loads(runner.ok("call", "shop/settings", **staging)) == ["red", "south", None]
+    runner.ok("delete", "environment", "staging", "--purge", "-y")
+    assert "staging" not in runner.ok("ls", "apps")
+
+
+def test_an_input_file_is_read_on_the_runner(runner: Runner) -> None:
+    call = runner.ok("send", "shop/echo", "1", "-o", "name").strip().removeprefix("call/")
+    runner.ok("wait", "call", call)
+    (runner.folder / "input.json").write_text('"from the file"')
+    runner.ok("replay", call, "--input", "@../input.json")
+    until(lambda: "received from the file" in runner.ok("logs", "-n", "shop"), "the log")
+
+
+def test_a_closed_pipe_ends_the_command(runner: Runner) -> None:
+    with runner.start("logs", "--follow") as process:
+        process.stdout.close()
+        assert process.wait(TIMEOUT) == exit_codes.CLOSED_PIPE
+    until(lambda: not runner.sessions(), "the command ends")
+
+
 def test_the_lock_file_of_the_runner_is_checked(runner: Runner) -> None:
     folder = runner.folder / "locked"
     folder.mkdir()

@@ -10,7 +10,6 @@ import json
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from functools import partial
-from pathlib import Path
 from typing import Annotated
 
 import typer
@@ -43,7 +42,7 @@ from flowctl.cli.frame.output import (
 )
 from flowctl.cli.frame.output_filters import shape_table
 from flowctl.cli.frame.parameters import OfTask, RanBy, Since, Tagged, Yes
-from flowctl.cli.frame.session import Session, read_stdin, session_of
+from flowctl.cli.frame.session import Session, read_bytes, read_stdin, session_of
 from flowctl.errors import InvalidInput
 from flowctl.model.addresses import has_socket, queue_of
 from flowctl.model.calls.call_queries import CallFilter
@@ -551,13 +550,7 @@ def _content(given: str) -> bytes:
     """Return the bytes of `--input`: the text itself, `@FILE`, or `-` for stdin."""
     if given == "-":
         return read_stdin()
-    if not given.startswith("@"):
-        return given.encode()
-    file = Path(given[1:])
-    try:
-        return file.read_bytes()
-    except OSError as error:
-        raise InvalidInput(f"cannot read {file}: {error.strerror}") from error
+    return read_bytes(given[1:]) if given.startswith("@") else given.encode()
 
 
 def _edit_input(control: Control, call: Call) -> Payload:

@@ -144,6 +144,10 @@ class Link:
                 self.send(Kind.RESULT, self._run(decoding.decode(frame[1], _Call)))
             except FlowError as error:
                 self.send(Kind.ERROR, _encode_error(error))
+        if frame[0] in (Kind.EXIT, Kind.LOST):
+            self._received.put(
+                frame
+            )  # the caller may tolerate the error of its call, and wait again
         return frame
 
     def call(self, function: Callable[..., Any], arguments: Any, options: Any) -> Any:

@@ -16,6 +16,7 @@ from flowctl.errors import Misconfigured, Refused
 from flowctl.model.networks.flow import NetworkSpec, ProcessorSpec, Source, SourceKind
 from flowctl.model.networks.secret import EnvFile
 from flowctl.services.control import without_cluster
+from flowctl.services.local import run_recipe
 from flowctl.services.sources import env_files, project_code
 from flowctl.system import ssh_calls
 from tests.command import Command
@@ -67,10 +68,15 @@ def test_a_program_is_refused(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -
 )
 def test_commands_for_the_host_itself_are_refused(tmp_path: Path, line: str) -> None:
     command = Command(tmp_path)
-    command.environment["FLOWCTL_SSH"] = ADDRESS
+    command.environment |= {"FLOWCTL_SSH": ADDRESS, "PATH": ""}  # it cannot connect
     answer = command(*line.split())
     assert answer.code == exit_codes.USAGE
     assert "is not available over SSH" in answer.err
+
+
+def test_a_private_instance_ignores_the_address(tmp_path: Path) -> None:
+    variables = {"FLOWCTL_HOME": str(tmp_path), "FLOWCTL_SSH": ADDRESS}
+    assert run_recipe.private_settings(tmp_path / "private", variables).embedded
 
 
 def test_the_lists_name_existing_commands() -> None:
@@ -101,7 +107,7 @@ def test_the_host_gets_only_what_the_user_has_named(
             EnvFile(secret="s", path="private"), {}, "shop", is_stored=False
         ),
         lambda: env_files._present_values(
-            EnvFile(secret="s", shell=("PATH",)), {}, "shop", is_stored=False
+            EnvFile(secret="s", path="", shell=("PATH",)), {}, "shop", is_stored=False
         ),
         lambda: project_code._fix_on_client(control, network, {}, is_recipe=True, warns=False),
     ):
