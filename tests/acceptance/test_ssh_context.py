@@ -215,12 +215,25 @@ def test_a_celery_application_is_imported_on_the_runner_and_uploaded(runner: Run
         (runner.project / "requirements.txt").unlink()
 
 
-def test_an_environment_gets_the_commit_and_variables_of_the_runner(runner: Runner) -> None:
+def test_an_environment_gets_the_variables_of_the_runner(runner: Runner) -> None:
     staging = {"FLOWCTL_ENVIRONMENT": "staging", "REGION": "south"}
     runner.ok("apply", "shop:app", "--wait", **staging)
     assert json.loads(runner.ok("call", "shop/settings", **staging)) == ["red", "south", None]
     runner.ok("delete", "environment", "staging", "--purge", "-y")
     assert "staging" not in runner.ok("ls", "apps")
+
+
+def test_a_version_has_the_commit_of_the_runner(runner: Runner) -> None:
+    folder = runner.folder / "repository"
+    folder.mkdir()
+    (folder / "recipe.yaml").write_text(RECIPE.format(name="committed"))
+    (folder / "prices.py").write_text("def double(n):\n    return 2 * n\n")
+    git = ["git", "-C", str(folder), "-c", "user.name=Test", "-c", "user.email=test@example.org"]
+    for words in (["init"], ["add", "."], ["commit", "--message=first"], ["rev-parse", "HEAD"]):
+        printed = subprocess.run([*git, *words], check=True, capture_output=True, text=True).stdout
+    runner.ok("apply", str(folder))
+    (version,) = json.loads(runner.ok("versions", "committed", "-o", "json"))["items"]
+    assert (version["commit"], version["dirty"]) == (printed.strip(), False)
 
 
 def test_an_input_file_is_read_on_the_runner(runner: Runner) -> None:
@@ -384,6 +397,7 @@ def test_a_developer_has_the_rights_of_the_account(
     request: pytest.FixtureRequest, management_url: str, server: SshServer, tmp_path: Path
 ) -> None:
     cluster = start_cluster(request, "servers", env={"FLOWCTL_MANAGEMENT": management_url})
+    cluster.flowctl("add", "network", "prices")
     account = cluster.flowctl("user", "add", "ci", "--role", "developer", "--network", "prices")
     of_login = {"FLOWCTL_HOME": str(tmp_path / "login")}
     assert not cluster.invoke("context", "import", stdin=account, env=of_login).returncode

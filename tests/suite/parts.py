@@ -21,7 +21,7 @@ import pytest
 
 QUICK = "quick"
 SLOW_PARTS = {
-    "ssh": "hosts that are installed and upgraded over SSH",
+    "ssh": "hosts that are installed and upgraded over SSH, and commands that run there",
     "containers": "podman and compose",
     "kills": "processes that are killed under load",
     "outages": "servers that stop, crash or hang",
@@ -42,7 +42,8 @@ ON_REQUEST = {
 """The parts that `slow` does not include."""
 CODE_OF_PARTS = {
     "ssh": (
-        "flowctl/*host*", "flowctl/*upgrade*", "systemd/*",
+        "flowctl/*host*", "flowctl/*upgrade*", "systemd/*", "flowctl/*ssh*", "flowctl/cli/*",
+        "flowctl/services/networks/*", "flowctl/services/sources/*",
         "flowctl/state/migrations/*", "flowctl/state/schema.py", "flowctl/state/db/old_processes.py",
         "tests/*ssh*", "tests/acceptance/test_host*", "tests/remote_hosts.py", "tests/previous_release.py",
     ),

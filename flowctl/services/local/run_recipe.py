@@ -56,6 +56,7 @@ _MOVED = frozenset(
     for name in (
         "STATE",
         "BROKER",
+        "SSH",
         "DATA",
         "CONFIG",
         "LOGS",

@@ -57,6 +57,13 @@ class EnvFiles:
         }
         return {name: files for name, files in paths.items() if files}
 
+    def compare(self, file: EnvFile, values: Mapping[str, str], stored: str) -> None:
+        """Note the values of a file as changed, unless they have the `stored` fingerprint."""
+        value = json.dumps(values, sort_keys=True).ljust(MIN_LENGTH)
+        _check_size(len(value.encode()), file.path or "the shell")
+        if (fingerprint := _fingerprint(value, stored)) != stored:
+            self.changed[file.secret] = value, fingerprint
+
     def store(self, control: Control) -> None:
         """Set the secrets, in the transaction that applies the plan."""
         for name, (value, fingerprint) in self.changed.items():
@@ -115,14 +122,9 @@ def plan(
         given = {key: text for other in earlier[name] for key, text in read.get(other, {}).items()}
         values, warnings = _present_values(file, given, spec.name, is_stored=name in stored)
         planned.warnings += warnings
-        if values is None:
-            continue
-        read[name] = values
-        value = json.dumps(read[name], sort_keys=True).ljust(MIN_LENGTH)
-        _check_size(len(value.encode()), file.path or "the shell")
-        fingerprint = _fingerprint(value, stored.get(name, ""))
-        if fingerprint != stored.get(name):
-            planned.changed[name] = value, fingerprint
+        if values is not None:
+            read[name] = values
+            planned.compare(file, values, stored.get(name, ""))
     if warns:
         planned.warnings += _unused_by_builds(spec, read)
     return planned
