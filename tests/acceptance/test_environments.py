@@ -112,7 +112,8 @@ def _traces(cluster: Cluster, text: str) -> list[str]:
     with closing(psycopg2.connect(url) if url == file else sqlite3.connect(file)) as database:
         cursor = database.cursor()
         # The scheduler may add measurements that it has taken before the deletion.
-        for table in TABLES.keys() - {"sample", "counter"}:
+        # Hosts report their folders of `FLOWCTL_FILES`, which stay.
+        for table in TABLES.keys() - {"sample", "counter", "agent", "node"}:
             cursor.execute(f'SELECT * FROM "{table}"')
             traces += [f"{table} {row}" for row in cursor.fetchall()]
     with cluster.control() as control:

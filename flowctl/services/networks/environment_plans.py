@@ -7,7 +7,6 @@ from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
-import flowctl
 from flowctl.errors import InvalidInput, NotFound, Refused
 from flowctl.model.addresses import address_of
 from flowctl.model.cluster.releases import is_older
@@ -121,7 +120,7 @@ def _check_agents(control: Control) -> None:
     if old:
         raise Refused(
             f"environments need flowctl {_FIRST_RELEASE} on all hosts; older: {first_of(old)}",
-            remedy=f"upgrade them to {flowctl.__version__}: flowctl host upgrade",
+            remedy="upgrade them: flowctl host upgrade",
         )
 
 

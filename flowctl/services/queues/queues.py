@@ -30,10 +30,12 @@ from flowctl.model.addresses import (
     is_dead,
     is_trash,
     live_queue,
+    named_queue,
     network_of,
     queue_of,
     socket_of,
     split_name,
+    split_queue,
     split_socket,
 )
 from flowctl.model.calls.messages import Message
@@ -202,8 +204,8 @@ def find(control: Control, word: str, *, dead: bool = False) -> QueueName:
 
 
 def _in_environment(control: Control, queue: QueueName) -> QueueName:
-    network, dot, rest = queue.partition(".")
-    return QueueName(f"{in_environment(network, control.environment)}.{rest}") if dot else queue
+    network, rest = split_queue(queue)
+    return named_queue(in_environment(network, control.environment), rest) if rest else queue
 
 
 def _only_match(matches: Sequence[QueueName], requested: str, known: Sequence[str]) -> QueueName:
