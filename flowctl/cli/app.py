@@ -127,12 +127,7 @@ def root(
     version: Annotated[bool, typer.Option("--version", help="Print the version and exit.")] = False,
 ) -> None:
     """Read the global options, which are accepted anywhere on the command line."""
-    if jq and output in (
-        OutputFormat.TABLE,
-        OutputFormat.WIDE,
-        OutputFormat.NAME,
-        OutputFormat.CSV,
-    ):
+    if jq and output not in (OutputFormat.JSON, OutputFormat.JSONL, OutputFormat.YAML):
         output = OutputFormat.JSON
     flags = Flags(
         output,

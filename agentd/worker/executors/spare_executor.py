@@ -10,6 +10,7 @@ from __future__ import annotations
 import logging
 from typing import NamedTuple
 
+from agentd.execution import cluster_variables
 from agentd.execution.launch import Launched, spawn
 from agentd.worker.executors.process import ExecutorProcess, ProcessOptions
 from flowctl.system import procfs
@@ -31,9 +32,10 @@ _waiting: list[SpareExecutor] = []
 def start(python: str, token: str) -> None:
     """Start it for the worker with this token; call it from the main thread, as `spawn`."""
     launched: list[Launched] = []
+    env = cluster_variables.of_environment("")  # so it serves only networks of production
 
     def launch(permits: int) -> Launched:
-        launched.append(spawn(python, env={}, cwd="/", family=token, permits=permits))
+        launched.append(spawn(python, env=env, cwd="/", family=token, permits=permits))
         return launched[0]
 
     try:
@@ -41,7 +43,7 @@ def start(python: str, token: str) -> None:
     except OSError as error:
         log.debug("cannot start a spare executor: %s", error)
     else:
-        _waiting.append(SpareExecutor(process, launched[0], ProcessOptions(python)))
+        _waiting.append(SpareExecutor(process, launched[0], ProcessOptions(python, env)))
 
 
 def take(options: ProcessOptions) -> ExecutorProcess | None:
