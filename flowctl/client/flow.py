@@ -357,13 +357,8 @@ class Flow:
 
         control = self._session.control.with_comment(comment)
         database.require_own_schema(control)
-        if celery or django:
-            files = recipe if isinstance(recipe, list | tuple) else ()
-            place = "" if files is recipe else str(recipe)
-            recipe = [python_flows.place_of(place, celery=celery, django=django), *files]
-        if not recipe:
-            raise InvalidInput("no recipe given", remedy="give a recipe, `celery` or `django`")
-        parsed_recipes = local.read(recipe, control, variables=variables)
+        places = _with_application(recipe, celery, django)
+        parsed_recipes = local.read(places, control, variables=variables)
         for parsed in parsed_recipes:
             self._refuse_other(parsed)
         timeout = timeout_seconds(timeout)
@@ -488,6 +483,17 @@ def _period(
         for time in (since, before)
     )
     return CallFilter(socket=socket, since=start, until=end)
+
+
+def _with_application(recipe: local.Recipes, celery: str, django: str) -> local.Recipes:
+    """Return a recipe, or the application with the list of files that refine it."""
+    if celery or django:
+        files = recipe if isinstance(recipe, list | tuple) else ()
+        place = "" if files is recipe else str(recipe)
+        return [python_flows.place_of(place, celery=celery, django=django), *files]
+    if not recipe:
+        raise InvalidInput("no recipe given", remedy="give a recipe, `celery` or `django`")
+    return recipe
 
 
 def _warn(sentences: Iterable[str]) -> None:
