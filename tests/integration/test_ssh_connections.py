@@ -127,11 +127,17 @@ def test_host_keys_are_checked_as_ssh_does(node: SshServer, config: Path) -> Non
     known.write_text(f"[127.0.0.1]:{node.port} ssh-ed25519 {other}\n")
     with pytest.raises(Denied, match="differs from the one in known_hosts") as changed:
         greeting("direct")
-    assert changed.value.remedy == f"if the key was replaced, remove line 1 of {known}"
+    assert (
+        changed.value.remedy
+        == f"if the key was replaced, remove line 1 of {known}, and add the new one"
+    )
     known.unlink()
     with pytest.raises(Denied, match="direct: the host key is not in known_hosts") as unknown:
         greeting("direct")
-    assert unknown.value.remedy == "connect once and verify the key: ssh direct"
+    assert unknown.value.remedy == (
+        "connect once and verify the key: ssh direct; in CI, add the line that "
+        "ssh-keyscan prints on a trusted machine to ~/.ssh/known_hosts"
+    )
     config.write_text(f"StrictHostKeyChecking accept-new\n{config.read_text()}")
     assert greeting("direct") == "hello $HOME\n"
     assert known.exists()
