@@ -138,6 +138,8 @@ class Sender(Composable[P, R]):
             raise TypeError(f"the key must be text, got {key!r}")
         if key:
             sending.check_key(key)
+        elif key is not None:
+            warnings.warn("the key is empty, so each send runs the task; use None", stacklevel=2)
         given: dict[str, object] = {
             "delay": delay,
             "key": key,

@@ -84,6 +84,13 @@ def test_a_tag_with_one_value_is_on_all_lines_of_its_run(flow: LocalFlow) -> Non
     assert set(labels(flow, monthly.send(["a"]).id).values()) == {"tenant=a"}
 
 
+def test_an_empty_key_causes_a_warning(flow: LocalFlow) -> None:
+    with pytest.warns(UserWarning, match="the key is empty") as caught:
+        unkeyed = audit.options(key="")
+    assert caught[0].filename == __file__
+    assert unkeyed.send("a").id != unkeyed.send("a").id
+
+
 def test_a_key_that_is_not_unicode_is_refused(flow: LocalFlow) -> None:
     problem = r"invalid key 'a\\udcff': character 2 is not valid Unicode"
     with pytest.raises(ValueError, match=problem):
