@@ -19,7 +19,7 @@ from flowctl.model.calls.waits import Wait
 from flowctl.model.states import CallStatus
 from flowctl.services.calls import approvals, calls, cancellations, replays, schedules
 from flowctl.services.control import Control
-from flowctl.services.networks import embedded_recipes, environment_plans, recipes, sockets
+from flowctl.services.networks import embedded_recipes, recipes, sockets
 from flowctl.services.records import tags
 from flowctl.services.runs import run_cancellations
 from flowctl.services.waits import joins
@@ -64,7 +64,7 @@ def apply(control: Control, documents: dict[str, Document]) -> None:
     """Plan and apply recipes in their order."""
     for name, document in documents.items():
         recipe = recipes.from_values(json.loads(json.dumps(document)), name)
-        recipe = environment_plans.as_copy(control, recipe)
+        recipe = recipes.as_copy(control, recipe)
         embedded_recipes.check(control, [recipe])
         recipes.apply(control, recipes.plan(control, recipe))
 

@@ -95,7 +95,7 @@ def copy_network(control: Control, name: str, target: str) -> Copied:
     links = tuple(plug_name(plug) for plug in source.plugs if links_networks(plug))
     desired = structs.replace(source, name=target, processors=copies, plugs=inner, agents=())
     planned = network_edits.edit(control, target, lambda _empty: desired, may_create=True)
-    environment_plans.check_needed(control, [planned.recipe])
+    environment_plans.check_needed(control, [planned.recipe.spec])
     recipes.apply(control, planned, "copy")
     report = _copy_report(control, target, "", planned.recipe.spec.processors, {})
     return structs.replace(report, links=links)

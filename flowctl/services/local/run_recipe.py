@@ -43,7 +43,7 @@ from flowctl.services.control import Control, open_control
 from flowctl.services.daemons import local_daemons
 from flowctl.services.daemons.host_limits import usable_cores
 from flowctl.services.local import started_runs
-from flowctl.services.networks import environment_plans, recipes, sockets
+from flowctl.services.networks import recipes, sockets
 from flowctl.services.queues import backlog, queues, stored_calls
 from flowctl.services.sources.planned_code import Origin
 from flowctl.system.files import open_atomically
@@ -291,7 +291,7 @@ def execute(
         TimedOut: not all calls ended in time.
     """
     began = control.clock.monotonic()
-    recipe = environment_plans.as_copy(control, recipe)
+    recipe = recipes.as_copy(control, recipe)
     apply(control, recipe)
     begun = feeds(recipe.spec, given)
     run_id = RunId(new_id())

@@ -67,8 +67,8 @@ def plan(control: Control, read_recipes: Sequence[Recipe]) -> list[Plan]:
         RecipeError: a network that one uses as a processor does not exist, or lacks a socket.
         Refused: the code of a processor does not exist.
     """
-    read_recipes = [environment_plans.as_copy(control, recipe) for recipe in read_recipes]
-    environment_plans.check_needed(control, read_recipes)
+    read_recipes = [recipes.as_copy(control, recipe) for recipe in read_recipes]
+    environment_plans.check_needed(control, [recipe.spec for recipe in read_recipes])
     if any(processor.network for recipe in read_recipes for processor in recipe.spec.processors):
         from flowctl.services.networks import embedded_recipes
 
@@ -243,7 +243,7 @@ def _waiting_notes(planned: Plan) -> Iterator[str]:
 
 def _notes(control: Control, planned: Plan) -> Iterator[str]:
     yield from _waiting_notes(planned)
-    yield from environment_plans.notes(planned)
+    yield from environment_plans.notes(planned.changes)
     if any(spec.network or spec.all_secrets() for spec in planned.recipe.spec.processors):
         from flowctl.services.access import secret_values  # loads `cryptography`
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
@@ -12,30 +11,28 @@ from flowctl.model.addresses import address_of
 from flowctl.model.cluster.releases import is_older
 from flowctl.model.networks.flow import NetworkSpec, SocketSpec
 from flowctl.model.states import AgentStatus
+from flowctl.recipe.changes.diff import Changes
 from flowctl.recipe.load import environment_copies
 from flowctl.services.control import Control
 from flowctl.text import environments
 from flowctl.text.environments import environment_of, title_of
 from flowctl.text.formatting import first_of
 
-if TYPE_CHECKING:
-    from flowctl.services.networks.recipes import Plan, Recipe
-
 _LONGEST_NAME = 63
 _FIRST_RELEASE = "0.8.0"
 """Agents of earlier releases do not keep the programs that tasks start in their environment."""
 
 
-def as_copy(control: Control, recipe: Recipe) -> Recipe:
-    """Return a recipe for the selected environment, or for the one in the name of its network.
+def as_copy(control: Control, given: NetworkSpec) -> NetworkSpec:
+    """Return a network for the selected environment, or for the one in its name.
 
     Raises:
         InvalidInput: the name of the copy would be too long.
         Refused: its name is in another environment than the selected one.
     """
-    name = environments.in_environment(recipe.spec.name, control.environment)
+    name = environments.in_environment(given.name, control.environment)
     if not (environment := environment_of(name)):
-        return recipe
+        return given
     if control.environment not in ("", environment):
         raise Refused(
             f"environment {control.environment} is selected, but the name {name} is in "
@@ -47,12 +44,8 @@ def as_copy(control: Control, recipe: Recipe) -> Recipe:
             f"the name {name} has more than {_LONGEST_NAME} characters",
             remedy="choose a shorter name for the environment",
         )
-    spec = environment_copies.as_copy(recipe.spec, environment, _named_before(control, name))
-    warnings = recipe.warnings
-    if spec.agents and control.environment:
-        warnings += (f"`agents` is ignored in {name}: these settings apply to all networks",)
-        spec = replace(spec, agents=())
-    return replace(recipe, spec=spec, warnings=warnings)
+    spec = environment_copies.as_copy(given, environment, _named_before(control, name))
+    return replace(spec, agents=()) if control.environment else spec
 
 
 def _named_before(control: Control, network: str) -> set[str]:
@@ -66,13 +59,13 @@ def _named_before(control: Control, network: str) -> set[str]:
         return set()
 
 
-def check_needed(control: Control, recipes: Sequence[Recipe]) -> None:
+def check_needed(control: Control, specs: Sequence[NetworkSpec]) -> None:
     """Check that the copies exist which the copies among some recipes name.
 
     Raises:
         NotFound: one is neither applied nor among the recipes.
     """
-    copies = [recipe.spec for recipe in recipes if environment_of(recipe.spec.name)]
+    copies = [spec for spec in specs if environment_of(spec.name)]
     if not copies:
         return
     known = {network.name for network in control.store.flows.networks()}
@@ -95,9 +88,8 @@ def check_saved(control: Control, spec: NetworkSpec, file: str) -> None:
         )
 
 
-def check(control: Control, planned: Plan) -> None:
+def check(control: Control, spec: NetworkSpec, changes: Changes) -> None:
     """Raise `Refused` for a plan that links two environments, or needs newer agents."""
-    spec = planned.recipe.spec
     environment = environment_of(spec.name)
     named = environment_copies.named_networks(spec)
     if others := {name for name in named if environment_of(name) != environment}:
@@ -107,7 +99,7 @@ def check(control: Control, planned: Plan) -> None:
                 f"which is in {title_of(environment_of(other))}",
                 remedy=f"name {environments.original_of(other)} without an environment",
             )
-    if environment and planned.changes.new:
+    if environment and changes.new:
         _check_agents(control)
 
 
@@ -133,12 +125,12 @@ def check_renaming(old: str, new: str) -> None:
         )
 
 
-def notes(planned: Plan) -> Iterator[str]:
+def notes(changes: Changes) -> Iterator[str]:
     """Yield which new schedules of a copy are paused."""
-    network = planned.changes.network
+    network = changes.network
     if not environment_of(network):
         return
-    for change in planned.changes.of("socket"):
+    for change in changes.of("socket"):
         is_new = not (isinstance(change.before, SocketSpec) and change.before.schedule)
         schedule = change.after.schedule if isinstance(change.after, SocketSpec) else None
         if is_new and schedule and schedule.paused:

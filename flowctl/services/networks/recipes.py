@@ -404,7 +404,7 @@ def plan(
     Raises:
         Refused: the code of a processor does not exist.
     """
-    recipe = environment_plans.as_copy(control, recipe)
+    recipe = as_copy(control, recipe)
     stored, revision = since or _present(control, recipe.spec.name)
     recipe = _with_new_applications(control, recipe, stored, origin, warns=warns)
     extensions.check_names(control, recipe.spec, stored, recipe.source)
@@ -436,6 +436,17 @@ def plan(
         warnings=(*recipe.warnings, *code.warnings, *projects.warnings, *files.warnings, *notes),
         env_files=files,
     )
+
+
+def as_copy(control: Control, recipe: Recipe) -> Recipe:
+    """Return a recipe for the environment; see `environment_plans.as_copy`."""
+    spec = environment_plans.as_copy(control, recipe.spec)
+    if not environment_of(spec.name):
+        return recipe
+    notes = recipe.warnings
+    if recipe.spec.agents and not spec.agents:
+        notes += (f"`agents` is ignored in {spec.name}: these settings apply to all networks",)
+    return msgspec.structs.replace(recipe, spec=spec, warnings=notes)
 
 
 def _with_kept_parts(
@@ -642,7 +653,7 @@ def check(control: Control, planned: Plan) -> None:
     of its queues may belong to another application.
     """
     control.may_write(Right.DEVELOP, planned.changes.network)
-    environment_plans.check(control, planned)
+    environment_plans.check(control, planned.recipe.spec, planned.changes)
     check_links(control, planned.changes)
     check_engines(control, planned.recipe.spec)
     foreign_queues.check(control, planned.changes)
