@@ -35,6 +35,7 @@ LINES = (
     "diff recipe.yaml --file more.yaml --var tag=a",
     "apply recipe.yaml --file more.yaml --var tag=a -y",
     "export --from recipe.yaml --file more.yaml --var tag=a",
+    "explain recipe",
     "explain refinement",
     f"apply recipe.yaml -y --comment why {_WAIT}",
     "apply --file recipe.yaml -y",

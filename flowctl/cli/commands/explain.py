@@ -24,7 +24,7 @@ app = command_app()
 
 @app.command(
     name="explain",
-    epilog="flowctl explain processors.retry\nflowctl explain -o json > recipe.schema.json",
+    epilog="flowctl explain processors.retry\nflowctl explain recipe -o json > recipe.schema.json",
 )
 def explain(
     ctx: typer.Context,
@@ -32,14 +32,15 @@ def explain(
         str,
         typer.Argument(
             metavar="[PATH]",
-            help="Recipe key, such as processors.retry, or refinement, exits or kinds "
-            "(default: the recipe).",
+            help="Recipe key, such as processors.retry, or recipe, refinement, exits or kinds "
+            "(default: the top-level keys).",
         ),
     ] = "",
 ) -> None:
     """Explain recipe keys, the exit codes (exits) or the object kinds (kinds).
 
-    With -o json, it prints the JSON Schema of recipes, or of files that refine them (refinement).
+    With -o json, `recipe` and `refinement` print JSON Schemas for editors: that of whole recipes,
+    and that of files that refine them.
     """
     session = session_of(ctx)
     if path in _TABLES:
@@ -53,7 +54,7 @@ def explain(
         show_document(_FILES[path]() if path in _FILES else schema, session.flags)
 
 
-_FILES = {"": editor_schema.of_recipes, "refinement": editor_schema.of_refinements}
+_FILES = {"recipe": editor_schema.of_recipes, "refinement": editor_schema.of_refinements}
 """The schemas of whole files, for editors."""
 
 _KIND_MEANINGS = {

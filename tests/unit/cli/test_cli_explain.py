@@ -17,3 +17,12 @@ def test_the_table_shows_the_meaning(tmp_path: Path) -> None:
     titles, *rows = Command(tmp_path).ok("explain", "kinds").out.splitlines()
     assert titles.split() == ["KIND", "ALSO", "MEANS"]
     assert any(row.startswith("worker ") and "serves a deployment" in row for row in rows)
+
+
+def test_only_the_schemas_for_editors_accept_variables(tmp_path: Path) -> None:
+    def strategy(*words: str) -> dict[str, object]:
+        schema = json.loads(Command(tmp_path).ok("explain", *words, "-o", "json").out)
+        return dict(schema["properties"]["strategy"])
+
+    assert strategy()["type"] == "string"
+    assert "anyOf" in strategy("recipe").keys() & strategy("refinement").keys()
