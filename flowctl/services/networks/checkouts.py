@@ -21,7 +21,7 @@ from flowctl.config.paths import find_paths
 from flowctl.errors import InvalidInput
 from flowctl.model.networks.commit import SHORT_ID, Checkout
 from flowctl.model.networks.flow import NetworkSpec, SourceKind
-from flowctl.services.networks.recipes import Recipe
+from flowctl.services.networks.recipes import Recipe, places_in
 from flowctl.services.sources.git_code import git_environment
 
 _ANCESTORS = 100
@@ -68,7 +68,7 @@ def _code_folders(spec: NetworkSpec) -> Iterator[Path]:
 
 def _recipe_files(recipe: Recipe) -> Iterator[Path]:
     """Yield the files among the parts of a source such as `shop:app -f production.yaml`."""
-    names = recipe.source.split(" -f ")
+    names = places_in(recipe.source)
     return (Path(name).resolve() for name in names if os.path.isfile(name))  # noqa: PTH113
 
 
@@ -89,9 +89,17 @@ def _read(root: Path, places: Sequence[Path], spec: NetworkSpec) -> Checkout | N
     return Checkout(
         commit=commits[0],
         at=datetime.fromtimestamp(int(time[1]), UTC) if time else None,
-        is_dirty=bool(changed) or not tracked >= files | set(_uploaded_files(spec)),
+        is_dirty=bool(changed) or bool(files - tracked) or _uploads_others(spec, tracked),
         ancestors=tuple(dict.fromkeys(name[:SHORT_ID] for name in (*parents, *commits[1:]))),
     )
+
+
+def _uploads_others(spec: NetworkSpec, tracked: set[str]) -> bool:
+    """Return whether the projects of a network upload a file that git does not track."""
+    from flowctl.services.sources.project_files import is_saved_plan  # loads `pathspec`
+
+    others = (path for path in _uploaded_files(spec) if path not in tracked)
+    return not all(os.path.isfile(path) and is_saved_plan(path) for path in others)  # noqa: PTH113
 
 
 def _uploaded_files(spec: NetworkSpec) -> Iterator[str]:

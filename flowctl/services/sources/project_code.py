@@ -234,7 +234,8 @@ class ProjectCode:
             raise Refused(
                 f"processor {name}: snapshot {source.snapshot[:12]} is not stored in this cluster, "
                 f"and is not the content of {source.project}",
-                remedy="apply the recipe without `snapshot` to upload the directory as it is",
+                remedy="apply the recipe without `snapshot` to upload the directory as it is; "
+                "for a saved plan, restore its files or plan again",
             )
         if not is_known:
             self._upload(source)

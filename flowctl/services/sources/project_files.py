@@ -33,6 +33,8 @@ _SECRET_NAME = re.compile(
     re.IGNORECASE,
 )
 _BACKUP = b'{"dump":'
+_SAVED_PLAN = re.compile(rb'\[\s*\{\s*"version": 1,\s*"revision": \w+,\s*"recipe": \{\s*"spec":')
+"""How a file of `plan --out` begins. It names the snapshot, and so cannot be a part of it."""
 _GZIP = 16 + zlib.MAX_WBITS
 _PRIVATE_KEY = re.compile(rb"PRIVATE KEY(?: BLOCK)?-----(?:\s|\\n)+[\w+/]")
 _SHELL_SETTINGS = (".envrc", ".npmrc")
@@ -81,7 +83,15 @@ def _read_files(
             f"cannot read {noun}{error.filename or root}: {error.strerror}",
             remedy="correct `project`" if is_root else _REMEDY,
         ) from error
-    return files, statuses.keys() - files.keys()
+    code = {path: file for path, file in files.items() if not _SAVED_PLAN.match(file[1])}
+    return code, statuses.keys() - files.keys()
+
+
+def is_saved_plan(path: str) -> bool:
+    """Return whether a file was written by `plan --out`; `read_project` omits such files."""
+    with suppress(OSError), Path(path).open("rb") as stream:
+        return bool(_SAVED_PLAN.match(stream.read(256)))
+    return False
 
 
 def copy_project(

@@ -157,3 +157,17 @@ def test_strict_fails_for_the_warnings_of_an_upload(tmp_path: Path) -> None:
     (project / "credentials.json").unlink()
     flowctl.ok("plan", str(recipe), "--strict")
     flowctl.ok("apply", str(recipe), "--strict")
+
+
+@pytest.mark.slow
+def test_a_plan_that_is_saved_in_the_project_is_not_uploaded(tmp_path: Path) -> None:
+    flowctl = Command(tmp_path / "home")
+    (project := tmp_path / "project").mkdir()
+    (project / "tasks.py").write_text("def do(x): return x\n")
+    (recipe := project / "shop.yaml").write_text(
+        "network: shop\nprocessors: {price: {source: {project: ., module: tasks}, sockets: {do: do}}}"
+    )
+    for _ in range(2):  # the second plan finds the file of the first
+        flowctl.ok("plan", str(recipe), "--out", str(project / "shop.plan"))
+    flowctl.ok("apply", "--plan", str(project / "shop.plan"))
+    flowctl.ok("plan", str(recipe), "--exit-code")
