@@ -35,6 +35,7 @@ _PLACES = (
     f"{USER_PATH}/{CURRENT}/bin/flowctl",
     "/usr/local/bin/flowctl",
     f"{ROOT_PATH}/{CURRENT}/bin/flowctl",
+    f"{ROOT_PATH}/bin/flowctl",
 )
 """Where flowctl is searched: the PATH of a command is shorter than that of a login."""
 _FIND = (

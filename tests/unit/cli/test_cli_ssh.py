@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import subprocess
 from pathlib import Path
 
 import pytest
@@ -113,3 +114,19 @@ def test_the_host_gets_only_what_the_user_has_named(
     ):
         with pytest.raises(Refused, match="does not name it"):
             request()
+
+
+@pytest.mark.parametrize("folder", ["bin", ".local/bin", ".local/lib/flowctl/current/bin"])
+def test_the_host_finds_flowctl_in_the_usual_places(tmp_path: Path, folder: str) -> None:
+    home = tmp_path / "a home"
+    (program := home / folder / "flowctl").parent.mkdir(parents=True)
+    program.write_text('#!/bin/sh\necho "$0" "$@"\n')
+    program.chmod(0o755)
+
+    def start(given: str) -> str:
+        words = ["/bin/sh", "-c", client._START, "sh", given]
+        env = {"HOME": str(home), "PATH": str(home / "bin")}
+        return subprocess.check_output(words, env=env, text=True).strip()
+
+    assert start("") == start(str(program)) == f"{program} {ssh_calls.OPTION}"
+    assert start(str(home / "other")) == "flowctl missing"
