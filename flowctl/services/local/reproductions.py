@@ -25,6 +25,7 @@ from flowctl.services.calls import replays
 from flowctl.services.control import Control
 from flowctl.services.networks import recipes, renamed_queues
 from flowctl.services.values.payloads import self_contained
+from flowctl.text.environments import original_of
 from flowctl.text.formatting import one_line, printable
 
 MOST_BYTES = 4 << 20
@@ -99,10 +100,8 @@ def write_test(
         )
     places = recipes.places_in(recipe or control.store.flows.network(network).recipe)
     loaded = [_recipe(merged, network, file) for merged in places]
-    _create(
-        file,
-        source(explanation, address_of(network, socket), self_contained(control, given), *loaded),
-    )
+    address = address_of(original_of(network), socket)  # the test loads no copy
+    _create(file, source(explanation, address, self_contained(control, given), *loaded))
     doubt = (
         "" if _is_caused_by_input(explanation) else "; no input stands out, so the test may pass"
     )

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import ast
 import json
+import os
 import subprocess
 import sys
 from datetime import timedelta
@@ -21,6 +22,7 @@ from flowctl.model.states import CallStatus
 from flowctl.services.control import open_control
 from flowctl.services.local.reproductions import source
 from tests.command import Command
+from tests.projects import write
 from tests.stores import NOON, finished_commit
 
 RECIPE = """
@@ -156,3 +158,26 @@ def test_the_folder_of_a_written_test_is_created(command: Command, tmp_path: Pat
     file = tmp_path / "tests" / "failures" / "test_recorded.py"
     command.ok("errors", "explain", "--test", str(file))
     assert "INPUT = " in file.read_text()
+
+
+@pytest.mark.slow
+def test_the_test_for_a_merged_copy_loads_all_files(tmp_path: Path) -> None:
+    command = Command(tmp_path / "home")
+    files = {"shop.yaml": RECIPE, "prices.py": CODE, "more.yaml": "env: {A: b}"}
+    write(tmp_path, files)
+    places = str(tmp_path / "shop.yaml"), "-f", str(tmp_path / "more.yaml")
+    command.ok("--environment", "staging", "apply", *places)
+    failed = finished_commit(
+        "1" * 32, network="shop--staging", socket="price.total", status=CallStatus.FAILED,
+        failure=Failure(type="KeyError", message="CH"),
+    )  # fmt: skip
+    failed.given = keep(Value(b'{"order": {"country": "CH"}, "factor": 2}', ARGUMENTS))
+    with open_control(load({"FLOWCTL_HOME": str(command.home)})) as control:
+        control.store.traffic.recorder.commit([failed])
+    file = tmp_path / "test_ch.py"
+    command.ok("--environment", "staging", "errors", "explain", "--test", str(file))
+    assert "more.yaml" in file.read_text()
+    line = [sys.executable, "-B", "-m", "pytest", "--assert=plain", "-q", file.name]
+    env = os.environ | {"FLOWCTL_ENVIRONMENT": "staging"}
+    done = subprocess.run(line, cwd=tmp_path, env=env, capture_output=True, text=True, check=False)
+    assert "KeyError: 'CH'" in done.stdout, done.stdout
