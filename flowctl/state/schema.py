@@ -133,6 +133,14 @@ class Schema(Repository):
         """Return the present version (0 if there is none) and the required one."""
         return self._version(), required_version()
 
+    @reading
+    def older_networks(self, version: int) -> list[str]:
+        """Return the networks that existed before the migration to a version."""
+        mark = self.database.driver.parameter
+        migrated_at = f"SELECT applied_at FROM {_VERSIONS} WHERE version = {mark}"
+        query = f"SELECT name FROM network WHERE created_at < ({migrated_at}) ORDER BY name"
+        return [name for (name,) in self.database.execute(query, [version]).fetchall()]
+
     @snapshot
     def is_compatible(self) -> bool:
         """Return whether the schema has all that this program needs, and nothing to exclude it."""

@@ -345,6 +345,10 @@ class Store:
         except SchemaMismatch as error:
             return error.found, error.required
 
+    def older_networks(self, version: int) -> list[str]:
+        """Return the networks that existed before the migration to a version of the schema."""
+        return self._schema.older_networks(version)
+
     def check_schema(self) -> None:
         """Check that the schema version fits this program.
 

@@ -32,6 +32,7 @@ from flowctl.services.cluster import ended_agents, fleet, running_calls
 from flowctl.services.control import Control
 from flowctl.services.daemons import local_daemons, orphaned_workers
 from flowctl.services.maintenance import database
+from flowctl.services.networks import environment_plans
 from flowctl.system.polling import poll
 from flowctl.text.formatting import plural
 
@@ -85,6 +86,8 @@ def _migrate(session: Session, control: Control) -> None:
     if not database.migrate(control) or not before:
         return
     print_message(session.flags, f"migrated the database from schema {before} to {after}")
+    for warning in environment_plans.upgrade_warnings(control, before):
+        print_message(session.flags, f"warning: {warning}")
     if local_daemons.alive(session.settings.paths):
         print_message(
             session.flags,

@@ -23,6 +23,7 @@ from flowctl.render.basics.table import VERSION, builtin
 from flowctl.services.control import Control, open_control
 from flowctl.services.daemons import distribution
 from flowctl.services.maintenance import database, missing_credentials
+from flowctl.services.networks import environment_plans
 from flowctl.text import texts
 from flowctl.text.formatting import plural
 
@@ -56,6 +57,8 @@ def migrate(ctx: typer.Context) -> None:
         if 0 < present < required:
             print_message(session.flags, database.CLIENTS_FIRST)
         applied = database.migrate(control)
+        for warning in environment_plans.upgrade_warnings(control, present):
+            print_message(session.flags, f"warning: {warning}")
         addresses.known_addresses(control)  # shares those that an earlier release listed only here
     message = f"migrated: {', '.join(applied)}" if applied else "nothing to migrate"
     _show_result(session.flags, message, {"migrated": applied})

@@ -27,6 +27,7 @@ from flowctl.services.control import Control
 from flowctl.services.networks import recipes
 from flowctl.services.networks.recipes import Recipe
 from flowctl.services.sources.project_code import stored_blobs
+from flowctl.text.environments import in_environment
 
 Opening = Callable[[], AbstractContextManager[Control]]
 """Opens the cluster whose networks can be used."""
@@ -121,7 +122,7 @@ def _network_finder(source: str, opening: Opening) -> Networks:
             if spec.name == name:
                 return spec
         with opening() as control:
-            return _applied_spec(control, name)
+            return _applied_spec(control, in_environment(name, control.environment))
 
     return find
 

@@ -21,6 +21,8 @@ from flowctl.text.formatting import first_of
 _LONGEST_NAME = 63
 _FIRST_RELEASE = "0.8.0"
 """Agents of earlier releases do not keep the programs that tasks start in their environment."""
+_FIRST_SCHEMA = 53
+"""Networks that are older than this migration were not meant as copies, whatever their names."""
 
 
 def as_copy(control: Control, given: NetworkSpec) -> NetworkSpec:
@@ -116,9 +118,25 @@ def _check_agents(control: Control) -> None:
         )
 
 
-def check_renaming(old: str, new: str) -> None:
-    """Raise `Refused` if a new name would move a network, with its messages, to a copy or back."""
-    if environment_of(old) != environment_of(new):
+def upgrade_warnings(control: Control, old_schema: int) -> Iterator[str]:
+    """Yield a sentence for each network that a migration from a schema has made a copy."""
+    names = control.store.older_networks(_FIRST_SCHEMA) if 0 < old_schema < _FIRST_SCHEMA else ()
+    for name in filter(environment_of, names):
+        new = f"{environments.original_of(name)}_{environment_of(name)}"
+        yield (
+            f"{name} now counts as a copy in environment {environment_of(name)}, and its tasks "
+            f"reach only that environment; if it is production: flowctl rename network {name} {new}"
+        )
+
+
+def check_renaming(control: Control, old: str, new: str) -> None:
+    """Raise `Refused` if a new name would move a network, with its messages, to a copy or back.
+
+    A network that had `--` in its name before there were environments may return to production.
+    """
+    if environment_of(old) != environment_of(new) and (
+        environment_of(new) or old not in control.store.older_networks(_FIRST_SCHEMA)
+    ):
         raise Refused(
             f"a new name cannot move {old} to {title_of(environment_of(new))}",
             remedy=f"copy it instead: flowctl copy network {old} {new}",

@@ -73,7 +73,7 @@ def rename_network(control: Control, old: str, new: str) -> str:
     control.store.flows.network(old)
     control.may_write(Right.DEVELOP, old, new)
     _check_name(new)
-    environment_plans.check_renaming(old, new)
+    environment_plans.check_renaming(control, old, new)
     notes = former_rights.warnings(control, new)
     former_rights.end(control, new)
     _carry_out(control, new, "network", old, new)

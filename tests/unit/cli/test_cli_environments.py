@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import json
+import sqlite3
 from collections.abc import Iterator
+from contextlib import closing
 
 import pytest
 from starlette.testclient import TestClient
@@ -214,3 +216,25 @@ def test_apps_are_listed_with_the_status_of_their_processors(shell: Shell) -> No
         ("production", "starting"),
         ("staging", "stopped"),
     ]
+
+
+def test_only_a_network_of_an_earlier_release_is_renamed_to_production(shell: Shell) -> None:
+    shell("rename network shop--staging shop_eu", exit_codes.CONFLICT)
+    with closing(sqlite3.connect(load().state.removeprefix("sqlite:///"))) as database, database:
+        database.execute("UPDATE network SET created_at = 1")
+        database.execute("DELETE FROM schema_version WHERE version = 53")
+        database.execute("ALTER TABLE journal DROP COLUMN checkout")
+    (warning,) = [line for line in shell("db migrate").splitlines() if "warning" in line]
+    shell("rename network shop--staging shop--eu", exit_codes.CONFLICT)
+    shell(warning.rpartition(": flowctl ")[2])
+    assert shell("ls apps -o name").split() == ["shop", "shop_staging"]
+
+
+def test_a_trial_uses_the_copy_of_a_subnetwork(shell: Shell) -> None:
+    (folder := shell.trials.folder / "other").mkdir()
+    (folder / "outer.yaml").write_text("network: outer\nprocessors: {inner: {network: shop}}")
+    (shell.trials.folder / "more.yaml").write_text(
+        'processors: {price: {source: {code: "def do(x): return x + 4000"}}}'
+    )
+    shell(f"apply shop.yaml -f more.yaml {STAGING}")
+    assert "4321" in shell(f"try other/outer.yaml --input inner.do=321 {STAGING}")

@@ -39,6 +39,7 @@ from flowctl.model.cluster.releases import PREVIOUS
 from flowctl.model.states import GONE, STARTED, AgentStatus, Desired
 from flowctl.services import waiting
 from flowctl.services.control import Control
+from flowctl.services.networks import environment_plans
 from flowctl.text.formatting import first_of, plural
 
 _HEALTHY = frozenset({AgentStatus.RUNNING, AgentStatus.DRAINING})
@@ -118,7 +119,10 @@ class Upgrade:
             self._report(_DATABASE, f"not migrated: repair {self._failed}, or name the other hosts")
         else:
             self._report(_DATABASE, "migrating")
+            before, _required = self._control.store.schema()
             self._report(_DATABASE, f"migrated: {', '.join(self._control.store.migrate())}")
+            for warning in environment_plans.upgrade_warnings(self._control, before):
+                self._report(_DATABASE, f"warning: {warning}")
             addresses.known_addresses(self._control)  # shares the list of an earlier release
 
     def _replace_workers(self, prepared: PreparedHost) -> HostOutcome:
