@@ -54,7 +54,7 @@ Sides = tuple[Observations, Observations]
 
 def make_project(folder: Path, settings: dict[str, Any], database: dict[str, Any] | None) -> Path:
     folder.mkdir()
-    for name in ("observed.py", "scenario.py"):
+    for name in ("observed.py", "scenario.py", "file_results.py"):
         shutil.copy(Path(celery_differential.__file__).with_name(name), folder)
     (folder / "imported.py").write_text("import observed\nobserved.note('imported', None, {})")
     side = {"name": folder.name, "settings": settings, "database": database}
@@ -90,7 +90,7 @@ def run_scenario(projects: list[Path], env: dict[str, str], *arguments: str) -> 
 
 def observe(cluster: Cluster, folder: Path, pool: str, broker: str, database: Any) -> Sides:
     settings = {**POOLS[pool], "worker_pool": pool}
-    of_celery = {"broker_url": broker, "result_backend": "observed:Files"}
+    of_celery = {"broker_url": broker, "result_backend": "file_results:Files"}
     of_celery["control_queue_exclusive"] = True  # RabbitMQ 4.3 refuses other transient queues
     on_celery = make_project(folder / "on_celery", {**settings, **of_celery}, database)
     of_flowctl = {**ON_FLOWCTL, "broker_transport_options": {"network": pool}}

@@ -5,7 +5,6 @@
 
 from __future__ import annotations
 
-import fcntl
 import inspect
 import json
 import logging
@@ -21,7 +20,6 @@ import kombu
 from billiard.einfo import ExceptionInfo, ExceptionWithTraceback
 from celery import Celery, Task, _state, signals
 from celery.app.task import Context
-from celery.backends.filesystem import FilesystemBackend
 from celery.exceptions import Ignore, Reject, SoftTimeLimitExceeded
 from celery.result import AsyncResult
 from celery.utils.dispatch import Signal
@@ -189,26 +187,6 @@ _METHODS = ("on_accepted", "on_timeout", "on_retry", "on_failure")
 _HOOKS = ("before_start", "on_success", "on_retry", "on_failure", "after_return")
 NotingRequest = type("NotingRequest", (Request,), {n: _noting_request(n) for n in _METHODS})
 Noting = type("Noting", (Task,), {"Request": NotingRequest, **{n: _noting_hook(n) for n in _HOOKS}})
-
-
-class Files(FilesystemBackend):
-    """A result backend for Celery's worker that counts the parts of chords, as Redis does."""
-
-    implements_incr = True
-
-    def __init__(self, **options: Any) -> None:
-        super().__init__(**{**options, "url": f"file://{FOLDER}"})
-
-    def set(self, key: bytes, value: Any) -> None:
-        draft = key + os.urandom(8).hex().encode()
-        super().set(draft, value)
-        (FOLDER / draft.decode()).rename(FOLDER / key.decode())
-
-    def incr(self, key: bytes) -> int:
-        with (FOLDER / key.decode()).open("ab", buffering=0) as counter:
-            fcntl.flock(counter, fcntl.LOCK_EX)
-            counter.write(b".")
-            return counter.tell()
 
 
 kombu.serialization.register("unlisted", json.dumps, json.loads, "application/x-unlisted")

@@ -1,4 +1,4 @@
-"""The settings that work as in Celery, by how the comparison covers them."""
+"""The settings with which all fields are compared; `changes.py` tests the effect of each."""
 
 from __future__ import annotations
 
@@ -54,8 +54,3 @@ POOLS: dict[str, dict[str, Any]] = {
 }
 """Those of each comparison, by its `worker_pool`."""
 ON_FLOWCTL = {"broker_transport": "flowctl.celery:Transport", "result_backend": "flowctl://"}
-OF_BEAT = "beat_schedule beat_scheduler beat_max_loop_interval"
-"""No worker reads them; `test_celery_beat.py` covers them."""
-ONLY_FOR_THE_SENDER = """broker_pool_limit task_eager_propagates task_store_eager_result
-task_publish_retry task_publish_retry_policy"""
-"""Celery or kombu uses them before the message leaves."""

@@ -189,7 +189,7 @@ def test_repeats_and_recorded_inputs_are_reported_until_the_tasks_prevent_them()
 
     repeated, recorded = warnings({}, description, is_new=False)
     assert "runs again after a crash (pay)" in repeated
-    assert "also passwords (pay)" in recorded
+    assert "passwords (guessed from the names of parameters, so maybe not all: pay)" in recorded
     assert warnings({"at_most_once": True, "hide_input": True}, description, is_new=True) == []
     assert len(warnings({}, Description(), is_new=True)) == 1
     assert warnings({}, Description(), is_new=False) == []

@@ -7,7 +7,6 @@ import inspect
 import amqp
 import pytest
 from celery import Celery, Task
-from celery.app.defaults import DEFAULTS
 from celery.worker.control import Panel
 from kombu import Producer
 
@@ -16,7 +15,7 @@ from flowctl.portable.celery import support
 from flowctl.portable.celery.handlers import is_foreign
 from flowctl.portable.celery.support_worker import COMMANDS, FIELDS, Refusal
 from flowctl.services.calls import celery_control
-from tests.celery_differential import options, settings
+from tests.celery_differential import changes, options
 
 OF_CELERY = [name for name, handler in Panel.data.items() if not is_foreign(handler)]
 
@@ -32,16 +31,17 @@ def test_each_option_of_a_send_is_compared_or_has_a_reason() -> None:
     assert names - {"self", *options.OPTIONS, *" ".join(texts).split()} == set()
 
 
-def test_each_setting_that_is_listed_as_the_same_is_compared_or_has_a_reason() -> None:
-    same = {name for name in DEFAULTS if support.effect_of(name, support.SETTINGS) == support.SAME}
-    compared = {
-        name
-        for given in (*settings.POOLS.values(), settings.ON_FLOWCTL)
-        for name, value in given.items()
-        if value != DEFAULTS[name]
+def test_each_setting_that_is_listed_as_the_same_has_a_case_of_its_effect() -> None:
+    tables = {"": support.SETTINGS, "Task.": support.TASK_OPTIONS, "--": support.COMMAND_OPTIONS}
+    listed = {
+        prefix + name
+        for prefix, table in tables.items()
+        for names, effect in table.items()
+        for name in names.split()
+        if effect == support.SAME
     }
-    texts = [text for name, text in vars(settings).items() if name.isupper() and type(text) is str]
-    assert same - compared == set(" ".join(texts).split())
+    cases = {name for profile in changes.PROFILES.values() for name in profile.names}
+    assert listed == cases | set(changes.IN_EVERY_PROFILE)
 
 
 def test_plan_can_report_each_field_that_leaves_something_to_do() -> None:

@@ -63,18 +63,18 @@ class Application:
         self._setup = setup
         self._is_shared = is_shared
         queue = setup.get("celery_queue", "").removeprefix(self.prefix)
-        self.app, _, self.options = load(setup["celery"], self._prepare, queue)
+        self.app, _, options = load(setup["celery"], self._prepare, queue)
         self._limit_lifetime()
-        if "loglevel" in self.options:
-            os.environ[LOG_LEVEL] = logging.getLevelName(self.options["loglevel"])
-        self._worker = Worker(self.app, setup, self.options)
+        if "loglevel" in options:
+            os.environ[LOG_LEVEL] = logging.getLevelName(options["loglevel"])
+        self._worker = Worker(self.app, setup, options)
         self._worker.start(is_shared=is_shared)
         # It may have been forked, also for beat.
         self._pid = os.getpid()
         self._calls = self._worker.calls
         self._records.since = datetime.fromisoformat(setup["created_at"])
-        if self._worker.is_beat:
-            self.options = {}
+        self.time_limit = self._limit_of_worker("time_limit", options)
+        self.soft_time_limit = self._limit_of_worker("soft_time_limit", options)
         if self._calls > 1:
             greenlets.prepare_many_calls()
         for name, task in self.app.tasks.items():
@@ -91,6 +91,12 @@ class Application:
         created_at = datetime.fromisoformat(self._setup["created_at"])
         self._records = beat.Records(ExecutorBackend(app, self._stored), created_at)
         beat.register(app, self._records, lambda: self.running("send").outbox.raise_refusal())
+
+    def _limit_of_worker(self, name: str, options: dict[str, Any]) -> float:
+        """Return an option or else its setting, which only Celery 5.7 copies to the tasks."""
+        if self._worker.is_beat:
+            return 0
+        return options.get(name) or self.app.conf[f"task_{name}"] or 0
 
     def _limit_lifetime(self) -> None:
         conf = self.app.conf

@@ -17,6 +17,7 @@ from typing import Any
 
 from celery import states
 from celery.app.task import Context
+from celery.backends import base
 from celery.canvas import group, maybe_signature
 from celery.exceptions import ChordError
 from celery.result import allow_join_result
@@ -38,6 +39,7 @@ from kombu.exceptions import EncodeError
 from ..tasks import context_of
 
 log = logging.getLogger(__name__)
+_CELERY_BACKEND_FILE = base.__file__
 
 
 class StoredByTask:
@@ -90,7 +92,6 @@ class ExecutorBackend(RecordBackend):
     def __init__(self, app: Any, run: Callable[[], StoredByTask]) -> None:
         super().__init__(app)
         self._run = run
-        self._is_extended = app.conf.result_extended
 
     def read(self, ids: Sequence[str]) -> Iterable[TaskRecord]:
         """Return outcomes and entries, after sending the tasks that the caller may wait for."""
@@ -140,7 +141,7 @@ class ExecutorBackend(RecordBackend):
             call_id = run.call["id"]
             run.result = self.content_type, body.encode() if isinstance(body, str) else body
             if call_id == call_id_of(task_id):  # else readers do not find this call
-                if self._is_extended or getattr(request, "children", None):
+                if self._has_details(request):
                     meta = self._get_result_meta(None, state, None, request)
                     self.write(self.entry(call_id, DETAILS, meta))
                 return
@@ -149,6 +150,15 @@ class ExecutorBackend(RecordBackend):
                 self._store_meta(task_id, state, {**meta, RESULT_OF: call_id})
                 return
         super()._store_result(task_id, result, state, traceback, request)
+
+    def _has_details(self, request: Any) -> bool:
+        """Return whether a success has more to store than the record of its call contains."""
+        # An application may replace this method at any time, also with `functools.wraps`.
+        code = getattr(self._get_result_meta, "__code__", None)
+        is_replaced = code is None or code.co_filename != _CELERY_BACKEND_FILE
+        return bool(
+            is_replaced or self.app.conf.result_extended or getattr(request, "children", None)
+        )
 
     def _replaces_outcome(self, task_id: str, state: str) -> bool:
         if task_id == (run := self._run()).task_id:

@@ -52,8 +52,9 @@ class Owner(Protocol):
     """What a task uses of the application in its executor."""
 
     app: Any
-    options: dict[str, Any]
-    """Those of the command line of its worker."""
+    time_limit: float
+    soft_time_limit: float
+    """The limits of its worker, for tasks without their own; 0 if there is none."""
     prefix: str
     frame_cap: int
     has_backend: bool
@@ -93,6 +94,8 @@ class TaskRun:
             self._retry(value if state == states.RETRY else None, result)
         if state == states.REJECTED and value.requeue:
             self._call["report"]["requeue"] = True
+        if state == states.FAILURE and isinstance(value, self._request.task.throws or ()):
+            self._call["report"].update(is_expected=True, is_final=True)
         if state in (states.FAILURE, states.REJECTED):
             self._raise(value, getattr(result, "traceback", ""))
         return outcome
@@ -102,8 +105,8 @@ class TaskRun:
         request = self._request
         task = request.task
         hard, soft = request.time_limits
-        hard = hard or task.time_limit or self._owner.options.get("time_limit", 0)
-        soft = soft or task.soft_time_limit or self._owner.options.get("soft_time_limit", 0)
+        hard = hard or task.time_limit or self._owner.time_limit
+        soft = soft or task.soft_time_limit or self._owner.soft_time_limit
         arguments = request.id, request.args, request.kwargs, request.request_dict
         with logging_errors(request):
             request.on_accepted(os.getpid(), monotonic())

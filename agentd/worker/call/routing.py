@@ -518,6 +518,7 @@ def _route_failure(
     report = with_whole_input(failure, given) if plugs else None
     # Without a record of its whole input, only its message can repeat the call.
     is_dead |= is_hidden or report is None or (outcome.input is None and is_part(route, message))
+    is_dead &= not failure.is_expected
     # Such a call can be retried and fail again, and each report needs a separate ID.
     may_return = is_dead or tickets.carried or outcome.is_stream
     number = int(outcome.finished_at.timestamp() * 1e6) if may_return else 0

@@ -208,6 +208,8 @@ def _from_failure_frame(item: ActiveCall, head: dict[str, Any], clock: Clock) ->
     )
     if "details" in head and failure.type in RESERVED_TYPES:
         failure = msgspec.structs.replace(failure, is_raised=True)
+    if head.get("is_expected"):
+        failure = msgspec.structs.replace(failure, is_expected=True)
     outcome = _failure_outcome(item, failure, clock, duration=float(head.get("duration") or 0.0))
     outcome.classes = tuple(map(str, head.get("classes") or ()))
     outcome.retry_after = float(head.get("retry_after") or 0.0)

@@ -143,6 +143,8 @@ class Attempt(Struct, frozen=True, array_like=True):
     """The chord of Celery of which it is a part."""
     joins: str = ""
     """The complete chord whose body it sends."""
+    is_expected: bool = False
+    """See `Failure.is_expected`."""
 
     @property
     def has_run(self) -> bool:

@@ -2,7 +2,7 @@
 
 An *attempt* fails if it ends with an error, whether or not a retry or a handler follows. A *call*
 fails if its last attempt does, and no composition catches that. A *run* fails by the task of such a
-call.
+call. An exception that the task declares as expected counts for none of them.
 """
 
 from __future__ import annotations
@@ -31,8 +31,9 @@ def is_judged(attempt: Attempt) -> bool:
 
 
 def has_failed(attempt: Attempt) -> bool:
-    """Return whether an attempt has failed; a poll has not."""
-    return attempt.status != CallStatus.FINISHED and not attempt.is_poll and is_judged(attempt)
+    """Return whether an attempt has failed; a poll and an expected exception have not."""
+    is_intended = attempt.is_poll or attempt.is_expected
+    return attempt.status != CallStatus.FINISHED and not is_intended and is_judged(attempt)
 
 
 class TaskFailures(Struct, frozen=True, kw_only=True):

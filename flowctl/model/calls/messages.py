@@ -87,6 +87,8 @@ class Failure(Struct, frozen=True, kw_only=True):
     """Details as JSON; for `schema`, the violations with their paths."""
     is_raised: bool | UnsetType = UNSET
     """Only if a task has raised a `flowctl.Failure` with one of `RESERVED_TYPES`."""
+    is_expected: bool | UnsetType = UNSET
+    """Only if the task lists the exception as an ordinary answer: no dead letter, and no alert."""
 
     @property
     def reason(self) -> str:

@@ -14,6 +14,7 @@ import signal
 import site
 import sys
 import traceback
+import warnings
 from importlib import import_module, metadata
 from importlib.util import find_spec
 from typing import Any, Callable, Iterator, NoReturn
@@ -33,6 +34,7 @@ _DESCRIBERS = {
 NETWORK_VARIABLE = "FLOWCTL_NETWORK"
 TIME_LIMIT = 300
 """Seconds that an import may take."""
+_WARNING_LENGTH = 300
 _OF_SYSTEM = ("/proc/", "/sys/", "/dev/", "/run/", "/usr/share/", "/usr/lib/", "/etc/ssl/")
 _OF_FLOWCTL = ("__main__", "flowctl", "flowctl_executor", "agentd", "schedulerd")
 
@@ -49,6 +51,7 @@ def main(
     sys.argv[:] = [target]
     variables, opened, imported = _watch_variables(), _watch_files(), _watch_imports()
     report: dict[str, Any] = {"python": "{}.{}".format(*sys.version_info)}
+    warned = _watch_warnings()
     signal.signal(signal.SIGALRM, _time_out)
     signal.alarm(TIME_LIMIT)
     try:
@@ -71,6 +74,7 @@ def main(
     signal.alarm(0)
     report["modules"] = [os.path.realpath(file) for file in _module_files().values()]
     report["opened"] = _opened_files(opened)
+    report["import_warnings"] = [*warned]
     report["variables"] = sorted(variables)
     report["environ"] = dict(os.environ)
     _add_loaded_network(report.get("description", {}), environ)
@@ -145,6 +149,21 @@ def _watch_variables() -> set[str]:
     environ.__getitem__ = watched_get
     environ.__iter__ = watched_iterate
     return names
+
+
+def _watch_warnings() -> list[str]:
+    """Return the list that gets the warnings that Python would print, as `FILE:LINE: TEXT`."""
+    texts: list[str] = []
+    folder = os.path.join(os.getcwd(), "")
+
+    def show(message: Any, _category: Any, file: str, line: int, *_: Any, **__: Any) -> None:
+        name = file.rpartition("-packages/")[2].removeprefix(folder)
+        text = f"{name}:{line}: {' '.join(str(message).split())[:_WARNING_LENGTH]}"
+        if text not in texts:
+            texts.append(text)
+
+    warnings.showwarning = show  # type: ignore[assignment]
+    return texts
 
 
 def _watch_files() -> set[str]:

@@ -87,7 +87,11 @@ def _newly_limited(app: Any, tasks: Sequence[Any], commands: Sequence[Command]) 
     return [
         task.name
         for task in tasks
-        if any(getattr(task, name) or options.get(name) for name in limits for options in ignoring)
+        if any(
+            getattr(task, name) or options.get(name) or app.conf[f"task_{name}"]
+            for name in limits
+            for options in ignoring
+        )
     ]
 
 

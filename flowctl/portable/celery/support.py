@@ -95,7 +95,7 @@ SETTINGS = {
         "beat_schedule_filename beat_sync_every beat_enable_remote_control beat_remote_control_*"
     ): Unlisted("no effect: flowctl's scheduler keeps the last runs in its database"),
     "worker_concurrency worker_disable_rate_limits worker_hijack_root_logger "
-    "worker_log_format worker_log_datefmt worker_task_log_*": SAME,
+    "worker_log_format worker_log_datefmt worker_task_log_format worker_task_log_datefmt": SAME,
     "worker_pool": Unlisted(
         "executors replace the pool; with threads, gevent or eventlet, "
         "each runs worker_concurrency "
@@ -125,7 +125,7 @@ SETTINGS = {
     "worker_enable_remote_control control_*": Unlisted(
         "no effect: revoke, ping and inspect are answered from flowctl's database"
     ),
-    "worker_redirect_stdouts*": SAME,
+    "worker_redirect_stdouts worker_redirect_stdouts_level": SAME,
     "worker_log_color": Unlisted("no effect: logs are recorded with their call"),
     "worker_agent worker_consumer worker_lost_wait worker_pool_* worker_proc_alive_timeout "
     "worker_timer*": Unlisted(_NO_WORKER),
@@ -250,7 +250,8 @@ FEATURES = {
     ),
     "rpc results": 'replies need Celery\'s broker; set result_backend = "flowctl://"',
     "connections of kombu": (
-        "they reach their own broker, where flowctl runs no task; use app.connection() for tasks"
+        "with another URL than flowctl://, they reach a broker whose tasks flowctl does not run; "
+        "use app.connection() for tasks"
     ),
     "queue lengths in Redis": (
         "flowctl's tasks are not in these lists; count them with queue_declare(passive=True) of a "

@@ -49,6 +49,7 @@ from flowctl.text.formatting import first_of, printable
 MOST_BY_CORES = 8
 """The default concurrency on large machines, where one per core would take all of the slots."""
 _MOST_HOME_IMPORTS = 5
+_MOST_IMPORT_WARNINGS = 10
 
 
 class Discovery:
@@ -117,7 +118,9 @@ class Discovery:
             self.warnings += _try_copy(spec, HomeImport(report, environ), copy, shell, of_tasks)
         if passed:
             keys.setdefault("env_file", []).append({"shell": passed, "secret": SHELL_SECRET})
-        self.warnings[:0] = map(printable, report.description.warnings)
+        self.warnings[:0] = map(
+            printable, [*_import_warnings(report), *report.description.warnings]
+        )
         return self._application(source, report, keys, "" if is_in_place else copy.fatal())
 
     def task_warnings(self, spec: NetworkSpec) -> list[str]:
@@ -455,6 +458,15 @@ def _inherited_by_import(hidden: Collection[str]) -> dict[str, str]:
 
 def _is_of_flowctl(name: str) -> bool:
     return name.startswith("FLOWCTL_") and name != NETWORK_VARIABLE
+
+
+def _import_warnings(report: Report) -> list[str]:
+    """Return the application's own warnings, by which it may reject flowctl as its broker."""
+    shown = report.import_warnings[:_MOST_IMPORT_WARNINGS]
+    texts = [f"the import warns at {text}" for text in shown]
+    if omitted := len(report.import_warnings) - len(shown):
+        texts.append(f"the import has further warnings: {omitted}")
+    return texts
 
 
 def _given_variables(spec: ProcessorSpec) -> dict[str, str]:

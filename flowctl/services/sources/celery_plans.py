@@ -24,7 +24,8 @@ def task_warnings(description: Description, spec: NetworkSpec, *, is_new: bool) 
         )
     exposed = [task for task in description.tasks_with_secrets if task not in hidden]
     if exposed or (is_new and not hidden):
-        examples = f" ({first_of(exposed)})" if exposed else ""
+        guess = f"guessed from the names of parameters, so maybe not all: {first_of(exposed)}"
+        examples = f" ({guess})" if exposed else ""
         yield (
             f"arguments are recorded and shown, also passwords{examples}: "
             "set hide_input=True for tasks that get secrets"

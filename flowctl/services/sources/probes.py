@@ -105,6 +105,8 @@ class Report(Struct, frozen=True, kw_only=True):
     """The folders from which it imports, except for installed packages."""
     added_code: list[str] = []
     """The modules from folders that the application has added to its import path."""
+    import_warnings: list[str] = []
+    """What the import has given to Python's `warnings`, as `FILE:LINE: TEXT`."""
     refusal: str = ""
     error: str = ""
     frames: list[tuple[str, int | None]] = []

@@ -1,8 +1,8 @@
 """SQL conditions for the calls of a `CallFilter`.
 
 A call *fails with a step* if its failure only repeats that of a step of its composition. Listings
-of failures omit such repetitions and caught failures, unless the filter has `all_records` or a
-`call_id`.
+of failures omit such repetitions, and caught and expected failures, unless the filter has
+`all_records` or a `call_id`.
 """
 
 from __future__ import annotations
@@ -18,14 +18,21 @@ from flowctl.state.calls import previous_release
 from flowctl.state.db.caught_calls import has_caught_failure
 from flowctl.state.db.database import Database
 from flowctl.state.db.rows import within
-from flowctl.state.db.traffic_tables import FAILS_WITH_STEP, IS_UNFINISHED, CallRow
+from flowctl.state.db.traffic_tables import (
+    FAILS_WITH_STEP,
+    HAS_EXPECTED_FAILURE,
+    IS_UNFINISHED,
+    CallRow,
+)
 from flowctl.state.networks.name_changes import calls_under_all_names
 from flowctl.state.records.tags import calls_tagged
 
 _COUNTS_ELSEWHERE = SQL(FAILS_WITH_STEP) | has_caught_failure()
 """The call has failed, but its step or its composition decides whether the run has."""
 HAS_OWN_FAILURE = SQL("status = 'failed'") & ~_COUNTS_ELSEWHERE
-OWN_STATUS = Case(None, [(_COUNTS_ELSEWHERE, SQL("'finished'"))], SQL("status"))
+NEEDS_NO_ATTENTION = _COUNTS_ELSEWHERE | SQL(HAS_EXPECTED_FAILURE)
+"""The call has failed, but that is no fault of its task."""
+OWN_STATUS = Case(None, [(NEEDS_NO_ATTENTION, SQL("'finished'"))], SQL("status"))
 """The status for rates, in which only own failures count as failures."""
 
 
@@ -107,7 +114,7 @@ def _own_work(call_filter: CallFilter) -> list[Any]:
     if call_filter.all_records or call_filter.call_id:
         return []
     is_failed = call_filter.status == (CallStatus.FAILED,)
-    return [~_COUNTS_ELSEWHERE if is_failed else previous_release.NOT_RELAY]
+    return [~NEEDS_NO_ATTENTION if is_failed else previous_release.NOT_RELAY]
 
 
 def _ran_by(call_filter: CallFilter) -> list[Any]:

@@ -28,7 +28,7 @@ from flowctl.state.db.fields import (
     encode,
     micros,
 )
-from flowctl.state.db.traffic_tables import CALL_IS_UNRUN, STEP_MARK, CallRow
+from flowctl.state.db.traffic_tables import CALL_IS_UNRUN, EXPECTED_MARK, STEP_MARK, CallRow
 from flowctl.text.approval_links import hide_links
 
 COLUMNS = (*Call.__struct_fields__, "processor", "at", "error")
@@ -126,4 +126,6 @@ def error_of(failure: Failure) -> str:
     """Return a failure as the column `error` has it, before it is shortened."""
     kind = failure.reason or f"{failure.type} (raised)"  # queries know a reason by its prefix
     text = f"{kind}: {failure.message}"
+    if failure.is_expected:
+        return f"{EXPECTED_MARK} {text}"
     return f"{STEP_MARK} {text}" if failure.is_of_step else text

@@ -393,6 +393,7 @@ def _attempt(outcome: Finished, row: Row, find: canvas_links.FindCanvas) -> Atte
         bool(outcome.pointer or (outcome.launch and outcome.launch.canvas.outer)),
         is_caught=call.is_caught,
         is_poll=outcome.is_poll,
+        is_expected=bool(call.failure and call.failure.is_expected),
         links=_links(outcome, find) if outcome.pointer or outcome.launch or outcome.sent else (),
         part_of=chord_of_part(outcome.entries) if outcome.entries else "",
         joins=chord_joined(outcome.entries) if outcome.entries else "",

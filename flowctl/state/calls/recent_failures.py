@@ -11,7 +11,7 @@ from flowctl.model.addresses import SocketName
 from flowctl.model.calls.messages import POLL
 from flowctl.model.calls.pointers import DEADLINE_MARK
 from flowctl.model.ids import CallId
-from flowctl.state.calls.call_conditions import HAS_OWN_FAILURE
+from flowctl.state.calls.call_conditions import NEEDS_NO_ATTENTION
 from flowctl.state.db.database import Repository, reading
 from flowctl.state.db.rows import select
 from flowctl.state.db.traffic_tables import IS_UNFINISHED, CallRow
@@ -41,12 +41,12 @@ class RecentFailures(Repository):
 
     @reading
     def failed(self, network: str, since: datetime) -> list[TaskCalls]:
-        """Return the calls that have failed since a time, without those that are caught."""
+        """Return the calls that have failed since a time, unless they are caught or expected."""
         # Monitors read this every second, and the full query is slow to generate.
         is_recent = SQL("status = 'failed'"), CallRow.finished_at >= since
         if not select(self.database, [CallRow.id], *is_recent, limit=1):
             return []
-        return self._by_socket(network, [*is_recent, HAS_OWN_FAILURE], CallRow.finished_at)
+        return self._by_socket(network, [*is_recent, ~NEEDS_NO_ATTENTION], CallRow.finished_at)
 
     @reading
     def retrying(self, network: str) -> list[TaskCalls]:

@@ -51,7 +51,8 @@ class TrafficMeter:
             traffic.failed_attempts += has_failed(attempt)
             if attempt.status in OUTCOMES:
                 traffic.taken += 1
-                traffic.failed += attempt.status == CallStatus.FAILED and not attempt.is_caught
+                is_handled = attempt.is_caught or attempt.is_expected
+                traffic.failed += attempt.status == CallStatus.FAILED and not is_handled
                 traffic.bytes_in += attempt.input_size
                 traffic.bytes_out += attempt.size
                 if attempt.has_run:
