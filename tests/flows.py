@@ -5,7 +5,8 @@ from __future__ import annotations
 from datetime import UTC, datetime
 from typing import Any
 
-from agentd.worker.call.active_call import ActiveCall, CallState, active_call_of
+from agentd.worker.applications.registry import new_call
+from agentd.worker.call.active_call import ActiveCall, CallState
 from agentd.worker.call.routing import CallEnd, CallRoute
 from flowctl.broker.base import Delivery
 from flowctl.model.addresses import socket_queue
@@ -109,6 +110,6 @@ def delivery(number: int = 1, queue: str = "shop.parse.rows", **fields: Any) -> 
 
 def item(through: CallRoute, state: CallState = CallState.READY, **fields: Any) -> ActiveCall:
     """Return the call that a delivery on the queue of `through` becomes; by default an admitted one."""
-    call = active_call_of(delivery(queue=through.queue, **fields), through, NOW)
+    call = new_call(delivery(queue=through.queue, **fields), through, NOW)
     call.state = state
     return call

@@ -34,7 +34,7 @@ class Kind(IntEnum):
     SHORT_CALL = 5
     """Its head is the array of id, run, attempt and parent; its DONE omits the id and defaults."""
     COMMAND = 6
-    """A remote control command of a Celery application; only if READY has named `commands`."""
+    """A remote control command of an application; only if READY has named `commands`."""
     CREDIT = 8
     """A stream may send another portion of values; with a `number`, the answer to a REQUEST."""
     READY = 10

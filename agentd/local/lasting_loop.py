@@ -70,7 +70,7 @@ class LastingLoop(EventLoop):
         """Cancel the tasks of this processor, except those of a module that stays."""
         if tasks := self._own_tasks():
             modules = self._private_modules()
-            instances = [] if isinstance(self._owner, ModuleType) else [self._owner]
+            instances = [] if isinstance(self._owner, ModuleType | None) else [self._owner]
             hidden = [*instances, *modules, *map(vars, modules)]
             self._end_unreferenced(tasks | self._running(_survivors), hidden)
             _survivors.update(self._running(tasks))

@@ -71,7 +71,7 @@ class SharedPython(Python):
     def event_loop(self) -> EventLoop:
         """Return the event loop of the test process."""
         if self._loop is None or self._loop.is_closed:
-            self._loop = LastingLoop(self._owner, self._modules_of_flow)
+            self._loop = LastingLoop(self._application.owner, self._modules_of_flow)
         return self._loop
 
     def _modules_of_flow(self) -> list[ModuleType]:

@@ -1,26 +1,22 @@
-"""Tasks that are functions of a module, or methods of a class in it.
+"""Runs the calls of a Python processor; `application.py` describes where its tasks come from.
 
-`setup` and `call` are the heads of the SETUP and CALL frames (`wire.py`). An *override* is source
-text from the worker that replaces one function. `call["tests"]` has the functions by which a router
-or gate chooses its routes. `self._application` is set if the tasks are those of Celery or Django.
+`setup` and `call` are the heads of the SETUP and CALL frames (`wire.py`). `call["tests"]` has the
+functions by which a router or gate chooses its routes.
 """
 
 from __future__ import annotations
 
-import importlib
 import inspect
-import linecache
 import os
 import sys
-import types
-import zlib
 from collections.abc import Awaitable, Iterable
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
 from . import origins
+from .application import Host
+from .applications import load_application
 from .commit_hooks import follow_commit_hooks
-from .failures import explain
 from .fork_server import fork_server
 from .monitoring import OPENTELEMETRY, SENTRY, flush, monitored
 from .outputs import PLAIN, Emitter
@@ -30,17 +26,14 @@ from .values import JSON, Fault, Outcome, read_input, write_value
 from .wire import Wire
 
 if TYPE_CHECKING:
-    from .celery_tasks.application import Application
-    from .django_tasks.project import Project
     from .event_loop import EventLoop
 
 _SOURCE = 64 << 10
 """Characters of a function's source that are reported."""
-_APPS = "flowctl.portable.tasks.app"
 
 
 class Python:
-    """The loaded module of a processor."""
+    """The loaded code of a processor."""
 
     is_spent = False
     """Whether coroutines of a failed call did not end, so the process must run no other call."""
@@ -59,24 +52,14 @@ class Python:
         """The dispatcher that must be installed while calls run."""
         self._overrides: dict[str, str] = setup.get("overrides") or {}
         self._limit = int(setup.get("frame_cap") or 0)
-        self._name, _, self._class = str(setup.get("module") or "").partition(":")
-        self._texts: dict[str, Any] = {}
-        """The entries of `linecache` for code without a file."""
-        self._is_typed = bool(setup.get("typed"))
         self._batches = setup.get("batches") or ()
         """The names of the functions that take lists."""
-        self._webhooks = setup.get("webhooks") or ()
-        """The names of the functions that ignore unknown fields."""
         self._tasks: dict[str, Task] = {}
         self._loop: EventLoop | None = None
         self._state: State | None = None
-        self._started: list[Any] = []
-        """The apps whose `on_start` hooks have run."""
-        self._application: Application | Project | None = None
-        self._celery: Application | None = None
-        self._module = with_models(lambda: self._load(setup))
+        host = Host(setup, self.sends, self._wait, self.is_shared)
+        self._application = with_models(lambda: load_application(host))
         self._values = setup.get("values")  # after the import, which may fork beat
-        self._owner = with_models(self._instantiate) if self._class else self._module
 
     def describe(self, names: Iterable[str]) -> list[dict[str, Any]]:
         """Return the tasks with these names; raises Fault if one is missing.
@@ -85,17 +68,13 @@ class Python:
         """
         from flowctl.portable.django import loading as django
 
-        for value in list(vars(self._module).values()):
-            if type(value).__module__ == _APPS and type(value).__name__ == "App":
-                value.hooks.prepare_import(self._wait)
+        self._application.prepare()
         django.set_up()
         tasks = [self._show(name) for name in names]
         self.sends.tasks = [task.declared for task in self._tasks.values() if task.declared]
         fork_server.serve()
         self.sends.pid = os.getpid()
-        for app in dict.fromkeys(task.app for task in self.sends.tasks):
-            app.hooks.start(self._wait)
-            self._started.append(app)
+        self._application.start([*self._tasks.values()])
         if self._loop is not None:
             self._loop.end_call(has_failed=False)
         if django.is_set_up() and not self.is_shared:  # a test keeps its transaction
@@ -143,7 +122,7 @@ class Python:
 
     def reset(self) -> None:
         """Go back to the state in which loading left the process."""
-        linecache.cache.update(self._texts)  # processors may have the same module name
+        self._application.reset()
         if self._state is not None:
             self._state.restore()
 
@@ -159,7 +138,7 @@ class Python:
         call["values"] = self._values
         if "tests" in call:
             return self._test(call, body)
-        if "batch" in call or self._application:
+        if "batch" in call or self._application.starts_calls:
             task: Any = self._tasks.get(call["task"]) or self._find(call["task"])
             return task.start(call, body, self._limit)  # type: ignore[no-any-return]
         result, offered = self._call(call["task"], call, body)
@@ -198,128 +177,24 @@ class Python:
         return Outcome(call.get("content_type", JSON), body, False, routes)
 
     def commands(self) -> list[str]:
-        """Return the names of the remote control commands of a Celery application."""
-        return self._celery.commands() if self._celery else []
+        """Return the names of the application's remote control commands."""
+        return self._application.commands()
 
     def run_command(self, wire: Wire, command: dict[str, Any]) -> None:
         """Handle a COMMAND frame."""
-        if self._celery:
-            wire.reply_to_command(self._celery.run_command(command))
+        wire.reply_to_command(self._application.run_command(command))
 
     def stop(self) -> None:
-        """Run the `on_stop` hooks, and cancel the background tasks of async functions."""
-        while self._started:
-            self._started.pop().hooks.stop(self._wait)
-        if application := self._application:
-            self._application = None
-            application.stop()
+        """Stop the application, and cancel the background tasks of async functions."""
+        self._application.stop()
         if self._loop is not None:
             self._loop.stop()
         flush()
 
-    def _load(self, setup: dict[str, Any]) -> types.ModuleType:
-        if setup.get("celery") or setup.get("django"):
-            from .django_tasks.enqueuing import Enqueuer
-
-            self.sends.django = Enqueuer(self.sends, setup["place"]["prefix"])
-        if setup.get("celery"):
-            from flowctl.portable.celery.command_lines import application_of
-
-            from .celery_tasks.application import Application
-
-            self._application = self._celery = Application(setup, is_shared=self.is_shared)
-            self.sends.read_setup(setup)  # it may have become that of beat
-            self._name = application_of(setup["celery"])
-            return types.ModuleType(self._name)
-        if setup.get("django"):
-            from flowctl.portable.django.loading import load
-
-            load(setup["django"])
-            from .django_tasks.project import Project
-
-            self._application = Project(setup)
-            self._name = setup["django"]
-            if not self.is_shared:  # the applications of a test are left alone
-                self._application.connect_celery(self.sends.django)
-            return types.ModuleType(self._name)
-        if setup["kind"] != "code":
-            return importlib.import_module(self._name)
-        name = self._name or "processor_code"  # the code of a processor `email` may import email
-        is_taken = any(finder.find_spec(name, None) for finder in sys.meta_path)
-        self._name = f"{name}_code" if is_taken else name
-        module = sys.modules[self._name] = types.ModuleType(self._name)
-        if setup.get("scratch"):
-            folder, module.__file__ = _save(setup["code"], self._name, setup["scratch"])
-            sys.path.append(folder)
-        self._execute(setup["code"], f"<code of {self._name}>", module)
-        return module
-
-    def _execute(self, code: str, filename: str, module: types.ModuleType) -> None:
-        """Run text as part of a module, so that tracebacks can show its lines."""
-        self._texts[filename] = (len(code), None, code.splitlines(True), filename)
-        linecache.cache.update(self._texts)
-        exec(compile(code, filename, "exec", dont_inherit=True), vars(module))
-
-    def _instantiate(self) -> Any:
-        maker = getattr(self._module, self._class, None)
-        if not callable(maker):
-            raise Fault(
-                "task", _describe_missing(self._class, self._module, f"module {self._name}")
-            )
-        return maker()
-
     def _find(self, name: str) -> Task:
-        if self._application:
-            if name in self._overrides:
-                raise Fault(
-                    "override",
-                    f'"{name}" is a task of Celery or Django, so it cannot be overridden',
-                )
-            return self._tasks.setdefault(name, self._application.task(name))
-        module, owner, function_name = self._place(name)
-        function = (
-            self._override(name) if name in self._overrides else getattr(owner, function_name, None)
-        )
-        if not callable(function):
-            where = f"module {module.__name__}" if owner is module else f"class {self._class}"
-            raise Fault("task", _describe_missing(function_name, owner, where))
-        is_typed = self._is_typed or type(function).__module__ == _APPS
-        is_webhook = name in self._webhooks
-        if name in self._batches:
-            from .batches import BatchTask
-
-            batch = BatchTask(function, self._wait, is_typed, is_webhook=is_webhook)
-            return self._tasks.setdefault(name, batch)
-        if is_typed:
-            from .typed import TypedTask  # its imports take time
-
-            typed = TypedTask(function, self._wait, is_webhook=is_webhook)
-            return self._tasks.setdefault(name, typed)
-        return self._tasks.setdefault(name, Task(function))
-
-    def _place(self, name: str) -> tuple[types.ModuleType, Any, str]:
-        """Return the module of `function` or `module:function`, its owner object, and its name."""
-        module_name, _, function_name = (
-            ("", "", name) if self._application else name.rpartition(":")
-        )
-        module = importlib.import_module(module_name) if module_name else self._module
-        return module, module if module_name else self._owner, function_name
-
-    def _override(self, name: str) -> Any:
-        module, owner, function_name = self._place(name)
-        before = vars(module).get(function_name)
-        try:
-            self._execute(self._overrides[name], f"<override of {name}>", module)
-        except Exception as error:
-            message = f'the override of "{name}": {type(error).__name__}: {explain(error)}'
-            raise Fault("override", message) from error
-        function = vars(module).get(function_name)
-        if function is before or not callable(function):
-            raise Fault("override", f'the override of "{name}" does not define it')
-        return function if owner is module else types.MethodType(function, owner)
+        return self._tasks.setdefault(name, self._application.task(name))
 
     def _show(self, name: str) -> dict[str, Any]:
-        module, owner, function_name = self._place(name)
         try:
             task = self._find(name)
         except Fault as fault:
@@ -328,10 +203,10 @@ class Python:
             if fault.kind == "annotation":
                 sys.stderr.write(f"warning: all calls of this task will fail: {fault}\n")
             # Only the calls of this task fail, each with this reason.
-            task = Task(getattr(owner, function_name, None) or (lambda: None))
+            task = self._application.faulty_task(name)
         return {
             "name": name,
-            "module": task.module or (module.__name__ if ":" in name else self._name),
+            "module": task.module or self._application.module_of(name),
             "arguments": task.arguments,
             **({"result": task.result_schema} if task.result_schema else {}),
             **({"is_batch": True} if name in self._batches else {}),
@@ -348,7 +223,7 @@ class Python:
         if self._loop is None or self._loop.is_closed:
             from .event_loop import EventLoop  # asyncio takes time to load
 
-            self._loop = EventLoop(self._owner, is_shared=self.is_shared)
+            self._loop = EventLoop(self._application.owner, is_shared=self.is_shared)
         return self._loop
 
     def _wait(self, awaitable: Any) -> Any:
@@ -364,33 +239,6 @@ async def _finish_async(result: Any, emitter: Emitter) -> Outcome:
 
 async def _await(awaitable: Any) -> Any:
     return await awaitable
-
-
-def _describe_missing(name: str, owner: Any, where: str) -> str:
-    import difflib
-
-    near = difflib.get_close_matches(
-        name, [attribute for attribute in dir(owner) if attribute[0] != "_"], 1
-    )
-    hint = f' (did you mean "{near[0]}"?)' if near else ""
-    what = "is not a function of" if hasattr(owner, name) else "is not in"
-    place = getattr(owner, "__file__", None)
-    return f'"{name}" {what} {where}{hint}' + (f", {place}" if place else "")
-
-
-def _save(code: str, name: str, scratch: str) -> tuple[str, str]:
-    """Write a module where child processes can import it; return its import folder and its file.
-
-    Executors with other code may run at the same time, so each version has a folder.
-    """
-    folder = os.path.join(scratch, f".code-{zlib.crc32(code.encode('utf-8', 'replace')):08x}")
-    file = os.path.join(folder, *name.split(".")) + ".py"
-    os.makedirs(os.path.dirname(file), exist_ok=True)
-    part = f"{file}.{os.getpid()}"
-    with open(part, "w", encoding="utf-8", errors="surrogatepass") as output:
-        output.write(code)
-    os.replace(part, file)  # another executor may be importing it
-    return folder, file
 
 
 def source_of(function: Any) -> str:

@@ -1,7 +1,6 @@
-"""Reads the remote control commands of a Celery application from the database.
+"""Reads the remote control commands of an application from the database.
 
-`flowctl/services/calls/celery_commands.py` describes the mailbox. A worker reads it only if its
-executors have reported such commands.
+A worker does so only if its executors have reported such commands.
 """
 
 from __future__ import annotations
@@ -10,7 +9,7 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 from agentd.execution.identity import Identity
-from flowctl.services.calls import celery_commands
+from agentd.worker.applications.interface import Application
 from flowctl.services.control import Control
 
 
@@ -25,6 +24,7 @@ class CommandMailbox:
         self._receive = receive
         self._started_at = control.clock.now()
         """The import of this worker is newer than the commands from before."""
+        self.application = Application()
         self.names: tuple[str, ...] = ()
         """The commands that the executors know."""
         self._registered: tuple[str, ...] = ()
@@ -36,8 +36,10 @@ class CommandMailbox:
         network = self._identity.network
         deployment = self._identity.deployment
         if names != self._registered:
-            celery_commands.register(self._control, network, names)
+            self.application.offer_commands(self._control, network, names)
             self._registered = names
-        commands = celery_commands.take(self._control, network, deployment, self._started_at)
+        commands = self.application.take_commands(
+            self._control, network, deployment, self._started_at
+        )
         if commands:
             self._receive(commands)

@@ -19,6 +19,7 @@ from math import inf
 from typing import Any
 
 from agentd.execution.identity import Identity
+from agentd.worker.applications.registry import application_of
 from agentd.worker.assignment_watcher import AssignmentWatcher
 from agentd.worker.call.active_call import ActiveCall, CallState
 from agentd.worker.call.joins import is_gathered
@@ -259,6 +260,7 @@ class Worker:
     def _assign(self, assignment: Assignment | None) -> None:
         before = self._assignment
         self._assignment = assignment
+        self._mailbox.application = application_of(assignment.processor.spec.source)
         if assignment is None:
             log.info("the deployment was deleted")
             self.shutdown.begin()

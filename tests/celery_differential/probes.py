@@ -64,7 +64,7 @@ def stored(task: Any) -> list[str]:
 def error_of(act: Callable[[], Any]) -> str:
     try:
         act()
-    except Exception as error:
+    except Exception as error:  # noqa: BLE001 - its class is the observation
         return type(error).__name__
     return ""
 

@@ -19,6 +19,7 @@ from celery import signals
 from celery.app import trace
 from celery.exceptions import NotRegistered
 from flowctl.portable.celery import beat
+from flowctl.portable.celery.command_lines import application_of
 from flowctl.portable.celery.entries import CHORD_TASK, FAILURE_TASK
 from flowctl.portable.celery.loading import load
 from flowctl.portable.celery.messages import as_arguments
@@ -26,6 +27,7 @@ from flowctl.portable.celery.names import APPLICATION_PREFIX, OTHER_TASKS
 from flowctl.portable.celery.pools import pool_of
 
 from .. import greenlets
+from ..application import Application, Host, refuse_override
 from ..lifetime import lifetime
 from ..origins import may_act_for_running_call
 from ..running_call import current
@@ -43,16 +45,20 @@ _received_log = logging.getLogger("celery.worker.strategy")
 _current: ContextVar[TaskRun | None] = ContextVar("flowctl_celery_task", default=None)
 
 
-class Application:
+class CeleryApplication(Application):
     """The application of a processor; its worker has started when this is made."""
 
+    _has_stopped = False
     _only: ClassVar[TaskRun | None] = None
     """The running task if there is one at a time, for its threads.
 
     The processors of a local run share an app.
     """
 
-    def __init__(self, setup: dict[str, Any], *, is_shared: bool) -> None:
+    def __init__(self, host: Host) -> None:
+        setup = host.setup
+        is_shared = host.is_shared
+        self._host = host
         self.prefix = setup["place"]["prefix"]
         self.frame_cap = int(setup.get("frame_cap") or 0)
         self.may_exit = bool(setup.get("is_executor"))
@@ -60,8 +66,6 @@ class Application:
         self.has_signal = not is_shared and threading.current_thread() is threading.main_thread()
         """Whether `SOFT_LIMIT` is handled."""
         self._pid = os.getpid()
-        self._setup = setup
-        self._is_shared = is_shared
         queue = setup.get("celery_queue", "").removeprefix(self.prefix)
         self.app, _, options = load(setup["celery"], self._prepare, queue)
         self._limit_lifetime()
@@ -82,13 +86,15 @@ class Application:
         if self.has_signal:
             signal.signal(SOFT_LIMIT, self._raise_time_limit)
         self._worker.announce()
+        host.sends.read_setup(setup)  # it may have become that of beat
+        self.name = application_of(setup["celery"])
 
     def _prepare(self, app: Any) -> None:
-        if not self._is_shared:  # the applications of a test are left alone
+        if not self._host.is_shared:  # the applications of a test are left alone
             connect_applications(self.running)
         transport.install(app, self.running)
         self.has_backend = results.install(app, self._stored)
-        created_at = datetime.fromisoformat(self._setup["created_at"])
+        created_at = datetime.fromisoformat(self._host.setup["created_at"])
         self._records = beat.Records(ExecutorBackend(app, self._stored), created_at)
         beat.register(app, self._records, lambda: self.running("send").outbox.raise_refusal())
 
@@ -121,6 +127,7 @@ class Application:
 
     def task(self, name: str) -> CeleryTask:
         """Return the task of a socket; raises Fault if the application does not have it."""
+        refuse_override(self._host, name)
         if name != OTHER_TASKS and name not in self.app.tasks:
             raise Fault("task", f'the Celery application has no task "{name}"; apply it again')
         return CeleryTask(self, self.app.tasks.get(name))
@@ -159,7 +166,7 @@ class Application:
         run = TaskRun(self, call, request)
         token = _current.set(run)
         if self._calls == 1:
-            Application._only = run
+            CeleryApplication._only = run
         else:
             greenlets.pass_on(current, _current)
         try:
@@ -167,7 +174,7 @@ class Application:
             return run.run()
         finally:
             run.has_ended = True
-            Application._only = None
+            CeleryApplication._only = None
             _current.reset(token)
             call["is_internal"] = request.type in _OWN_TASKS
 
@@ -197,6 +204,9 @@ class Application:
 
     def stop(self) -> None:
         """Close the scheduler of beat, and send the signals of the shutdown."""
+        if self._has_stopped:
+            return
+        self._has_stopped = True
         beat.close(self.app)
         self._worker.stop()
 
@@ -204,7 +214,7 @@ class Application:
 class CeleryTask(Task):
     """The task of a socket; without one, the input names it."""
 
-    def __init__(self, application: Application, task: Any) -> None:
+    def __init__(self, application: CeleryApplication, task: Any) -> None:
         super().__init__(task.run if task else lambda **_: None)
         self._application = application
         self.offers = ()

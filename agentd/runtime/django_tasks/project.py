@@ -11,40 +11,43 @@ from typing import Any
 
 from asgiref.sync import sync_to_async
 from django.utils import timezone
-from flowctl.portable.celery.names import OTHER_TASKS
 from flowctl.portable.django import results
 from flowctl.portable.django.api import base, normalize_json, signals
 from flowctl.portable.django.messages import Attempt, TaskState
+from flowctl.portable.tasks.application_names import OTHER_TASKS
 
+from ..application import Application, Host, refuse_override
 from ..failures import trace
 from ..tasks import MAKE, Task, describe
 from ..values import Fault, Outcome, read_input, write_value
 from .enqueuing import Enqueuer
 
 
-class Project:
+class Project(Application):
     """The tasks of a processor; Django is set up before this module is imported."""
 
-    def __init__(self, setup: dict[str, Any]) -> None:
-        self._place = setup["place"]
+    def __init__(self, host: Host, enqueuer: Enqueuer) -> None:
+        self._host = host
+        self.name = host.setup["django"]
+        if not host.is_shared:  # the applications of a test are left alone
+            _connect_celery(enqueuer)
 
     def task(self, path: str) -> DjangoTask:
         """Return the task of a socket; raises Fault if the project does not have it."""
+        refuse_override(self._host, path)
         try:
             task = None if path == OTHER_TASKS else results.find_task(path)
         except results.UnknownTask as error:
             raise Fault("task", f"{error}; apply it again") from None
-        return DjangoTask(task, self._place.get("worker", ""))
+        return DjangoTask(task, self._host.setup["place"].get("worker", ""))
 
-    def connect_celery(self, enqueuer: Enqueuer) -> None:
-        """Let tasks send those of Celery, if it is installed."""
-        if all(name in sys.modules or find_spec(name) for name in ("celery", "kombu")):
-            from ..celery_tasks.guests import connect_guests
 
-            connect_guests(enqueuer.outbox)
+def _connect_celery(enqueuer: Enqueuer) -> None:
+    """Let tasks send those of Celery, if it is installed."""
+    if all(name in sys.modules or find_spec(name) for name in ("celery", "kombu")):
+        from ..celery_tasks.guests import connect_guests
 
-    def stop(self) -> None:
-        """Do nothing: Django has no signals for workers."""
+        connect_guests(enqueuer.outbox)
 
 
 class DjangoTask(Task):

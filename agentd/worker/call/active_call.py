@@ -30,7 +30,6 @@ from flowctl.model.calls.calls import Call
 from flowctl.model.calls.dropped_sends import DroppedSends
 from flowctl.model.calls.field_paths import Scalar, StoredField, with_fields
 from flowctl.model.calls.held_calls import Place
-from flowctl.model.calls.hidden_inputs import is_hidden_by_sender
 from flowctl.model.calls.inputs import ARGUMENTS, as_json
 from flowctl.model.calls.messages import Failure, Gather, Message, Outgoing
 from flowctl.model.calls.pointers import read_pointer
@@ -38,7 +37,6 @@ from flowctl.model.calls.tags import TagRow
 from flowctl.model.calls.tickets import ABSENT
 from flowctl.model.calls.values import BYTES, JSON, NULL, Value
 from flowctl.model.networks.nodes import CANVASES, ProcessorType
-from flowctl.portable.celery.own_tasks import is_own_task
 from flowctl.portable.formats.references import ids_in
 
 DOUBTED_AFTER = 3
@@ -135,7 +133,7 @@ class ActiveCall(Struct):
     line: str = ""
     """Where its executor last reported its function to be."""
     own_timeout: float = 0.0
-    """The time limit that its executor reported with the line, for a task of Celery."""
+    """The time limit that its executor reported with the line, if the task has its own."""
     redelivered: bool = False
     """Another consumer may have received it and may still run it."""
     suspect: bool = False
@@ -361,9 +359,8 @@ def active_call_of(delivery: Delivery, route: CallRoute, received_at: datetime) 
     call.version = route.processor.network_version
     call.suspect = delivery.deliveries > DOUBTED_AFTER
     spec = route.socket.spec
-    call.hides_input = spec.hide_input or (route.is_celery and is_hidden_by_sender(message))
-    if spec.at_most_once:
-        call.starts_once = not is_own_task(message.body)
+    call.hides_input = spec.hide_input
+    call.starts_once = spec.at_most_once
     if spec.stream and not message.canvas:  # a step has one result: the list of values
         call.stream = Stream()
     if message.content_type == ARGUMENTS:

@@ -20,7 +20,6 @@ from msgspec import UNSET, structs
 from agentd.worker.call import routing
 from agentd.worker.call.active_call import ActiveCall
 from agentd.worker.call.compositions import launch_composition
-from agentd.worker.call.hidden_retries import hidden_like
 from agentd.worker.call.routing import CallEnd, CallRoute
 from flowctl import decoding
 from flowctl.errors import InvalidInput
@@ -28,7 +27,6 @@ from flowctl.model.addresses import socket_queue
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.canvas import BOUND, COMPLETE, FAILURE, START, Canvas, Launch, Node
 from flowctl.model.calls.commits import Finished
-from flowctl.model.calls.hidden_inputs import is_hidden_by_sender
 from flowctl.model.calls.inputs import as_json
 from flowctl.model.calls.messages import (
     REJECTED,
@@ -57,9 +55,6 @@ def finish_call(
     route: CallRoute, message: Message, outcome: CallEnd, received_at: datetime, jitter: float
 ) -> Finished:
     """Return what is committed for a call that ended, whether it is part of a canvas or not."""
-    if route.is_celery and is_hidden_by_sender(message):
-        outcome.retry = outcome.retry and hidden_like(outcome.retry, message)
-        outcome.sends = tuple(hidden_like(send, message) for send in outcome.sends)
     finished = _finish(route, message, outcome, received_at, jitter)
     finished.traceparent = message.traceparent
     if message.plug == RESULT_PLUG:

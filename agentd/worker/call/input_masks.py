@@ -10,10 +10,9 @@ import msgspec
 from agentd.worker.call.active_call import ActiveCall
 from agentd.worker.call.masking import Mask
 from flowctl import decoding
-from flowctl.model.calls.hidden_inputs import shown_input
+from flowctl.model.calls.hidden_inputs import SENDER_OPTIONS, shown_input
 from flowctl.model.calls.values import Value
 from flowctl.model.networks.secret import MIN_LENGTH
-from flowctl.portable.celery.messages import CELERY
 
 MOST_VALUES = 200
 """Of each call; every one is searched in all that it prints."""
@@ -42,7 +41,7 @@ def _texts(value: Value) -> Iterator[str]:
     while pending:
         part = pending.pop()
         if isinstance(part, dict):
-            pending += reversed([field for name, field in part.items() if name != CELERY])
+            pending += reversed([field for name, field in part.items() if name != SENDER_OPTIONS])
         elif isinstance(part, list):
             pending += reversed(part)
         elif part is not None and not isinstance(part, bool):

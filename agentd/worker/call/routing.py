@@ -64,8 +64,8 @@ from flowctl.model.networks.name_history import NO_NAMES, SocketNames
 from flowctl.model.networks.naming import named_target
 from flowctl.model.networks.nodes import SOURCELESS, UNMATCHED, ProcessorType
 from flowctl.model.states import CallStatus
-from flowctl.portable.celery.entries import Entry
 from flowctl.portable.formats.references import full_size
+from flowctl.portable.tasks.entries import Entry
 
 MAX_HOPS = 1000
 EXPIRED = Failure(type="expired", message="it did not start before it expired")
@@ -106,17 +106,17 @@ class CallEnd(msgspec.Struct):
     retry_after: float = 0.0
     """Seconds before the next attempt, as requested by the exception."""
     sends: Sends = ()
-    """The calls that the function sent; after a failure, only Celery and Django tasks leave."""
+    """The calls that the function sent; after a failure, only those with a `task_id` leave."""
     collected: Collected = NONE_COLLECTED
     """The sends that its executor has counted; the frame of a failure does not contain them."""
     retry: Send | None = None
-    """The next attempt, if the function has sent it, as those of Celery do."""
+    """The next attempt, if the function has sent it itself."""
     is_requeued: bool = False
     """The function has returned its message to the queue."""
     entries: Sequence[Entry] = ()
-    """What the result backend of Celery has stored for the outcome."""
+    """What the application's result backend has stored for the outcome."""
     reported_failure: Failure | None = None
-    """The failure that Celery has handled; if `failure` is another one, `entries` are void."""
+    """The failure that the application has handled; if `failure` differs, `entries` are void."""
     is_stream: bool = False
     """The outputs have left while the call ran."""
     version: int = 0
@@ -167,11 +167,6 @@ class CallRoute:
     def is_builtin(self) -> bool:
         """Whether the worker checks or answers its calls, also after their socket was removed."""
         return self.processor.spec.type in SOURCELESS or bool(self.socket.spec.schemas)
-
-    @cached_property
-    def is_celery(self) -> bool:
-        """Whether its calls are tasks of Celery."""
-        return bool(self.processor.spec.source.celery)
 
     @cached_property
     def delayed_targets(self) -> dict[str, str]:

@@ -24,7 +24,7 @@ from flowctl.model.ids import CallId, new_id
 from flowctl.model.networks.name_history import NO_NAMES, SocketNames
 from flowctl.model.networks.naming import nearest
 from flowctl.model.states import CallStatus
-from flowctl.portable.celery.names import own_call_id, receiver_of
+from flowctl.portable.tasks.application_names import own_call_id, receiver_of
 from flowctl.portable.tasks.derived_ids import sent_id
 from flowctl.portable.tasks.durations import LONGEST_DELAY
 from flowctl.portable.tasks.tags import to_tags

@@ -3,7 +3,7 @@
 The *committer* is the thread that records outcomes and publishes their messages. A `Commit` is its
 work for one call; this module has nothing to do with sockets that have `batch`. A *skipped*
 delivery only passes on absences or the values of a completed join, and a *refused* one fails
-without running or a retry. *Entries* are rows for the result backends of Celery and Django.
+without running or a retry. *Entries* are rows for the result backends of applications.
 """
 
 from __future__ import annotations
@@ -16,10 +16,9 @@ from datetime import datetime
 
 from msgspec import Struct, structs
 
+from agentd.worker.applications.registry import application_of_call, entries_of_sends
 from agentd.worker.call.active_call import ActiveCall
 from agentd.worker.call.canvas_steps import finish_call, reject
-from agentd.worker.call.celery_outcomes import add_entries, must_run_again
-from agentd.worker.call.django_entries import attempt_entries, input_entries
 from agentd.worker.call.partitions import add_place
 from agentd.worker.call.retries import FROM_OUTSIDE, without_restart
 from agentd.worker.call.routing import EXPIRED, CallEnd, forward, is_part, skip
@@ -58,6 +57,8 @@ def commit_of(item: ActiveCall, outcome: CallEnd) -> Commit:
     outcome.collected = item.collected
     # A call may also fail while its outcome is routed.
     outcome.input = given = item.shown_input()
+    application = application_of_call(item)
+    application.prepare_outcome(item, outcome)
     if outcome.failure:
         _decide_restart(item, outcome, outcome.failure)
     jitter = random.random()  # jitter, not a secret
@@ -71,10 +72,8 @@ def commit_of(item: ActiveCall, outcome: CallEnd) -> Commit:
     if item.dropped or finished.call.failure:
         _report_dropped(item, finished, outcome.finished_at)
     if outcome.entries or outcome.failure:
-        add_entries(item, finished, outcome)
-    if outcome.failure and item.route.processor.spec.source.django:
-        finished.entries = attempt_entries(finished.call, outcome.classes)
-    if outcome.sends and (inputs := input_entries(finished, outcome.sends)):
+        application.complete(item, finished, outcome)
+    if outcome.sends and (inputs := entries_of_sends(finished, outcome.sends)):
         finished.entries = [*finished.entries, *inputs]
     commit = _commit(item, finished)
     message = item.message  # a dead letter that is sent again has only its `reason`
@@ -88,11 +87,11 @@ def commit_of(item: ActiveCall, outcome: CallEnd) -> Commit:
 
 def _decide_restart(item: ActiveCall, outcome: CallEnd, failure: Failure) -> None:
     """Note whether a failed call must start again, or must not, whatever its `retry` says."""
-    if must_run_again(item, outcome):
+    if application_of_call(item).must_run_again(item, outcome):
         outcome.is_requeued = True
     elif item.starts_once and failure.reason in FROM_OUTSIDE:
         outcome.is_final = True
-        if failure is not outcome.reported_failure:  # else Celery has stored it as it is
+        if failure is not outcome.reported_failure:  # else the application has stored it
             outcome.failure = without_restart(failure)
 
 
@@ -157,7 +156,7 @@ def _refusal(item: ActiveCall, failure: Failure, at: datetime) -> Commit:
         finished.given = keep(given)
     if failure.type != EXPIRED.type:  # such as an input that the schema of this version refuses
         finished.call = structs.replace(finished.call, version=item.version)
-    add_entries(item, finished, None)
+    application_of_call(item).complete(item, finished, None)
     return _commit(item, finished)
 
 

@@ -13,6 +13,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 
 from agentd.execution.worker_timeouts import current
+from agentd.worker.applications.registry import application_of_call
 from agentd.worker.assignment_watcher import CLAIM_LEASE
 from agentd.worker.call.active_call import ActiveCall, CallState
 from flowctl.clock import Clock
@@ -22,13 +23,12 @@ from flowctl.model.calls.inputs import StoredInput, keep
 from flowctl.model.calls.values import MAX_LISTED_INPUT
 from flowctl.model.ids import CallId
 from flowctl.model.networks.flow import Track
-from flowctl.portable.celery.names import BEAT_TASK
 
 CLAIMED_AFTER = current().claim_after
 """Seconds; well below the acknowledgement timeout of a broker (30 minutes by default)."""
 SHOWN_AFTER = min(1.0, CLAIMED_AFTER)
-_BEAT_SHOWN_AFTER = min(30.0, CLAIMED_AFTER)
-"""A check of Celery's beat waits for entries that are due within seconds; a longer one is stuck."""
+_SCHEDULER_SHOWN_AFTER = min(30.0, CLAIMED_AFTER)
+"""An application's scheduler waits for what is due within seconds; a longer check is stuck."""
 _BEFORE_RECORD = (CallState.WAITING, CallState.READY, CallState.QUEUED, CallState.RUNNING)
 
 
@@ -46,7 +46,7 @@ def running_inputs(
 ) -> dict[CallId, StoredInput]:
     """Return the inputs to store with these records.
 
-    A long one is written only with its outcome, except for Celery: `inspect().active()` lists it.
+    A long one is written only with its outcome, unless the application lists it.
     """
     ids = {record.id for record in begun}
     inputs = {}
@@ -54,13 +54,15 @@ def running_inputs(
         spec = call.route.processor.spec
         if call.message.id not in ids or spec.track is not Track.ALL:
             continue
-        if spec.source.celery or len(call.input.body) <= MAX_LISTED_INPUT:
+        is_short = len(call.input.body) <= MAX_LISTED_INPUT
+        if is_short or application_of_call(call).lists_running_inputs:
             inputs[call.message.id] = keep(call.shown_input())
     return inputs
 
 
 def _shown_after(call: ActiveCall) -> float:
-    return _BEAT_SHOWN_AFTER if call.route.socket.spec.task == BEAT_TASK else SHOWN_AFTER
+    is_scheduler = application_of_call(call).is_scheduler(call.route.socket.spec.task)
+    return _SCHEDULER_SHOWN_AFTER if is_scheduler else SHOWN_AFTER
 
 
 class LongCalls:

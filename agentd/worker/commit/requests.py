@@ -2,10 +2,9 @@
 
 Executors have no credentials, and reach only their network in this way.
 
-`_HANDLERS` lists the kinds. `write`, `read` and `members` serve the result backend of Celery, whose
-rows are *entries*. `send` commits the tasks of Celery and Django before the outcome of their
-sender. `AT_ONCE` does so for sends from Django's `on_commit`, and from background tasks between
-calls.
+`_HANDLERS` lists the kinds, and applications add their own. `write`, `read` and `members` serve
+result backends, whose rows are *entries*. `send` commits tasks before the outcome of their sender.
+`AT_ONCE` does so for sends from Django's `on_commit`, and from background tasks between calls.
 """
 
 from __future__ import annotations
@@ -18,8 +17,9 @@ from typing import Any, NamedTuple
 import msgspec
 
 from agentd.runtime.wire import AT_ONCE, COMMAND_REPLY
+from agentd.worker.applications import registry
+from agentd.worker.applications.interface import RequestHandler
 from agentd.worker.call.active_call import ActiveCall
-from agentd.worker.call.django_entries import input_entries
 from agentd.worker.call.sent_calls import (
     NoTarget,
     Send,
@@ -31,7 +31,7 @@ from agentd.worker.call.sent_calls import (
 from agentd.worker.call.tags import sent_tags
 from agentd.worker.commit.recording import record_started_tags, record_tags
 from flowctl import decoding
-from flowctl.errors import Denied, FlowError, Refused, StateDenied, Unavailable
+from flowctl.errors import FlowError, Refused, Unavailable
 from flowctl.model.addresses import queue_prefix
 from flowctl.model.calls.commits import Finished
 from flowctl.model.calls.inputs import ARGUMENTS, as_json
@@ -39,10 +39,9 @@ from flowctl.model.calls.messages import Outgoing
 from flowctl.model.calls.values import Value, check_size
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.ids import CallId
-from flowctl.portable.celery.entries import Entry
-from flowctl.portable.celery.names import BEAT_TASK
 from flowctl.portable.formats.references import ids_in
-from flowctl.services.calls import celery_commands, django_results, task_records
+from flowctl.portable.tasks.entries import Entry
+from flowctl.services.calls import task_records
 from flowctl.services.control import Control
 
 
@@ -81,8 +80,8 @@ def request_of(
     """Return a request, and note its sends in the call, which may end before it is served."""
     if running is None or kind not in ("send", AT_ONCE) or running.has_sent_early:
         return CallRequest(running, kind, head, answer)
-    if running.route.socket.spec.task == BEAT_TASK:  # its sends start separate runs
-        return CallRequest(running, kind, head, answer)
+    if registry.application_of_call(running).is_scheduler(running.route.socket.spec.task):
+        return CallRequest(running, kind, head, answer)  # its sends start separate runs
     running.has_sent_early = True
     senders = running.members or [running]
     unrecorded = [call for call in senders if not call.is_recorded]
@@ -145,11 +144,6 @@ def _read(serving: Serving, request: CallRequest) -> Sequence[object]:
     return task_records.read(serving.control, request.call.route.network, ids, is_confined=True)
 
 
-def _read_django(serving: Serving, request: CallRequest) -> object:
-    call_id = decoding.convert(request.head, str)
-    return django_results.read(serving.control, request.call.route.network, call_id)
-
-
 def _run_input(serving: Serving, request: CallRequest) -> tuple[str, bool, str]:
     """Return the socket of a run's first call, whether its input is named, and that as JSON."""
     members = request.call.members or [request.call]
@@ -192,16 +186,6 @@ def _members(serving: Serving, request: CallRequest) -> Sequence[object]:
     return entries.members(request.call.route.network, str(request.head))
 
 
-def _count(serving: Serving, request: CallRequest) -> object:
-    from flowctl.services.queues import celery_queues  # few tasks need it
-
-    queue = decoding.convert(request.head, str)
-    try:
-        return celery_queues.count(serving.control, request.call.route.network, queue)
-    except Denied as error:  # it is no outage
-        raise Refused(f'the account of this agent may not count the queue "{queue}"') from error
-
-
 def _check(_serving: Serving, request: CallRequest) -> str:
     """Return why a send has no receiver; an empty text if it has one."""
     route = request.call.route
@@ -227,25 +211,28 @@ def _send_at_once(serving: Serving, request: CallRequest) -> None:
 
 
 def _reply(serving: Serving, request: CallRequest) -> None:
-    reply_id = decoding.convert(request.head["reply_id"], str)
-    message = decoding.convert(request.head["message"], list[str])
-    celery_commands.reply(serving.control, serving.assignment.processor.network, reply_id, message)
+    processor = serving.assignment.processor
+    application = registry.application_of(processor.spec.source)
+    application.reply_to_command(serving.control, processor.network, request.head)
+
+
+def _in_own_network(handler: RequestHandler) -> Callable[[Serving, CallRequest], object]:
+    def handle(serving: Serving, request: CallRequest) -> object:
+        return handler(serving.control, request.call.route.network, request.head)
+
+    return handle
 
 
 _HANDLERS: dict[str, Callable[[Serving, CallRequest], object]] = {
     "write": _write,
     "read": _read,
-    "django": _read_django,
     "run_input": _run_input,
     "members": _members,
-    "count": _count,
     "check": _check,
     "send": _send,
     AT_ONCE: _send_at_once,
     COMMAND_REPLY: _reply,
-    "control": lambda serving, request: _celery_control(
-        serving.control, request.call, request.head
-    ),
+    **{kind: _in_own_network(handler) for kind, handler in registry.REQUESTS.items()},
 }
 
 
@@ -274,24 +261,8 @@ def _commit_sends(
         record=False,
     )
     record_tags(control, sent_tags(sender))
-    if inputs := input_entries(sender, sends):
+    if inputs := registry.entries_of_sends(sender, sends):
         control.store.traffic.entries.write(network, inputs)
     new = control.store.traffic.outbox.add_sent(sender)
     record_started_tags(control, [sent for sent in new if not sent.message.parent])
     return new
-
-
-def _celery_control(control: Control, call: ActiveCall, head: Any) -> object:
-    """Return the replies to a command of Celery's `app.control`, for the call's network only."""
-    from flowctl.services.calls import celery_control  # few tasks need it
-
-    def revoke(call_id: CallId, interrupts: bool) -> None:
-        control.store.traffic.cancels.revoke(call_id, interrupts, call.route.network)
-
-    command = decoding.convert(head, dict[str, Any])
-    try:
-        return celery_control.answer(control, call.route.network, command, revoke)
-    except StateDenied as error:  # it is no outage
-        raise Refused(
-            f"the account of this agent may not {command['method']}; do it outside of a task"
-        ) from error

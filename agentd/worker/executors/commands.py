@@ -1,4 +1,4 @@
-"""Gives the remote control commands of a Celery application to the processes that run them."""
+"""Gives the remote control commands of an application to the processes that run them."""
 
 from __future__ import annotations
 

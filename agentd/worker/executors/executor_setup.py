@@ -36,6 +36,7 @@ from agentd.host import watched_files
 from agentd.host.gpu_assignments import assign
 from agentd.provisioning.allowed_sources import check_assignment
 from agentd.runtime.wire import FORK_ALWAYS, FORK_IF_EXPECTED, FORK_MEASURE
+from agentd.worker.applications.registry import application_of
 from agentd.worker.call.builtin_processors import overrides
 from agentd.worker.call.masking import Mask
 from agentd.worker.executors import spare_executor
@@ -50,7 +51,6 @@ from flowctl.model.calls.values import MAX_RESULT
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.networks.flow import Argument, ProcessorSpec, SourceKind, Task
 from flowctl.model.networks.nodes import ProcessorType
-from flowctl.portable.celery.names import BEAT_TASK, OTHER_TASKS
 from flowctl.services.control import Control
 
 OUTPUT_CAP = 1024 * 1024
@@ -68,11 +68,7 @@ def setup_of(assignment: Assignment, identity: Identity) -> dict[str, Any]:
     return {
         "kind": str(source.kind),
         "module": source.module,
-        "celery": source.celery,
-        # By it, an executor finds the command line of its worker.
-        "celery_queue": min(filter(None, (s.spec.celery_queue for s in sockets)), default=""),
-        "is_beat": set(tasks) - {OTHER_TASKS} == {BEAT_TASK},
-        "django": source.django,
+        **application_of(source).setup(source, [socket.spec for socket in sockets], tasks),
         "code": source.code,
         "command": list(source.command),
         "python": python_command(spec, identity),
@@ -126,7 +122,7 @@ def _fork_mode(spec: ProcessorSpec) -> str:
         return ""
     if spec.fork_executors:
         return FORK_ALWAYS
-    return FORK_IF_EXPECTED if spec.source.celery else FORK_MEASURE
+    return FORK_IF_EXPECTED if application_of(spec.source).expects_forks else FORK_MEASURE
 
 
 def needs_new_executors(before: Assignment, after: Assignment, identity: Identity) -> bool:
@@ -256,7 +252,8 @@ def start_process(
 
 def _shared_import(spec: ProcessorSpec, identity: Identity, options: ProcessOptions) -> str:
     """Return the path at which executors with the same import meet; empty if none may share it."""
-    if not spec.source.celery or spec.fork_conflict or options.memory or options.user:
+    may_share = application_of(spec.source).shares_import
+    if not may_share or spec.fork_conflict or options.memory or options.user:
         return ""
     files = watched_files.read(watched_files.source_of(spec))
     code = spec.source, files and files.digest, identity.paths, identity.packages

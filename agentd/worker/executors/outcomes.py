@@ -25,7 +25,7 @@ from flowctl.model.calls.messages import RESERVED_TYPES, Failure
 from flowctl.model.calls.pointers import read_pointer
 from flowctl.model.calls.values import JSON, MAX_YIELDED, Value
 from flowctl.model.networks.flow import SourceKind
-from flowctl.portable.celery.entries import Entry
+from flowctl.portable.tasks.entries import Entry
 
 log = logging.getLogger("call")
 

@@ -17,7 +17,8 @@ from operator import attrgetter
 from msgspec import Struct
 
 from agentd.execution.identity import Identity
-from agentd.worker.call.active_call import ActiveCall, CallState, active_call_of
+from agentd.worker.applications.registry import new_call
+from agentd.worker.call.active_call import ActiveCall, CallState
 from agentd.worker.call.builtin_processors import call_extras
 from agentd.worker.call.routing import CallRoute
 from agentd.worker.intake.consumer import CALLS, GATHERS, ranked_lane
@@ -201,7 +202,7 @@ class Triage:
             else:
                 if route.inbound is None and is_gathered_value(delivery.message):
                     route = self._gather_route(route, delivery.message)
-                placed[key] = call = active_call_of(delivery, route, received_at)
+                placed[key] = call = new_call(delivery, route, received_at)
                 call.delivered = delivered
                 # Listings keep their order; to read the clock takes longer.
                 received_at += _MICROSECOND
@@ -230,7 +231,7 @@ class Triage:
             return None
         if step.message.priority and rank_of(step.message.priority) != route.rank:
             return None
-        call = active_call_of(local_delivery(step), route, self._clock.now())
+        call = new_call(local_delivery(step), route, self._clock.now())
         call.tags = []
         call.outbox_entry = step
         return call

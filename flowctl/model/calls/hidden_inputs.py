@@ -17,6 +17,8 @@ from flowctl.model.calls.values import HIDDEN, Value
 from flowctl.portable.celery.hidden_arguments import STAND_IN
 from flowctl.portable.celery.messages import CELERY
 
+SENDER_OPTIONS = CELERY
+"""The key of an input that has options of its sender instead of an argument."""
 USUAL_STAND_IN = "(hidden)"
 _STAND_IN = Value(USUAL_STAND_IN.encode(), HIDDEN)
 _MARK = f'"{STAND_IN}":'.encode()

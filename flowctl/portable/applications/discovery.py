@@ -51,7 +51,7 @@ def main(
     sys.argv[:] = [target]
     variables, opened, imported = _watch_variables(), _watch_files(), _watch_imports()
     report: dict[str, Any] = {"python": "{}.{}".format(*sys.version_info)}
-    warned = _watch_warnings()
+    report["import_warnings"] = _watch_warnings()
     signal.signal(signal.SIGALRM, _time_out)
     signal.alarm(TIME_LIMIT)
     try:
@@ -74,9 +74,7 @@ def main(
     signal.alarm(0)
     report["modules"] = [os.path.realpath(file) for file in _module_files().values()]
     report["opened"] = _opened_files(opened)
-    report["import_warnings"] = [*warned]
-    report["variables"] = sorted(variables)
-    report["environ"] = dict(os.environ)
+    report.update(variables=sorted(variables), environ=dict(os.environ))
     _add_loaded_network(report.get("description", {}), environ)
     report["packages"] = [path for path in added if os.path.isdir(path)]
     report.update(interpreter=sys.executable, memory=peak_memory())

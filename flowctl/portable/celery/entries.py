@@ -13,7 +13,9 @@ from __future__ import annotations
 from base64 import b64decode, b64encode
 from typing import NamedTuple
 
-from flowctl.portable.celery.names import call_id_of
+from flowctl.portable.tasks.application_names import call_id_of
+from flowctl.portable.tasks.entries import CHORD_ID_LENGTH as CHORD_ID_LENGTH
+from flowctl.portable.tasks.entries import Entry as Entry
 
 JSON = "application/json"
 NO_RESULT = b'{"$celery":"ignored"}'
@@ -35,24 +37,6 @@ code.
 SIZED = 1 << 40
 """Is added to the size of a chord, so that its parts cannot complete it before the size is known.
 """
-CHORD_ID_LENGTH = len("chord-") + 32
-
-
-class Entry(NamedTuple):
-    """A state of a task, a saved group, or a member of a chord."""
-
-    id: str
-    state: str = ""
-    content_type: str = ""
-    body: str = ""
-    """See `to_text`."""
-    number: int = 0
-    """What a member adds to the count of its chord."""
-
-    @property
-    def chord(self) -> str:
-        """The ID of the chord of which it is a member; else empty."""
-        return self.id[:CHORD_ID_LENGTH] if self.id[CHORD_ID_LENGTH:][:1] == "/" else ""
 
 
 class TaskRecord(NamedTuple):

@@ -7,8 +7,8 @@ from collections import Counter
 from importlib import import_module
 from typing import Any
 
-from flowctl.portable.celery.names import OTHER_TASKS, name_of
 from flowctl.portable.django.loading import load
+from flowctl.portable.tasks.application_names import OTHER_TASKS, name_of
 
 _SETTING = 'TASKS = {"default": {"BACKEND": "flowctl.django.TaskBackend"}}'
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 from datetime import datetime
 from typing import Any, NamedTuple
 
-from flowctl.portable.celery.names import socket_of
+from flowctl.portable.tasks.application_names import socket_of
 from flowctl.portable.tasks.durations import to_delay
 
 DJANGO = "$django"

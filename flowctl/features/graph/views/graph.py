@@ -33,7 +33,7 @@ from flowctl.model.addresses import (
 )
 from flowctl.model.networks.flow import NetworkSpec
 from flowctl.model.networks.naming import with_queue
-from flowctl.portable.celery.names import is_for_other_tasks
+from flowctl.portable.tasks.application_names import is_for_other_tasks
 from flowctl.render.basics.lines import Span
 from flowctl.render.basics.tones import Tone
 from flowctl.services.control import Control

@@ -22,7 +22,7 @@ from flowctl.model.cluster.queue_ages import Arrival, oldest_arrival
 from flowctl.model.networks.flow import Topology
 from flowctl.model.networks.naming import with_queue
 from flowctl.model.summaries import TaskLoad
-from flowctl.portable.celery.names import is_for_other_tasks
+from flowctl.portable.tasks.application_names import is_for_other_tasks
 from flowctl.services.control import Control
 from flowctl.services.networks import networks
 from flowctl.services.object_names import scope

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from flowctl.features.monitoring.pages.task_loads import TaskTable
-from flowctl.portable.celery.names import is_for_other_tasks
+from flowctl.portable.tasks.application_names import is_for_other_tasks
 from flowctl.presenters import wording
 from flowctl.render.basics.listing import Board, Row, board
 from flowctl.services.control import Control

@@ -46,8 +46,6 @@ def add_entries(item: ActiveCall, finished: Finished, outcome: CallEnd | None) -
     """
     route = item.route
     call = finished.call
-    if not route.processor.spec.source.celery:
-        return
     socket = socket_name(route.processor.name, OTHER_TASKS)
     has_ended = call.status in TERMINAL
     send = partial(_own_call, item, call, socket) if socket in route.queues else None
