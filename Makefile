@@ -99,12 +99,15 @@ NEWEST_ACCEPTANCE := $(patsubst %,tests/acceptance/test_%.py,accounts administra
 NEWEST_TESTS := $(NEWEST_ACCEPTANCE) tests/conformance
 
 # The second run omits the tests that do not use Postgres.
-test-newest: programs  ## Test with the newest Python, RabbitMQ and Postgres of conda-forge; needs micromamba
+test-newest: programs $(VENV)/.installed-dev  ## Test with the newest Python, RabbitMQ and Postgres of conda-forge; needs micromamba
 	@sh .ci/newest $(NEWEST)
 	@status=0; \
 	POSTGRES_ACCESS=owner $(NEWEST_PYTEST) $(NEWEST_TESTS) tests/acceptance/test_user_code.py \
 		tests/integration/test_connection_limits.py tests/integration/test_managed_broker.py || status=1; \
 	POSTGRES_ACCESS=pooled $(NEWEST_PYTEST) $(NEWEST_TESTS) -k 'not test_broker_ and not sqlite and not [embedded' || status=1; \
+	for celery in celery==5.3.0 celery; do \
+		CELERY_REQUIREMENT=$$celery $(PY) -m pytest -q tests/acceptance/test_celery_effects.py || status=1; \
+	done; \
 	exit $$status
 
 bench: $(VENV)/.installed-dev  ## Measure flowctl and other systems (BENCH=race ROUNDS=3 JSON=FILE)

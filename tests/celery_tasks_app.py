@@ -147,3 +147,20 @@ def length(queue: str) -> int:
 def revoke(task_id: str) -> Any:
     app.control.revoke(task_id)
     return app.control.ping()
+
+
+@app.task(name="order", throws=(LookupError,))
+def order(is_expected: bool) -> None:
+    raise KeyError("sold out") if is_expected else ValueError("a bug")
+
+
+@app.task(name="add_name_to_results")
+def add_name_to_results() -> None:
+    """Replace a method that Celery's backends call for each state, for this result only."""
+    usual = app.backend._get_result_meta
+
+    def with_name(result: Any, state: str, traceback: Any, request: Any) -> dict[str, Any]:
+        del app.backend._get_result_meta
+        return {"name": request.task, **usual(result, state, traceback, request)}
+
+    app.backend._get_result_meta = with_name

@@ -25,6 +25,8 @@ from flowctl import LocalFlow
 from flowctl.celery.cluster import CLUSTER
 from flowctl.errors import BrokerUnavailable, NotFound, PublishFailed, Refused
 from flowctl.features.monitoring.rules.stalls import long_calls
+from flowctl.features.monitoring.services import task_failures
+from flowctl.model.addresses import dead_queue, socket_queue
 from flowctl.model.calls.calls import Call
 from flowctl.model.states import TERMINAL
 from flowctl.portable.celery.entries import sends_id
@@ -111,6 +113,33 @@ def test_a_task_is_a_call_with_named_arguments(tasks: Any, cluster: Cluster) -> 
     assert '"x":1,"y":2' in "".join(shown.replace("\\", "").split())
     assert cluster.flowctl("call", "celery.add", '{"x": 2, "y": 3}').strip() == "5"
     assert cluster.flowctl("call", "celery.add", "7").strip() == "7"
+
+
+def test_an_exception_in_throws_is_recorded_but_needs_no_attention(
+    tasks: Any, cluster: Cluster
+) -> None:
+    control = CLUSTER.session.control
+    expected = tasks.order.delay(True)
+    assert isinstance(expected.get(TIMEOUT, propagate=False), KeyError)
+    refused = ended(expected.id)
+    assert (refused.status, refused.failure.is_expected) == ("failed", True)
+    failed = ended(tasks.order.delay(False).id)
+    dead = dead_queue(socket_queue(failed.network, "celery", "order"))
+
+    def letters() -> str:
+        return cluster.flowctl("queue", "peek", dead, "-o", "json")
+
+    until(lambda: failed.id in letters(), "the other failure is a dead letter")
+    assert refused.id not in letters()
+    assert task_failures.read(control)[failed.network, failed.socket].calls == 1
+    assert "KeyError" not in cluster.flowctl("errors", "--task", "celery.order")
+    assert "KeyError" in cluster.flowctl("ls", "calls", "--task", "celery.order", "-o", "json")
+
+
+def test_a_success_has_the_fields_that_the_application_adds_to_each_state(tasks: Any) -> None:
+    result = tasks.add_name_to_results.delay()
+    result.get(TIMEOUT)
+    assert tasks.app.backend.get_task_meta(result.id, cache=False)["name"] == "add_name_to_results"
 
 
 def test_replay_runs_the_task_again(tasks: Any, cluster: Cluster, tmp_path: Path) -> None:

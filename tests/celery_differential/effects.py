@@ -243,6 +243,6 @@ def stubborn_sleep() -> None:
     _sleep_despite_soft_limit(9)
 
 
-@task()
+@task(soft_time_limit=0.5)  # Celery sets the hard limit only after the soft one
 def stubborn_nap() -> None:
     _sleep_despite_soft_limit(3)

@@ -28,6 +28,7 @@ TIMEOUT = 120
 SHORT = 2
 """Seconds to wait for something that is not meant to happen."""
 IF_CHANGED = SHORT if NAME == UNCHANGED else TIMEOUT
+UNDECLARED_QUEUE = f"undeclared-{NAME}"
 NEVER = "never"
 
 
@@ -107,7 +108,7 @@ def runs_two_at_once() -> bool:
 
 
 def replaces_processes() -> bool:
-    return len({end_of(tasks.echo)["pid"] for _ in range(3)}) == 3
+    return len({end_of(tasks.echo, queue=SPARE_QUEUE)["pid"] for _ in range(3)}) == 3
 
 
 def priority_of_child() -> int:
@@ -245,8 +246,10 @@ PROBES: dict[str, Callable[[], Any]] = {
     "--hostname": lambda: plain()["worker"],
     "--loglevel": lambda: bool(line_of("debugged")),
     "--max-memory-per-child --max-tasks-per-child": replaces_processes,
-    "--pool": lambda: end_of(tasks.echo, queue=SPARE_QUEUE)["is_main_thread"],
-    "--queues": lambda: end_of(tasks.echo, queue="undeclared", seconds=IF_CHANGED)["state"],
+    "--pool": lambda: end_of(
+        tasks.echo, queue=SPARE_QUEUE if NAME == UNCHANGED else UNDECLARED_QUEUE
+    )["is_main_thread"],
+    "--queues": lambda: end_of(tasks.echo, queue=UNDECLARED_QUEUE, seconds=IF_CHANGED)["state"],
     "Task.Request": lambda: end_of(tasks.routed) and noted("accepted", IF_CHANGED),
     "Task.default_retry_delay": lambda: noted(f"{tasks.retry_later.delay().id}-retry")["value"],
     "Task.expires": lambda: end_of(tasks.perishable, countdown=0.5)["state"],

@@ -236,3 +236,24 @@ def test_the_plugin_of_kombu_adds_only_the_url(control, tmp_path):
     command = [sys.executable, "-c", code]
     sender = subprocess.run(command, cwd=tmp_path, env=environ, capture_output=True, check=False)
     assert "no Celery application is applied" in sender.stderr.decode()
+
+
+@pytest.mark.slow
+def test_plan_ends_with_the_warnings_of_the_import_and_its_own(control, tmp_path):
+    (project := tmp_path / "project").mkdir()
+    (project / "requirements.txt").write_text("celery\n")
+    (project / "shop.py").write_text(
+        "import celery, warnings\n"
+        "warnings.warn('unsupported broker')\n"
+        "app = celery.Celery('shop', broker='flowctl://', backend='flowctl://')\n"
+        "@app.task(name='pay')\ndef pay(): pass\n"
+    )
+    environ = {"FLOWCTL_HOME": str(tmp_path), "FLOWCTL_STATE": control.settings.state}
+    command = [sys.executable, "-m", "flowctl", "plan", "--celery", "shop"]
+    pipes = {"stdout": subprocess.PIPE, "stderr": subprocess.STDOUT}
+    output = subprocess.run(command, cwd=project, env=environ, text=True, check=False, **pipes)
+    assert output.returncode == 0, output.stdout
+    plan, _, remarks = output.stdout.partition(" to remove\n")
+    assert "warning" not in plan
+    assert "warning: the import warns at shop.py:2: unsupported broker\n" in remarks
+    assert "a task runs again after a crash (pay)" in remarks

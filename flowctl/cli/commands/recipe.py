@@ -179,11 +179,11 @@ def plan(
         plans = release_order.review(control, plans, may_refuse=False, allow_older=allow_older)
         plans = [recipes.with_affected(control, planned) for planned in plans]
         given_network.check_recipes(session, control, (), _networks(plans))
-        warn(session, plans)
         compared = []
         if since := moment(against, control.clock.now()):
             compared = _compare(session, control, parsed, plans, since, socket, sample, timeout)
     show_plans(session, plans, compared)
+    warn(session, plans)  # last, because a long plan would push them off the screen
     if strict:
         _refuse_warnings()
     if out:
