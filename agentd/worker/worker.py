@@ -260,11 +260,11 @@ class Worker:
     def _assign(self, assignment: Assignment | None) -> None:
         before = self._assignment
         self._assignment = assignment
-        self._mailbox.application = application_of(assignment.processor.spec.source)
         if assignment is None:
             log.info("the deployment was deleted")
             self.shutdown.begin()
             return
+        self._mailbox.application = application_of(assignment.processor.spec.source)
         self._triage.assign(assignment)
         # There may be more calls than new limits let start soon, or some for a socket that is no
         # longer the same.
