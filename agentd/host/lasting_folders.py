@@ -16,6 +16,7 @@ from pathlib import Path
 from flowctl.errors import NotFound, SchemaMismatch, StateUnavailable
 from flowctl.portable.tasks.lasting_folder import IN_HOME
 from flowctl.services.control import Control
+from flowctl.text.environments import environment_of
 
 FOLDER = "files"
 _NAMES = "by-name"
@@ -71,10 +72,14 @@ def _has_entries(folder: Path) -> bool:
 
 
 def _create(control: Control, folder: Path, link: Path) -> None:
-    """Create a folder, or take over that of a deleted network with the same name."""
+    """Create a folder, or take over that of a deleted network with the same name.
+
+    A copy in an environment begins empty: the preview before it was deleted with all its data.
+    """
     existing = {network.id for network in control.store.flows.networks()}
     with suppress(FileExistsError):  # by the build of another processor
-        if link.is_symlink() and link.is_dir() and link.readlink().name not in existing:
+        is_left = link.is_symlink() and link.is_dir() and link.readlink().name not in existing
+        if is_left and not environment_of(link.name):
             folder.symlink_to(link.resolve().name)
         else:
             folder.mkdir()

@@ -40,7 +40,7 @@ from flowctl.portable.tasks.application_names import (
 from flowctl.services.control import current_revision
 from flowctl.services.networks.sockets import of_applications
 from flowctl.services.outages import LastKnown, needing_database
-from flowctl.text.environments import environment_of, in_environment, original_of
+from flowctl.text.environments import apply_command, environment_of, in_environment, original_of
 
 _REPORT_TIMEOUT = 30.0
 _REPORT_PAUSE = 0.25
@@ -153,9 +153,7 @@ class ApplicationCluster(ABC, Generic[App]):
             f'cannot send {task}: the queue "{queue}" is not applied in network '
             f"{self.network(app, task)}"
         )
-        remedy = (
-            f"name it in {self.queue_setting}, and run `flowctl apply --{self.framework}` again"
-        )
+        remedy = f"name it in {self.queue_setting}, and run `{self._apply_command()}` again"
         raise NotFound("processor", name_of(queue), message=f"{message}; {remedy}", remedy=remedy)
 
     def _receiver(self, app: App, queue: str, task: str) -> Socket | None:
@@ -183,6 +181,9 @@ class ApplicationCluster(ABC, Generic[App]):
             if not _is_undecided(networks, title, original_of(parent), task):
                 return
 
+    def _apply_command(self) -> str:
+        return f"{apply_command(self.session.settings.environment_name)} --{self.framework}"
+
     def _by_original(self, networks: Applications) -> Applications:
         """Return the networks of the sender's environment, by their names in production."""
         environment = self.session.settings.environment_name
@@ -205,9 +206,7 @@ class ApplicationCluster(ABC, Generic[App]):
         if named or not networks:
             whole = f"environment {environment}" if environment else "this cluster"
             place = f'network "{named}"' if named else whole
-            remedy = (
-                f"run `flowctl apply --{self.framework} MODULE`, or check `flowctl config view`"
-            )
+            remedy = f"run `{self._apply_command()} MODULE`, or check `flowctl config view`"
             message = f"no {self.framework.title()} application is applied in {place}; {remedy}"
             raise NotFound("network", named, message=message, remedy=remedy)
         chosen = self._choose_by_task(networks, title, original_of(parent), task)

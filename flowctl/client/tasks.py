@@ -26,6 +26,7 @@ from flowctl.portable.tasks.sending import Dispatcher, Request
 from flowctl.services.calls import calls, streams
 from flowctl.services.calls.replies import to_pending_call
 from flowctl.services.outages import needing_database, sending
+from flowctl.text.environments import apply_command
 
 if TYPE_CHECKING:
     from flowctl.client.approvals import ApprovalClient
@@ -178,11 +179,9 @@ def _find(
     except NotFound as error:
         from flowctl.authoring.apps import place_of_app
 
-        remedy = f"run `flowctl apply {place_of_app(task.app)}`"
-        place = ""
-        if environment := session.settings.environment_name:
-            remedy = f"run `flowctl --environment {environment} apply {place_of_app(task.app)}`"
-            place = f" in environment {environment}"
+        environment = session.settings.environment_name
+        remedy = f"run `{apply_command(environment)} {place_of_app(task.app)}`"
+        place = environment and f" in environment {environment}"
         address = address_of(task.app.name, task.socket)
         message = f"the task {address} is not applied{place}; {remedy}"
         raise NotFound("socket", task.socket, message=message, remedy=remedy) from error

@@ -14,6 +14,7 @@ from flowctl.model.addresses import has_network, split_name
 from flowctl.model.networks.naming import nearest
 from flowctl.services.control import Control
 from flowctl.text.environments import (
+    apply_command,
     environment_of,
     in_environment,
     no_copy,
@@ -94,7 +95,7 @@ def the_network(control: Control, network: str = "") -> str:
     if len(known) == 1:
         return known[0]
     if not known:
-        remedy = "apply your app first: flowctl apply MODULE:APP"
+        remedy = f"apply your app first: {apply_command(control.environment)} MODULE:APP"
         raise InvalidInput("there are no apps or networks yet", remedy=remedy)
     noun = words(control).network
     raise InvalidInput(

@@ -20,7 +20,7 @@ from flowctl.model.networks.naming import nearest
 from flowctl.model.networks.words import OF_APPS, OF_RECIPES
 from flowctl.services.control import Control
 from flowctl.services.object_names import missing_network, words
-from flowctl.text.environments import environment_of, no_copy, originals_first
+from flowctl.text.environments import apply_command, environment_of, no_copy, originals_first
 from flowctl.text.formatting import first_of, with_article
 
 
@@ -87,7 +87,7 @@ def missing_task(control: Control, network: str, name: str, error: NotFound) -> 
     """Return the error for a socket that does not exist, in the words of its user."""
     sockets = control.store.sockets.matching(network=network)
     if not (sockets or network or has_socket(name)):
-        remedy = "apply your app first: flowctl apply MODULE:APP"
+        remedy = f"apply your app first: {apply_command(control.environment)} MODULE:APP"
         return NotFound("socket", name, noun="task", remedy=remedy)
     if environment_of(network) and not sockets:
         message = f'task "{name}" not found: {no_copy(network).message}'

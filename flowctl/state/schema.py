@@ -135,10 +135,10 @@ class Schema(Repository):
 
     @reading
     def older_networks(self, version: int) -> list[str]:
-        """Return the networks that existed before the migration to a version."""
+        """Return the networks that are older than a migration; all, if it is pending."""
         mark = self.database.driver.parameter
-        migrated_at = f"SELECT applied_at FROM {_VERSIONS} WHERE version = {mark}"
-        query = f"SELECT name FROM network WHERE created_at < ({migrated_at}) ORDER BY name"
+        earlier = f"SELECT 1 FROM {_VERSIONS} WHERE version = {mark} AND applied_at <= created_at"
+        query = f"SELECT name FROM network WHERE NOT EXISTS ({earlier}) ORDER BY name"
         return [name for (name,) in self.database.execute(query, [version]).fetchall()]
 
     @snapshot

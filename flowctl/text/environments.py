@@ -130,6 +130,15 @@ def title_of(environment: str) -> str:
     return f"environment {environment}" if environment else PRODUCTION
 
 
+def apply_command(environment: str) -> str:
+    """Return the beginning of a command that applies to an environment, for advice.
+
+    >>> apply_command("pr-17"), apply_command("")
+    ('flowctl --environment pr-17 apply', 'flowctl apply')
+    """
+    return f"flowctl --environment {environment} apply" if environment else "flowctl apply"
+
+
 def no_copy(network: str) -> NotFound:
     """Return the error for a copy that does not exist."""
     environment = environment_of(network)

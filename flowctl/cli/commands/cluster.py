@@ -83,11 +83,10 @@ def up(
 def _migrate(session: Session, control: Control) -> None:
     """Migrate the database, and report it unless the database is new."""
     before, after = database.schema_versions(control)
+    environment_plans.check_upgrade(control)
     if not database.migrate(control) or not before:
         return
     print_message(session.flags, f"migrated the database from schema {before} to {after}")
-    for warning in environment_plans.upgrade_warnings(control, before):
-        print_message(session.flags, f"warning: {warning}")
     if local_daemons.alive(session.settings.paths):
         print_message(
             session.flags,

@@ -40,25 +40,26 @@ def _open_unchecked(session: Session) -> Iterator[Control]:
 
 
 @app.command(name="init", epilog="flowctl db init")
-def init(ctx: typer.Context) -> None:
+def init(ctx: typer.Context, yes: Yes = False) -> None:
     """Create the database, or migrate an existing one."""
-    migrate(ctx)
+    migrate(ctx, yes)
 
 
 @app.command(name="migrate", epilog="flowctl db migrate")
-def migrate(ctx: typer.Context) -> None:
+def migrate(ctx: typer.Context, yes: Yes = False) -> None:
     """Migrate the database schema to this version of flowctl.
 
     It refuses, and changes nothing, while a daemon or worker of a release before 0.7.0 runs.
+    It needs -y if the name of a network, such as shop--eu, would make it a copy in an environment.
     """
     session = session_of(ctx)
     with _open_unchecked(session) as control:
         present, required = database.schema_versions(control)
+        if not yes:
+            environment_plans.check_upgrade(control)
         if 0 < present < required:
             print_message(session.flags, database.CLIENTS_FIRST)
         applied = database.migrate(control)
-        for warning in environment_plans.upgrade_warnings(control, present):
-            print_message(session.flags, f"warning: {warning}")
         addresses.known_addresses(control)  # shares those that an earlier release listed only here
     message = f"migrated: {', '.join(applied)}" if applied else "nothing to migrate"
     _show_result(session.flags, message, {"migrated": applied})

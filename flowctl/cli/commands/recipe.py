@@ -185,7 +185,7 @@ def plan(
     show_plans(session, plans, compared)
     warn(session, plans)  # last, because a long plan would push them off the screen
     if strict:
-        _refuse_warnings()
+        _refuse_warnings(plans)
     if out:
         save(out, recipes.save(plans))
         option = f" --canary {canary}" if canary else ""
@@ -324,18 +324,24 @@ def apply(
         plans = rollouts.with_canaries(control, plans, canary, seconds(decide_within))
         # With --canary, even of 0, the code of a withdrawn canary causes only a warning.
         plans = withdrawn_code.review(control, plans, may_refuse=canary is None)
-        if strict and (WARNINGS or any(planned.warnings for planned in plans)):
+        if strict and _serious_warnings(plans):
             warn(session, plans)
-            _refuse_warnings()
+            _refuse_warnings(plans)
         confirm(session, control, plans, "Apply?", yes=yes)
         carry_out(session, control.with_comment(comment), plans, wait=wait, limit=limit)
 
 
-def _refuse_warnings() -> None:
-    """Raise `Warned` if the command has given a warning."""
-    if WARNINGS:
+def _serious_warnings(plans: Sequence[Plan]) -> set[str]:
+    """Return the warnings of the command and its plans that count for `--strict`."""
+    warnings = {*WARNINGS, *(text for planned in plans for text in planned.warnings)}
+    return warnings - {text for planned in plans for text in planned.informative}
+
+
+def _refuse_warnings(plans: Sequence[Plan]) -> None:
+    """Raise `Warned` if there is a serious warning."""
+    if warnings := _serious_warnings(plans):
         raise Warned(
-            f"{plural(len(WARNINGS), 'warning')} with --strict: nothing was changed",
+            f"{plural(len(warnings), 'warning')} with --strict: nothing was changed",
             remedy="remove the cause, or omit --strict",
         )
 

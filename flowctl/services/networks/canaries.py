@@ -101,7 +101,8 @@ def _without_code(planned: Plan, others: list[str]) -> Plan:
             remedy=_AT_ONCE,
         )
     warning = f"no canary: {planned.subject} {'is new' if is_new else 'has no new code'}"
-    return replace(planned, warnings=(*planned.warnings, warning))
+    informative = (*planned.informative, warning)
+    return replace(planned, warnings=(*planned.warnings, warning), informative=informative)
 
 
 def _obstacles(control: Control, planned: Plan, names: Collection[str]) -> Iterator[str]:

@@ -118,14 +118,17 @@ def _check_agents(control: Control) -> None:
         )
 
 
-def upgrade_warnings(control: Control, old_schema: int) -> Iterator[str]:
-    """Yield a sentence for each network that a migration from a schema has made a copy."""
-    names = control.store.older_networks(_FIRST_SCHEMA) if 0 < old_schema < _FIRST_SCHEMA else ()
-    for name in filter(environment_of, names):
-        new = f"{environments.original_of(name)}_{environment_of(name)}"
-        yield (
-            f"{name} now counts as a copy in environment {environment_of(name)}, and its tasks "
-            f"reach only that environment; if it is production: flowctl rename network {name} {new}"
+def check_upgrade(control: Control) -> None:
+    """Raise `Refused` if the pending migration would make a network a copy because of its name."""
+    is_pending = 0 < control.store.schema()[0] < _FIRST_SCHEMA
+    older = control.store.older_networks(_FIRST_SCHEMA) if is_pending else []
+    if names := list(filter(environment_of, older)):
+        new = f"{environments.original_of(names[0])}_{environment_of(names[0])}"
+        raise Refused(
+            f"not migrated: the name would make {first_of(names)} a copy in an environment, "
+            "whose tasks cannot send to production",
+            remedy=f"run `flowctl rename network {names[0]} {new}` with the earlier release, "
+            "or right after `flowctl db migrate -y`",
         )
 
 

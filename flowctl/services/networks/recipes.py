@@ -136,6 +136,8 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True):
     """The work of changed processors, if `with_affected` counted it."""
     warnings: tuple[str, ...] = ()
     """What is valid, but may not be what the user expects."""
+    informative: tuple[str, ...] = ()
+    """Those of `warnings` that no change of the recipe avoids; `--strict` accepts them."""
     env_files: EnvFiles | None = None
     canary: PlannedRollout | None = None
     live_commit: str | None = None
@@ -419,7 +421,9 @@ def plan(
         unset=recipe.unset_variables,
         warns=warns,
     )
-    spec, notes = _with_kept_parts(control, recipe, files.spec, stored, origin)
+    spec, kept = _with_kept_state(control, recipe, files.spec, stored, origin)
+    spec, missing = _with_kept_pages(recipe, spec, stored, origin)
+    notes = [*kept, *missing]
     changes = msgspec.structs.replace(diff(stored, spec), names=dict(names))
     edited = files.edited()
     for name, paths in projects.changed_files(changes):
@@ -434,6 +438,7 @@ def plan(
         changes=changes,
         waiting=affected.count_left_behind(control, changes, spec),
         warnings=(*recipe.warnings, *code.warnings, *projects.warnings, *files.warnings, *notes),
+        informative=tuple(kept),
         env_files=files,
     )
 
@@ -449,25 +454,30 @@ def as_copy(control: Control, recipe: Recipe) -> Recipe:
     return msgspec.structs.replace(recipe, spec=spec, warnings=notes)
 
 
-def _with_kept_parts(
+def _with_kept_state(
     control: Control, recipe: Recipe, spec: NetworkSpec, stored: NetworkSpec | None, origin: Origin
 ) -> tuple[NetworkSpec, list[str]]:
-    """Return a network with the state of operation and the pages that it keeps, and notes."""
-    notes: list[str] = []
+    """Return a network with the state of operation that it keeps, and notes."""
     if environment_of(spec.name) and (
         origin is Origin.RECIPE or (origin is Origin.EDIT and not stored)
     ):
-        spec = operating_state.of_copy(spec, stored, recipe.resumed)
-    elif stored and origin is not Origin.EDIT:
-        spec, notes = operating_state.keep(control, spec, stored, recipe.resumed)
+        return operating_state.of_copy(spec, stored, recipe.resumed), []
+    if stored and origin is not Origin.EDIT:
+        return operating_state.keep(control, spec, stored, recipe.resumed)
+    return spec, []
+
+
+def _with_kept_pages(
+    recipe: Recipe, spec: NetworkSpec, stored: NetworkSpec | None, origin: Origin
+) -> tuple[NetworkSpec, Sequence[str]]:
+    """Return a network with the pages that it keeps, and notes."""
     if stored and origin is Origin.RECIPE and not (recipe.has_pages or spec.pages):
         spec = msgspec.structs.replace(spec, pages=stored.pages)
     if spec.pages:
         from flowctl.recipe.load.pages import without_missing
 
-        spec, missing = without_missing(spec)
-        notes += missing
-    return spec, notes
+        return without_missing(spec)
+    return spec, []
 
 
 def _notes_on_changes(

@@ -3,14 +3,17 @@
 from __future__ import annotations
 
 import json
+import re
 import sqlite3
 from collections.abc import Iterator
 from contextlib import closing
+from pathlib import Path
 
 import pytest
 from starlette.testclient import TestClient
 
 from agentd.execution.cluster_variables import of_environment
+from agentd.host import lasting_folders
 from flowctl import Flow, exit_codes
 from flowctl.api.access import Limits
 from flowctl.api.application import application
@@ -224,9 +227,10 @@ def test_only_a_network_of_an_earlier_release_is_renamed_to_production(shell: Sh
         database.execute("UPDATE network SET created_at = 1")
         database.execute("DELETE FROM schema_version WHERE version = 53")
         database.execute("ALTER TABLE journal DROP COLUMN checkout")
-    (warning,) = [line for line in shell("db migrate").splitlines() if "warning" in line]
+    advice = re.findall("`flowctl ([^`]*)`", shell("db migrate", exit_codes.CONFLICT))
+    shell(advice[1])
     shell("rename network shop--staging shop--eu", exit_codes.CONFLICT)
-    shell(warning.rpartition(": flowctl ")[2])
+    shell(advice[0])
     assert shell("ls apps -o name").split() == ["shop", "shop_staging"]
 
 
@@ -238,3 +242,26 @@ def test_a_trial_uses_the_copy_of_a_subnetwork(shell: Shell) -> None:
     )
     shell(f"apply shop.yaml -f more.yaml {STAGING}")
     assert "4321" in shell(f"try other/outer.yaml --input inner.do=321 {STAGING}")
+
+
+def test_strict_accepts_what_a_pipeline_cannot_avoid(shell: Shell) -> None:
+    assert "is new" in shell("apply shop.yaml --environment pr-1 --canary 10% --strict")
+    shell("schedule pause shop/price.tick")
+    for command in ("plan", "apply"):
+        printed = shell(f"{command} shop.yaml --canary 10% --strict")
+        assert printed.count("stays paused") == 1
+
+
+def test_the_advice_to_apply_names_the_environment(shell: Shell) -> None:
+    assert "--environment pr-1 apply" in shell("export --environment pr-1", exit_codes.USAGE)
+
+
+def test_a_new_copy_does_not_get_the_files_of_a_deleted_one(shell: Shell) -> None:
+    def folder() -> Path:
+        with open_control(load()) as control:
+            return Path(lasting_folders.prepare(control, "shop--staging"))
+
+    (folder() / "ledger").touch()
+    shell("delete environment staging -y")
+    shell(f"apply shop.yaml {STAGING}")
+    assert not any(folder().iterdir())

@@ -85,6 +85,7 @@ class Upgrade:
         present, required = self._control.store.schema()
         if present < required:
             self._control.store.check_migratable()
+            environment_plans.check_upgrade(self._control)
         prepared = host_install.on_each(
             hosts, lambda host: self._prepare(host, max(present, required)), self._report
         )
@@ -119,10 +120,7 @@ class Upgrade:
             self._report(_DATABASE, f"not migrated: repair {self._failed}, or name the other hosts")
         else:
             self._report(_DATABASE, "migrating")
-            before, _required = self._control.store.schema()
             self._report(_DATABASE, f"migrated: {', '.join(self._control.store.migrate())}")
-            for warning in environment_plans.upgrade_warnings(self._control, before):
-                self._report(_DATABASE, f"warning: {warning}")
             addresses.known_addresses(self._control)  # shares the list of an earlier release
 
     def _replace_workers(self, prepared: PreparedHost) -> HostOutcome:
