@@ -34,6 +34,7 @@ _FOR_ROWS = ("--filter", "--sort", "--columns")
 _FOR_OUTPUT = (*_FOR_ROWS, "--output", "--jq")
 _NEVER_USED = {Prints.LISTING: (), Prints.DOCUMENT: _FOR_ROWS, Prints.TEXT: _FOR_OUTPUT}
 _HANDLED_BY_USE = (*_FOR_OUTPUT, "--context")
+_WITH_SEVERAL_NETWORKS = ("user add", "user update", "token add")
 
 
 @contextmanager
@@ -124,13 +125,19 @@ def _check_repeats(ctx: typer.Context, effect: Effect, given: Sequence[Given]) -
             raise InvalidInput(
                 f"{last.name}{key} takes one value, but is given several times: "
                 "nothing was changed",
-                remedy="run the command once for each value",
+                remedy=_remedy_for_repeat(ctx, last),
             )
         # Values are not shown: they may be secret.
         name = replaced[0].name
         where = f"before another {last.name}{key}"
         warn_ignored(session_of(ctx).flags, {f"{name}{key}": True}, where)
         HANDLED.discard(name)  # the last one may be unused too
+
+
+def _remedy_for_repeat(ctx: typer.Context, option: Given) -> str:
+    if option.is_among(["--network"]) and ctx.command_path.endswith(_WITH_SEVERAL_NETWORKS):
+        return f"separate the names with commas: {option.name} shop,orders"
+    return "run the command once for each value"
 
 
 def _check_empty(session: Session, effect: Effect, given: Sequence[Given], has_names: bool) -> None:

@@ -42,6 +42,12 @@ def test_an_account_for_one_network_does_not_get_all(flowctl: Command) -> None:
     assert "give -n or --all-networks, not both" in refused.err
 
 
+@pytest.mark.parametrize("command", ["user add", "user update", "token add"])
+def test_several_apps_of_a_login_need_commas(flowctl: Command, command: str) -> None:
+    refused = flowctl(*command.split(), "ci", "--app", "shop", "--app", "mail")
+    assert "separate the names with commas: --app shop,orders" in refused.err
+
+
 @pytest.mark.parametrize(
     ("command", "warning"),
     [
