@@ -12,7 +12,9 @@ from flowctl.recipe.load.parse import parse
 from tests.pages import FENCE, PAGES, ROOT, name
 
 CODE = re.compile(r"`([^`\n]+)`|^ {4}(\S.*)$|^\$ (.*)$", re.MULTILINE)
-VERB = re.compile(r"(?:^|[|;(&]\s*)\s*flowctl((?:\s+--context \S+|\s+-[\w-]+)*+)\s+([a-z]+)\b")
+VERB = re.compile(
+    r"(?:^|[|;(&]\s*)\s*flowctl((?:\s+--(?:context|environment) \S+|\s+-[\w-]+)*+)\s+([a-z]+)\b"
+)
 
 
 def recipes() -> list[tuple[str, str]]:
