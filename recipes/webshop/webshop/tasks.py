@@ -1,6 +1,7 @@
 """The background work of the shop: `flowctl apply webshop.tasks:app`."""
 
 import logging
+import os
 from datetime import date, timedelta
 
 from flowctl import App, Context, Fail
@@ -27,8 +28,8 @@ def checkout(order: Order) -> Receipt:
 
 @app.task(retry=3, rate="10/s")
 def mail(to: str, text: str) -> None:
-    """Write to a customer; this example only logs the text."""
-    log.info("mail to %s: %s", to, text)
+    """Write to a customer, or in a copy to its tester; this example only logs the text."""
+    log.info("mail to %s: %s", os.environ.get("MAIL_TO", to), text)
 
 
 @app.task(context=True, cron="0 3 * * *", retry=3)
