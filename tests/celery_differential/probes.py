@@ -169,28 +169,32 @@ def attempts_to_publish() -> int:
     return len(attempts)
 
 
-def take_all(pool: Any, stack: ExitStack) -> int:
+def take_connections(stack: ExitStack) -> int:
     count = 0
     with suppress(LimitExceeded):
         while True:
-            stack.enter_context(pool.acquire(block=False))
+            stack.enter_context(app.pool.acquire(block=False))
             count += 1
     return count
 
 
 def size_of_pool() -> int:
     with ExitStack() as stack:
-        return take_all(app.pool, stack)
+        return take_connections(stack)
 
 
 def fails_with_empty_pool() -> bool:
+    def connect() -> None:
+        with app.connection_or_acquire():
+            pass
+
     errors = []
-    sender = threading.Thread(target=lambda: errors.append(error_of(tasks.echo.delay)))
+    sender = threading.Thread(target=lambda: errors.append(error_of(connect)), daemon=True)
     with ExitStack() as stack:
-        take_all(app.producer_pool, stack)
+        take_connections(stack)
         sender.start()
         sender.join(IF_CHANGED)
-    sender.join()
+    sender.join(TIMEOUT)
     return errors == [OperationalError.__name__]
 
 
