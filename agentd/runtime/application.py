@@ -7,6 +7,7 @@ right one. `agentd/worker/applications/` has the counterpart for workers.
 
 from __future__ import annotations
 
+from abc import ABC, abstractmethod
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Any, NamedTuple
 
@@ -29,7 +30,7 @@ class Host(NamedTuple):
     """Whether the process is that of a test, whose state must be left alone."""
 
 
-class Application:
+class Application(ABC):
     """Imported code. The executor calls `prepare`, `task`, `start` and `stop` in this order."""
 
     name = ""
@@ -39,12 +40,12 @@ class Application:
     starts_calls = True
     """Whether its tasks read their input and make their outcome, in their method `start`."""
 
-    def prepare(self) -> None:
+    def prepare(self) -> None:  # noqa: B027
         """Finish the import; executors may be forked afterwards."""
 
+    @abstractmethod
     def task(self, name: str) -> Task:
         """Return the task of a socket; raises Fault if there is none, or if it is faulty."""
-        raise NotImplementedError
 
     def faulty_task(self, _name: str) -> Task:
         """Return what is reported for a task whose override or annotations are invalid."""
@@ -54,10 +55,10 @@ class Application:
         """Return the module that is reported for a task which names none itself."""
         return self.name
 
-    def start(self, tasks: Sequence[Task]) -> None:
+    def start(self, tasks: Sequence[Task]) -> None:  # noqa: B027
         """Get ready for calls of these tasks, in the process that runs them."""
 
-    def reset(self) -> None:
+    def reset(self) -> None:  # noqa: B027
         """Undo what other processors of a local run have changed in the process."""
 
     def commands(self) -> list[str]:
@@ -68,7 +69,7 @@ class Application:
         """Run one of `commands`; return its reply, if the sender waits for one."""
         return None
 
-    def stop(self) -> None:
+    def stop(self) -> None:  # noqa: B027
         """Run its code for a shutdown; a second call does nothing."""
 
 
