@@ -6,6 +6,7 @@ from msgspec.structs import replace
 
 from agentd.worker.commit.long_calls import CLAIMED_AFTER, SHOWN_AFTER, LongCalls
 from flowctl.clock import SystemClock
+from flowctl.model.networks.flow import Source, SourceKind
 from flowctl.model.states import CallStatus
 from flowctl.portable.celery.names import BEAT_TASK
 from tests.flows import NOW, item, route
@@ -36,7 +37,7 @@ def test_a_long_call_is_claimed_once_with_its_message_and_queue() -> None:
 
 
 def test_a_check_of_beat_is_shown_only_if_it_is_stuck() -> None:
-    checking = route()
+    checking = route(source=Source(kind=SourceKind.PATH, path="/shop", celery="shop"))
     socket = replace(checking.socket, spec=replace(checking.socket.spec, task=BEAT_TASK))
     check = item(dataclasses.replace(checking, socket=socket))
     check.start(100.0, NOW)
