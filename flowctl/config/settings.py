@@ -217,6 +217,9 @@ def load(
     ):
         values |= installed_cluster.read_urls(order)
         origin |= dict.fromkeys(SERVERS, str(order))
+    if environ.get("FLOWCTL_SSH") == "" and _names_no_cluster(sources, values):
+        # As from an unset secret of a pipeline, which would deploy to a new database of its runner.
+        raise Misconfigured("FLOWCTL_SSH is empty", remedy="set it to USER@HOST, or unset it")
     _check_one_cluster(origin)
     state = values["state"] or f"sqlite:///{paths.data / 'state.db'}"
     broker = values["broker"] or f"embedded:///{paths.data / 'broker.db'}"

@@ -69,8 +69,11 @@ class RequestedQueues:
         kept.
         """
         names = list(queues)
-        act = QueueAction.EMPTY if all(is_trash(name) for name in names) else QueueAction.DELETE
-        return self._request(act, *names).count if names else 0
+        by_action = {
+            QueueAction.EMPTY: [name for name in names if is_trash(name)],
+            QueueAction.DELETE: [name for name in names if not is_trash(name)],
+        }
+        return sum(self._request(act, *some).count for act, some in by_action.items() if some)
 
     def peek(self, queue: QueueName, *, limit: int = 50, offset: int = 0) -> list[Message]:
         """Return ready messages, oldest first; fewer than `limit` if they are large."""

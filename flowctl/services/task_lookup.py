@@ -20,7 +20,13 @@ from flowctl.model.networks.naming import nearest
 from flowctl.model.networks.words import OF_APPS, OF_RECIPES
 from flowctl.services.control import Control
 from flowctl.services.object_names import missing_network, words
-from flowctl.text.environments import apply_command, environment_of, no_copy, originals_first
+from flowctl.text.environments import (
+    PRODUCTION,
+    apply_command,
+    environment_of,
+    no_copy,
+    originals_first,
+)
 from flowctl.text.formatting import first_of, with_article
 
 
@@ -89,9 +95,8 @@ def missing_task(control: Control, network: str, name: str, error: NotFound) -> 
     if not (sockets or network or has_socket(name)):
         remedy = f"apply your app first: {apply_command(control.environment)} MODULE:APP"
         return NotFound("socket", name, noun="task", remedy=remedy)
-    if environment_of(network) and not sockets:
-        message = f'task "{name}" not found: {no_copy(network).message}'
-        return NotFound("socket", name, message=message, remedy=no_copy(network).remedy)
+    if network and not sockets and (control.environment or environment_of(network)):
+        return _without_copy(control, network, name)
     if network and not sockets and words(control) == OF_APPS:
         return _in_unknown_app(control, network, name)
     if error.kind != "socket" or words(control, network) == OF_RECIPES:
@@ -102,6 +107,15 @@ def missing_task(control: Control, network: str, name: str, error: NotFound) -> 
     known = [socket.name if has_socket(name) else socket.spec.name for socket in sockets]
     near = nearest(name, known)
     return NotFound("socket", name, near=near, noun="task", remedy="flowctl ls tasks")
+
+
+def _without_copy(control: Control, network: str, name: str) -> NotFound:
+    """Return the error for a task whose app is not in the selected or named environment."""
+    reason, remedy = no_copy(network).message, no_copy(network).remedy
+    if control.environment not in ("", other := environment_of(network)):
+        reason = f"environment {control.environment} is selected"
+        remedy = f"add --environment {other or PRODUCTION}"
+    return NotFound("socket", name, message=f'task "{name}" not found: {reason}', remedy=remedy)
 
 
 def _in_unknown_app(control: Control, network: str, name: str) -> NotFound:

@@ -14,6 +14,7 @@ import psycopg2
 import pytest
 
 from flowctl import exit_codes
+from flowctl.broker.base import QueueSpec
 from flowctl.model.addresses import QueueName
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.states import CallStatus
@@ -173,6 +174,16 @@ def test_a_preview_reaches_only_itself_and_leaves_nothing(
         run("apply", "shop:app", "-y", env=pipeline, code=exit_codes.DENIED)
         run("--environment", "staging", "apply", "shop:app", "-y", code=exit_codes.DENIED)
     run("delete", "environment", "-y", code=exit_codes.CONFLICT)
+    run("pause", "app", "shop", "--wait")
+    run("send", "shop/price", "1")
+    run("queue", "purge", "shop.tasks.price", "-y")
+    run("delete", "app", "books", "--purge", "-y")
+    with cluster.control() as control:
+        trash = [trash.queue for trash in control.store.journal.trash()]
+        # As if that deletion had been interrupted before its queues.
+        control.broker.declare([QueueSpec(name=QueueName("books--pr-17.entry.add"))])
     run("delete", "environment", "pr-17", "--purge", "-y", env=pipeline)
+    with cluster.control() as control:
+        assert (bool(trash), control.broker.depth(trash)) == (True, {})
     assert not (left := _traces(cluster, "pr-17")), "\n".join(left)
     assert cluster.flowctl("call", "price", "5").strip() == "5"

@@ -119,7 +119,7 @@ def _await_end(link: Link) -> tuple[Kind, bytes]:
 
 def _lost(session: Session, complaint: str, *, changes: bool) -> FlowError:
     login = login_and_program(session.settings.ssh)[0]
-    message = f"the connection to {login} ended before the command{complaint and f': {complaint}'}"
+    message = f"the connection to {login} broke during the command{complaint and f': {complaint}'}"
     if changes:
         return OutcomeUnknown(
             f"{message}; unknown whether the command took effect",

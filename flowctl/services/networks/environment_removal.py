@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 
-from flowctl.errors import InvalidInput, NotFound, Refused, TimedOut
+from flowctl.errors import Conflict, InvalidInput, NotFound, Refused, TimedOut
 from flowctl.model.addresses import network_of
 from flowctl.model.cluster.access import Right
-from flowctl.model.networks.naming import nearest
+from flowctl.services import change_log
 from flowctl.services.control import Control
 from flowctl.services.networks import networks
 from flowctl.services.queues import backlog, orphaned_queues, queues
@@ -39,8 +39,8 @@ def find_copies(control: Control, text: str) -> list[str]:
         name: environments.environment_of(name) for name in control.store.erasure.known_networks()
     }
     if not (copies := sorted(name for name in known if known[name] == environment)):
-        near = nearest(environment, set(known.values()))
-        raise NotFound("environment", environment, near=near, remedy="flowctl ls apps")
+        # No similar name is suggested: that of another preview must not be deleted.
+        raise NotFound("environment", environment, remedy="flowctl ls apps")
     control.may_write(Right.DEVELOP, *copies)
     return copies
 
@@ -52,6 +52,7 @@ def remove(control: Control, copies: Sequence[str], *, purge: bool) -> Iterator[
 
     Raises:
         Refused: messages wait and `purge` is not set, or a copy is locked; nothing was changed.
+        Conflict: a copy was applied again meanwhile.
         TimedOut: calls of the copies still run.
     """
     present = [
@@ -68,22 +69,46 @@ def remove(control: Control, copies: Sequence[str], *, purge: bool) -> Iterator[
         yield f"{name} deleted"
     yield from _await_workers(control, copies)
     for name in copies:
-        left = {row.name for row in orphaned_queues.rows(control, name, ())}
-        trash = (trash.queue for trash in control.store.journal.trash())
-        left.update(queue for queue in trash if network_of(queue) == name)
-        backlog.delete_queues(control, sorted(left))
+        _refuse_applied(control, copies)
+        _delete_queues(control, name)
         control.store.erasure.erase(name)
         control.store.project_files.delete_unused(name)
     _end_rights(control, copies)
 
 
+def _refuse_applied(control: Control, copies: Sequence[str]) -> None:
+    for network in control.store.flows.networks():
+        if network.name in copies:
+            raise Conflict(
+                f"{network.name} was applied again during the deletion, and was kept",
+                remedy="to delete it too, run this command again",
+            )
+
+
+def _delete_queues(control: Control, network: str) -> None:
+    """Delete all queues that a deleted network has ever had, and then its trash.
+
+    Some remain after an interruption, or return with a worker that reconnects. RabbitMQ lists no
+    queues, and the events were purged, so the names come from the history.
+    """
+    names = {row.name for row in orphaned_queues.rows(control, network, ())}
+    for page in change_log.pages(control, network):
+        for change in (change for entry in page for change in entry.differences):
+            names.update(orphaned_queues.of_object(network, change.kind, change.name))
+    queues.throw_all(control, sorted(names))  # an account deletes messages only in the trash
+    trash = (trash.queue for trash in control.store.journal.trash())
+    names.update(queue for queue in trash if network_of(queue) == network)
+    backlog.delete_queues(control, sorted(names))
+
+
 def _await_workers(control: Control, copies: Sequence[str]) -> Iterator[str]:
     def running() -> list[str]:
+        _refuse_applied(control, copies)
         return list(filter(control.store.erasure.has_workers, copies))
 
     if not (names := running()):
         return
-    yield f"waiting for the workers of {first_of(names)} to end"
+    yield f"waiting for the workers of {first_of(names)} to end; if interrupted, run this again"
     if all(running() for _ in poll(0.2, timeout=_WORKER_TIMEOUT)):
         raise TimedOut(
             f"calls of {first_of(names)} still run, so their records were kept",

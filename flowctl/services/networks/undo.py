@@ -40,6 +40,7 @@ from flowctl.services.control import Control
 from flowctl.services.networks import affected, recipes, renamed_queues, renaming
 from flowctl.services.networks.networks import refuse_while_waiting
 from flowctl.services.queues import backlog, needed_steps, queues, trash
+from flowctl.text.environments import environment_of
 from flowctl.text.formatting import plural
 
 _RECENT = 500
@@ -82,7 +83,7 @@ def undo(
     control.refuse_readonly()
     if number:
         return take_back(control, [change_log.find(control, number)], force=force, report=report)
-    latest = due(control)
+    latest = _in_environment(control, due(control), "undo")
     if latest.over:
         commands = "; ".join(f"flowctl undo {entry.id}" for entry in _in_order(latest.entries))
         raise Refused(
@@ -90,6 +91,22 @@ def undo(
             remedy=f"{commands} undoes the one before: {latest.what}",
         )
     return take_back(control, latest.entries, force=force, report=report)
+
+
+def _in_environment(control: Control, latest: Due, command: str) -> Due:
+    """Return the latest changes, unless they are in an environment that is not selected.
+
+    Pipelines often share a login, so the rollback of production must not meet a preview.
+    """
+    selected = control.environment or environment_of(control.settings.network)
+    for entry in latest.entries:
+        if (environment := environment_of(entry.network)) not in ("", selected):
+            raise Refused(
+                f"your latest change, {entry.id} ({entry.action}), is in environment "
+                f"{environment}: nothing was changed",
+                remedy=f"flowctl --environment {environment} {command}; for production, add -n APP",
+            )
+    return latest
 
 
 def take_back(
@@ -122,12 +139,23 @@ def redo(
         Refused: the change was not undone.
     """
     control.refuse_readonly()
-    chosen = [change_log.find(control, number)] if number else due_again(control).entries
+    if number:
+        chosen = [change_log.find(control, number)]
+    else:
+        chosen = _in_environment(control, due_again(control), "redo").entries
+    return repeat(control, chosen, force=force, report=report)
+
+
+def repeat(
+    control: Control, chosen: Sequence[Entry], *, force: bool = False, report: Report = _ignore
+) -> list[Entry]:
+    """Redo these changes; raises as `redo` does."""
+    control.refuse_readonly()
     for entry in sorted(chosen, key=lambda entry: entry.id):
         if not entry.undone_by:
             raise Refused(f"change {entry.id} was not undone", remedy="flowctl history")
         _reverse(control, entry, again=True, force=force, report=report)
-    return chosen
+    return list(chosen)
 
 
 def effect(control: Control, entry: Entry) -> str:

@@ -123,11 +123,12 @@ def _of(event: Event) -> Iterator[QueueRow]:
     if event.kind == "network":
         yield _parked_row(event.object)
         return
-    name = (
-        QueueName(event.object)
-        if event.kind == "queue"
-        else named_queue(event.network, event.object)
-    )
-    yield _row(name)
-    if event.kind == "socket":
-        yield _row(dead_queue(name))
+    if event.kind == "queue":
+        yield _row(QueueName(event.object))
+    yield from map(_row, of_object(event.network, event.kind, event.object))
+
+
+def of_object(network: str, kind: str, name: str) -> list[QueueName]:
+    """Return the queues of a socket or plug; other kinds of objects have none."""
+    queue = named_queue(network, name)
+    return {"socket": [queue, dead_queue(queue)], "plug": [queue]}.get(kind, [])

@@ -248,7 +248,7 @@ class ActionRunner:
 
     def do_redo(self) -> None:
         """Redo what was undone last."""
-        self._reverse("redo", undo.due_again, lambda _entries: undo.redo)
+        self._reverse("redo", undo.due_again, lambda entries: partial(undo.repeat, chosen=entries))
 
     def _reverse(
         self,

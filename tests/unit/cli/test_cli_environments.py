@@ -19,9 +19,10 @@ from flowctl.api.access import Limits
 from flowctl.api.application import application
 from flowctl.config.contexts import is_true
 from flowctl.config.settings import load
-from flowctl.errors import Misconfigured, NotFound, Refused
+from flowctl.errors import Conflict, Misconfigured, NotFound, Refused
 from flowctl.services.calls.known_access import KnownAccess
 from flowctl.services.control import open_control
+from flowctl.services.networks import environment_removal
 from tests import stores
 from tests.options.trials import Trials, open_trials
 
@@ -265,3 +266,27 @@ def test_a_new_copy_does_not_get_the_files_of_a_deleted_one(shell: Shell) -> Non
     shell("delete environment staging -y")
     shell(f"apply shop.yaml {STAGING}")
     assert not any(folder().iterdir())
+
+
+def test_undo_in_production_does_not_meet_the_change_of_a_copy(shell: Shell) -> None:
+    shell("scale shop/price=2")
+    shell(f"scale shop/price=3 {STAGING}")
+    assert "is in environment staging" in shell("undo -y", exit_codes.CONFLICT)
+    assert "1 > 2" in shell("undo -y -n shop")
+    assert "1 > 3" in shell(f"undo -y {STAGING}")
+    shell("redo -y --environment production", exit_codes.CONFLICT)
+
+
+def test_a_task_of_another_environment_is_not_called_missing(shell: Shell) -> None:
+    refusal = shell("send shop--staging/price.do 1 --environment pr-1", exit_codes.NOT_FOUND)
+    assert "environment pr-1 is selected" in refusal
+
+
+def test_a_copy_that_is_applied_during_its_deletion_is_kept(shell: Shell) -> None:
+    with open_control(load()) as control:
+        steps = environment_removal.remove(control.for_user("cli"), ["shop--staging"], purge=True)
+        assert next(steps) == "shop--staging deleted"
+        shell(f"apply shop.yaml {STAGING}")
+        with pytest.raises(Conflict, match="applied again"):
+            next(steps)
+    shell(f"send price.do 1 {STAGING}")
