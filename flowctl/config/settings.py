@@ -205,6 +205,7 @@ def load(
     environ = dict(environ.items() - {OLD_SENDER_GUARD})
     environment, chosen_by = _choose_environment(environ, overrides or {})
     sources = _read_sources(environ, overrides or {}, given)
+    _refuse_empty_ssh(sources)
     context = sources.context
     paths = sources.paths
     values, origin = _gather(sources)
@@ -217,9 +218,6 @@ def load(
     ):
         values |= installed_cluster.read_urls(order)
         origin |= dict.fromkeys(SERVERS, str(order))
-    if environ.get("FLOWCTL_SSH") == "" and _names_no_cluster(sources, values):
-        # As from an unset secret of a pipeline, which would deploy to a new database of its runner.
-        raise Misconfigured("FLOWCTL_SSH is empty", remedy="set it to USER@HOST, or unset it")
     _check_one_cluster(origin)
     state = values["state"] or f"sqlite:///{paths.data / 'state.db'}"
     broker = values["broker"] or f"embedded:///{paths.data / 'broker.db'}"
@@ -418,6 +416,18 @@ def _gather(sources: _Sources) -> tuple[dict[str, str], dict[str, str]]:
             values[name] = _from_file(name, values[name], origin[name])
     origin["context"] = sources.chosen
     return values, origin
+
+
+def _refuse_empty_ssh(sources: _Sources) -> None:
+    """Refuse what an unset variable of a pipeline leaves, unless another cluster is named.
+
+    `Settings.environment` empties the variable for children, and names their cluster.
+    """
+    is_named = sources.chooser in ("line", "environment") or sources.environ.get("FLOWCTL_STATE")
+    if sources.environ.get("FLOWCTL_SSH") == "" and not (is_named or sources.line[0].get("state")):
+        raise Misconfigured(
+            "FLOWCTL_SSH is empty", remedy="set it to USER@HOST, or unset it to work without SSH"
+        )
 
 
 def _check_only_ssh(urls: Sequence[str]) -> None:

@@ -11,7 +11,7 @@ from msgspec.structs import replace
 
 from flowctl.model.addresses import address_of, dead_queue
 from flowctl.model.networks.embedding import with_totals
-from flowctl.model.networks.flow import Socket
+from flowctl.model.networks.flow import Network, Socket
 from flowctl.presenters.selection import Page, Selection
 from flowctl.render.basics.table import Sheet, Table
 from flowctl.render.networks import flow_tables as flow_views
@@ -22,11 +22,23 @@ from flowctl.services.networks import plugs, sockets
 
 def _list_networks(control: Control, _selection: Selection) -> Table:
     from flowctl.services.cluster import health
-    from flowctl.services.networks import networks
+    from flowctl.services.networks import networks, unfinished_removals
 
     listed = locks.with_locks(control, networks.list_networks(control))
-    table = flow_views.networks(listed, health.with_live_status(control, ""), control.clock.now())
-    return table if listed else replace(table, footer="no apps or networks")
+    deleted = [
+        Network(
+            id="",
+            name=entry.network,
+            receipt="",
+            revision=0,
+            created_at=entry.at,
+            updated_at=entry.at,
+        )
+        for entry in unfinished_removals.find(control)
+    ]
+    live = health.with_live_status(control, "")
+    table = flow_views.networks(listed, live, control.clock.now(), deleted)
+    return table if listed or deleted else replace(table, footer="no apps or networks")
 
 
 def _describe_network(control: Control, name: str) -> Sheet:

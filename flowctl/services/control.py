@@ -93,6 +93,8 @@ class Control:
     """Whether the user is on another machine, and must not use this one's programs and keys."""
     environment: str = ""
     """The environment that it is limited to, and in which it resolves names; empty for none."""
+    originals: tuple[str, ...] = ()
+    """The networks of production, if it is limited to them."""
 
     @property
     def who(self) -> str:
@@ -114,7 +116,8 @@ class Control:
     @property
     def networks(self) -> tuple[str, ...]:
         """The limits of the token within the environment; empty means all networks."""
-        return environments.narrowed(self.token.networks if self.token else (), self.environment)
+        limits = self.token.networks if self.token else self.originals
+        return environments.narrowed(limits, self.environment)
 
     def in_environment(self, name: str | None = None) -> Control:
         """Return this control for an environment, by default that of its settings.
@@ -128,6 +131,16 @@ class Control:
         limited = replace(self, environment=name)
         store = self.store.limit_to(limited.networks, hides_logins=self.token is not None)
         return replace(limited, store=store)
+
+    def without_copies(self) -> Control:
+        """Return this control for the networks that production has or had; it finds no new one."""
+        known = self.store.erasure.known_networks() - {""}
+        originals = tuple(sorted(name for name in known if not environments.environment_of(name)))
+        if len(originals) == len(known):
+            return self
+        originals = originals or ("~",)  # no limits would mean all networks
+        store = self.store.limit_to(originals, hides_logins=False)
+        return replace(self, originals=originals, store=store)
 
     def limit_to(self, token: Token) -> Control:
         """Return this control with the rights and networks of a token."""

@@ -30,6 +30,7 @@ from flowctl.services import change_log, object_names
 from flowctl.services.cluster import fleet
 from flowctl.services.control import Control
 from flowctl.services.networks import undo as service
+from flowctl.text.environments import environment_of
 
 history_app = command_app()
 undo_app = command_app()
@@ -107,7 +108,9 @@ def _show_entries(session: Session, control: Control, entries: list[Entry], done
         for entry in entries:
             words = object_names.words(control, entry.network)
             effect = wording.sentence(service.effect(control, entry), words)
-            print_message(session.flags, f"change {entry.id} {done}: {entry.action}, {effect}")
+            place = f" in {entry.network}" if environment_of(entry.network) else ""
+            sentence = f"change {entry.id} {done}{place}: {entry.action}, {effect}"
+            print_message(session.flags, sentence)
         for entry in entries:
             for difference in entry.differences:
                 if difference.kind == "serving":  # the desired status of an agent

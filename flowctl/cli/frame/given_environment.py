@@ -24,6 +24,8 @@ from flowctl.render.basics.kinds import is_kind, kind_of
 from flowctl.text import environments
 from flowctl.text.environments import PRODUCTION, in_environment
 
+_LISTINGS = frozenset({"ls", "errors"})
+"""Words of the commands that list or select objects of all apps."""
 _NEW_LOGINS = ("token add", "user add")
 _NEW_NETWORKS = {"copy network": "target", "rename network": "new"}
 """By command, the argument that names a new network."""
@@ -40,6 +42,10 @@ def enter(ctx: typer.Context, command: str, effect: Effect, given: Sequence[Give
         if option.is_among(["--environment"]):
             environments.parse(option.value.strip(), "--environment")
     if not (environment := session.own_settings.environment_name):
+        is_production = session.flags.environment == PRODUCTION
+        if is_production and effect.network is Network.SELECTS:
+            has_all = any(option.is_among(["--all"]) for option in given)
+            session.omits_copies = has_all or not _LISTINGS.isdisjoint(command.split())
         return
     if effect.network is Network.SELECTS:
         _rename_arguments(ctx, command, environment)

@@ -42,6 +42,8 @@ class Session:
     """Called once, when the command first opens the cluster."""
     is_for_cluster: bool = False
     """Whether the command ignores the environment, since its objects belong to no network."""
+    omits_copies: bool = False
+    """Whether the command lists or selects the objects of production only."""
 
     @property
     def _overrides(self) -> dict[str, str]:
@@ -98,6 +100,7 @@ class Session:
                 prepare(control)
             database.make_ready(control, allow_newer=allow_newer, allow_older=allow_older)
             limited = control if self.is_for_cluster else control.in_environment()
+            limited = limited.without_copies() if self.omits_copies else limited
             if on_open := self.on_open:
                 self.on_open = None
                 on_open(limited)

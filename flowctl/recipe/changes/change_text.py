@@ -84,6 +84,8 @@ def _field(name: str, before: Any, after: Any) -> str:
     >>> code = "def total(order): return order"
     >>> _field("source", {"code": f"{code}[0]"}, {"code": f"{code}[1]"})
     'source.code changed'
+    >>> _field("source", {"project": "/a", "snapshot": "1"}, {"project": "/b", "snapshot": "2"})
+    'source.snapshot 1 > 2'
     >>> _field("description", "", "checks the shelf"), _field("host", "h1", "")
     ('description set to checks the shelf', 'host removed')
     """
@@ -93,6 +95,8 @@ def _field(name: str, before: Any, after: Any) -> str:
         before, after = (sorted(value or {}) for value in (before, after))
     if isinstance(before, dict) and isinstance(after, dict):
         parts = _differing_keys(before, after)
+        if name == "source" and "snapshot" in parts:  # each runner has another folder
+            parts = [part for part in parts if part != "project"]
         return ", ".join(
             _field(f"{name}.{part}", before.get(part), after.get(part)) for part in parts
         )

@@ -147,7 +147,7 @@ WORKERS = (
     Field("memory", show=_size, right=True),
     Field("restarts", right=True),
     Field("pid", wide=True, right=True),
-    Field("commit", lambda worker: worker.short_commit, wide=True),
+    Field("commit", lambda worker: worker.short_commit, wide=True, title="CODE"),
     Field("release", wide=True, title="VERSION"),
     Field("network", wide=True),
     Field("heartbeat_at", show=age, title="HEARTBEAT"),

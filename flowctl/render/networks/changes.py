@@ -89,7 +89,10 @@ def _field_lines(field: str, old: Any, new: Any) -> Iterator[str]:
     if isinstance(old, dict) and isinstance(new, dict) and old and new:
         for key in sorted(old.keys() | new.keys()):
             if old.get(key) != new.get(key):
-                yield from _field_lines(f"{field}.{key}", old.get(key), new.get(key))
+                sides = [old.get(key), new.get(key)]
+                if any(side is True for side in sides):  # `_plainly` has dropped False
+                    sides = [False if side is None else side for side in sides]
+                yield from _field_lines(f"{field}.{key}", *sides)
         return
     texts = ["" if value in (None, "", [], (), {}) else plain(value) for value in (old, new)]
     if all(len(text) <= _SHORT and "\n" not in text for text in texts):

@@ -98,11 +98,22 @@ _BY_URGENCY = ("error", "pending", "starting", "stopping", "paused", "running", 
 """The status of a network is the first of these that one of its processors has."""
 
 
-def networks(listed: Sequence[Network], processors: Iterable[Processor], now: datetime) -> Table:
-    """Return the table of networks, each with the most urgent status of its processors."""
+def networks(
+    present: Sequence[Network],
+    processors: Iterable[Processor],
+    now: datetime,
+    deleted: Sequence[Network] = (),
+) -> Table:
+    """Return the table of networks, each with the most urgent status of its processors.
+
+    `deleted` are copies whose deletion is not complete.
+    """
+    listed = [*present, *deleted]
     found = {(processor.network, processor.status.value) for processor in processors}
 
     def status(network: Network) -> str:
+        if network in deleted:
+            return "deleting"
         return next((name for name in _BY_URGENCY if (network.name, name) in found), "ready")
 
     has_copies = any(environment_of(network.name) for network in listed)

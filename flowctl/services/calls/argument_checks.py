@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterator, Sequence
+from contextlib import suppress
 from typing import Any
 
 from flowctl.errors import InvalidArguments
@@ -47,7 +48,20 @@ def check_loaded(socket: Socket, payloads: Sequence[Payload], *, is_delivery: bo
     """Do the same as `check`, for a socket whose function is known to be the present one."""
     if problem := _problem(socket, payloads, is_delivery):
         remedy = f"flowctl show task {socket.name}"
+        if not is_delivery and any(_has_names_as_keys(socket, payload) for payload in payloads):
+            remedy += "; an object is one value: in a shell, name arguments with --arg NAME=JSON"
         raise InvalidArguments(f"nothing was sent to {socket.name}: {problem}", remedy=remedy)
+
+
+def _has_names_as_keys(socket: Socket, payload: Payload) -> bool:
+    """Return whether a single value is an object whose keys are the names of arguments."""
+    if payload.argument or payload.content_type != JSON or not (socket.task and _is_json(payload)):
+        return False
+    with suppress(ValueError):
+        value = json.loads(without_marks(payload.body))
+        names = {argument.name for argument in socket.task.arguments}
+        return isinstance(value, dict) and bool(value) and value.keys() <= names
+    return False
 
 
 def _problem(socket: Socket, payloads: Sequence[Payload], is_delivery: bool) -> str:

@@ -7,19 +7,19 @@ changes by their editors, and then go through the same `with_warnings` and `appl
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from graphlib import CycleError, TopologicalSorter
 
 from msgspec import Struct
 from msgspec.structs import replace
 
 from flowctl.clock import within
-from flowctl.errors import Denied
+from flowctl.errors import Denied, Refused
 from flowctl.model.addresses import has_network, network_in
 from flowctl.model.cluster.rollouts import Rollout, RolloutState
 from flowctl.model.networks.flow import NetworkSpec, PlugSpec, ProcessorSpec
 from flowctl.model.networks.naming import plug_queue
-from flowctl.planning import rollout_reports
+from flowctl.planning import findings, rollout_reports
 from flowctl.recipe.changes.change_text import summary
 from flowctl.recipe.changes.diff import Changes, with_edited
 from flowctl.services import change_log
@@ -171,12 +171,28 @@ def carry_out(
                 on_progress(rollout_reports.sentence(rollout))
         rollouts.require_promotion(verdicts)
         for planned, last in awaited:
-            reached = health.await_network(
-                control, planned.changes.network, since=since, timeout=timeout, on_change=report
-            )
+            name = planned.changes.network
+            with _advising_restore(control, planned, last):
+                reached = health.await_network(
+                    control, name, since=since, timeout=timeout, on_change=report
+                )
             release_order.check_not_replaced(control, planned, last)
             on_progress(reached)
     return is_changed
+
+
+@contextmanager
+def _advising_restore(control: Control, planned: Plan, version: int) -> Iterator[None]:
+    """Add the way back to `version` to the error of a release whose processor cannot start."""
+    try:
+        yield
+    except Refused as error:
+        name = planned.changes.network
+        is_release = version and not (planned.changes.new or planned.changes.is_empty)
+        if is_release and any(map(findings.in_error, health.with_live_status(control, name))):
+            way_back = f"to return to the previous version: flowctl restore {name}@{version}"
+            error.remedy = "; ".join(filter(None, (error.remedy, way_back)))
+        raise
 
 
 def apply(control: Control, planned: Plan, action: str = "apply") -> Applied:

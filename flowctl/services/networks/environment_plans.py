@@ -14,6 +14,7 @@ from flowctl.model.states import AgentStatus
 from flowctl.recipe.changes.diff import Changes
 from flowctl.recipe.load import environment_copies
 from flowctl.services.control import Control
+from flowctl.services.networks import unfinished_removals
 from flowctl.text import environments
 from flowctl.text.environments import environment_of, title_of
 from flowctl.text.formatting import first_of
@@ -91,7 +92,7 @@ def check_saved(control: Control, spec: NetworkSpec, file: str) -> None:
 
 
 def check(control: Control, spec: NetworkSpec, changes: Changes) -> None:
-    """Raise `Refused` for a plan that links two environments, or needs newer agents."""
+    """Raise `Refused` for a plan that links two environments, or a copy that cannot be new."""
     environment = environment_of(spec.name)
     named = environment_copies.named_networks(spec)
     if others := {name for name in named if environment_of(name) != environment}:
@@ -103,6 +104,12 @@ def check(control: Control, spec: NetworkSpec, changes: Changes) -> None:
             )
     if environment and changes.new:
         _check_agents(control)
+        if unfinished_removals.find(control, spec.name):
+            raise Refused(
+                f"environment {environment} is being deleted",
+                remedy="wait for that command; if it was interrupted: "
+                + unfinished_removals.command_for(spec.name),
+            )
 
 
 def _check_agents(control: Control) -> None:

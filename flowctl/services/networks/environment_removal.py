@@ -10,7 +10,7 @@ from flowctl.model.addresses import network_of
 from flowctl.model.cluster.access import Right
 from flowctl.services import change_log
 from flowctl.services.control import Control
-from flowctl.services.networks import networks
+from flowctl.services.networks import networks, unfinished_removals
 from flowctl.services.queues import backlog, orphaned_queues, queues
 from flowctl.system.polling import poll
 from flowctl.text import environments
@@ -52,9 +52,10 @@ def remove(control: Control, copies: Sequence[str], *, purge: bool) -> Iterator[
 
     Raises:
         Refused: messages wait and `purge` is not set, or a copy is locked; nothing was changed.
-        Conflict: a copy was applied again meanwhile.
+        Conflict: another command brought a copy back meanwhile.
         TimedOut: calls of the copies still run.
     """
+    control = control.with_comment(unfinished_removals.COMMENT)
     present = [
         network.name for network in networks.list_networks(control) if network.name in copies
     ]
@@ -80,7 +81,7 @@ def _refuse_applied(control: Control, copies: Sequence[str]) -> None:
     for network in control.store.flows.networks():
         if network.name in copies:
             raise Conflict(
-                f"{network.name} was applied again during the deletion, and was kept",
+                f"{network.name} came back during the deletion, and was kept",
                 remedy="to delete it too, run this command again",
             )
 

@@ -110,7 +110,8 @@ def read(
         networks = by_network((_layers(place, stdin) for place in given), outside)
         found = [_complete(layers, outside, applied, warns=warns) for layers in networks]
     for name in sorted(variables.keys() - outside.known):
-        near = nearest(name, outside.known)
+        by_lower_case = {known.lower(): known for known in outside.known}
+        near = by_lower_case.get(nearest(name.lower(), by_lower_case))
         remedy = f'did you mean "{near}"?' if near else f"write ${{{name}}} in a recipe, or omit it"
         raise InvalidInput(f'no recipe declares or uses the variable "{name}"', remedy=remedy)
     return found

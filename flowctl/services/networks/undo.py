@@ -8,8 +8,9 @@ entries of one command share a *batch*. An undo is itself an entry, and the two 
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from datetime import datetime
+from itertools import chain, islice
 
 from msgspec import Struct, to_builtins
 from msgspec.structs import replace
@@ -83,7 +84,7 @@ def undo(
     control.refuse_readonly()
     if number:
         return take_back(control, [change_log.find(control, number)], force=force, report=report)
-    latest = _in_environment(control, due(control), "undo")
+    latest = due(control)
     if latest.over:
         commands = "; ".join(f"flowctl undo {entry.id}" for entry in _in_order(latest.entries))
         raise Refused(
@@ -91,22 +92,6 @@ def undo(
             remedy=f"{commands} undoes the one before: {latest.what}",
         )
     return take_back(control, latest.entries, force=force, report=report)
-
-
-def _in_environment(control: Control, latest: Due, command: str) -> Due:
-    """Return the latest changes, unless they are in an environment that is not selected.
-
-    Pipelines often share a login, so the rollback of production must not meet a preview.
-    """
-    selected = control.environment or environment_of(control.settings.network)
-    for entry in latest.entries:
-        if (environment := environment_of(entry.network)) not in ("", selected):
-            raise Refused(
-                f"your latest change, {entry.id} ({entry.action}), is in environment "
-                f"{environment}: nothing was changed",
-                remedy=f"flowctl --environment {environment} {command}; for production, add -n APP",
-            )
-    return latest
 
 
 def take_back(
@@ -139,10 +124,7 @@ def redo(
         Refused: the change was not undone.
     """
     control.refuse_readonly()
-    if number:
-        chosen = [change_log.find(control, number)]
-    else:
-        chosen = _in_environment(control, due_again(control), "redo").entries
+    chosen = [change_log.find(control, number)] if number else due_again(control).entries
     return repeat(control, chosen, force=force, report=report)
 
 
@@ -172,11 +154,13 @@ def due(control: Control) -> Due:
 
     Raises:
         NotFound: there is nothing to undo.
+        Refused: it is unclear whether the user means production or a copy.
     """
     over = None
-    for entry in change_log.history(control, who=control.who, limit=_RECENT):
+    for entry in _own_changes(control):
         if entry.undoes or entry.undone_by or entry.action in (FOLLOW, SAME_FILES):
             continue
+        _refuse_other_environment(control, entry, "undo")
         if undoable := [other for other in _batch(control, entry) if other.can_be_undone]:
             return Due(entries=undoable, made=entry, over=over)
         over = over or entry
@@ -188,8 +172,9 @@ def due_again(control: Control) -> Due:
 
     Raises:
         NotFound: there is nothing to redo.
+        Refused: it is unclear whether the user means production or a copy.
     """
-    of_user = change_log.history(control, who=control.who, limit=_RECENT)
+    of_user = list(_own_changes(control))
     # By the undo, not by the author of the change: a user can undo changes of others.
     undone = control.store.journal.undone_entries(
         [entry.id for entry in of_user if entry.action == "undo"]
@@ -198,8 +183,46 @@ def due_again(control: Control) -> Due:
     newest = next((entry for entry in of_user if entry.id in undos), None)
     if newest is None:
         raise NotFound("change", "", message="there is nothing to redo", remedy="flowctl history")
+    _refuse_other_environment(control, newest, "redo")
     numbers = {entry.id for entry in _batch(control, newest)}
     return Due(entries=[entry for entry in undone if entry.undone_by in numbers], made=newest)
+
+
+def _own_changes(control: Control) -> Iterator[Entry]:
+    """Return the user's recent changes, newest first, without those made in another environment.
+
+    The pipelines of all environments often share one user.
+    """
+    changes = chain.from_iterable(change_log.pages(control, who=control.who))
+    own = (entry for entry in changes if not _is_foreign(control, entry) or _names_copy(entry))
+    return islice(own, _RECENT)
+
+
+def _is_foreign(control: Control, entry: Entry) -> bool:
+    """Return whether a change is that of a copy, while neither it nor an environment is selected.
+
+    A cockpit also undoes its changes of the copies that it shows.
+    """
+    is_of_cockpit = control.author and control.author.interface == entry.interface == "ui"
+    is_selected = control.environment or control.settings.network
+    return bool(environment_of(entry.network)) and not (is_selected or is_of_cockpit)
+
+
+def _names_copy(entry: Entry) -> bool:
+    """Return whether a command reached a copy by its full name, or by the ID of a change."""
+    is_by_id = entry.undoes and f"{entry.action} {entry.undoes}" in entry.command
+    return bool(is_by_id) or entry.network in entry.command
+
+
+def _refuse_other_environment(control: Control, entry: Entry, verb: str) -> None:
+    """Refuse to pass over a change that the user may mean, for an older one of production."""
+    if _is_foreign(control, entry):
+        environment = environment_of(entry.network)
+        raise Refused(
+            f"your latest change, {entry.id} ({entry.action}), is in environment {environment}",
+            remedy=f"flowctl --environment {environment} {verb}; "
+            f"for production: flowctl {verb} ID, with an ID of `flowctl history`",
+        )
 
 
 def _batch(control: Control, entry: Entry) -> list[Entry]:

@@ -88,10 +88,7 @@ def test_an_empty_or_invalid_name_never_means_production(
     assert "such as a-b" in shell(f"{line} --environment a--b", exit_codes.USAGE)
     monkeypatch.setenv("FLOWCTL_ENVIRONMENT", "")
     assert "FLOWCTL_ENVIRONMENT is empty" in shell(line, exit_codes.USAGE)
-    assert shell("ls apps -o name --environment production").split() == [
-        "shop",
-        "shop--staging",
-    ]
+    assert shell("ls apps -o name --environment production").split() == ["shop"]
 
 
 def test_a_copy_starts_schedules_only_on_request_and_keeps_that(shell: Shell) -> None:
@@ -268,25 +265,62 @@ def test_a_new_copy_does_not_get_the_files_of_a_deleted_one(shell: Shell) -> Non
     assert not any(folder().iterdir())
 
 
-def test_undo_in_production_does_not_meet_the_change_of_a_copy(shell: Shell) -> None:
+@pytest.mark.parametrize("switch", ["", "--environment production"])
+def test_undo_and_redo_of_production_pass_over_other_environments(
+    shell: Shell, switch: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
     shell("scale shop/price=2")
     shell(f"scale shop/price=3 {STAGING}")
-    assert "is in environment staging" in shell("undo -y", exit_codes.CONFLICT)
-    assert "1 > 2" in shell("undo -y -n shop")
-    assert "1 > 3" in shell(f"undo -y {STAGING}")
-    shell("redo -y --environment production", exit_codes.CONFLICT)
+    assert "undone: scale, processor price concurrency 1 > 2" in shell(f"undo {switch}")
+    assert "undone in shop--staging: scale" in shell(f"undo {STAGING}")
+    assert "1 > 2" in shell(f"redo {switch}")
+    line = "scale shop--staging/price=4"
+    monkeypatch.setattr("sys.argv", ["flowctl", *line.split()])  # for the history
+    shell(line)
+    assert "--environment staging undo" in shell(f"undo {switch}", exit_codes.CONFLICT)
+
+
+def test_the_option_production_limits_listings_and_selections(shell: Shell) -> None:
+    shell(f"send price.do 1 {STAGING}")
+    assert "staging" in shell("ls queues")
+    assert "staging" not in shell("ls queues --environment production")
+    assert "shop.price.do" in shell("ls queues --all --environment production")
+    shell("errors retry --all -y --environment production")
+
+
+def test_an_unfinished_deletion_is_shown_and_refuses_apply(shell: Shell) -> None:
+    with open_control(load()) as control:
+        user = control.for_user("cli", "flowctl delete environment staging")
+        next(environment_removal.remove(user, ["shop--staging"], purge=True))
+    assert "is being deleted" in shell(f"apply shop.yaml {STAGING}", exit_codes.CONFLICT)
+    listed = json.loads(shell("ls apps -o json"))["items"]
+    assert (listed[1]["environment"], listed[1]["status"]) == ("staging", "deleting")
+    for switch in ("", STAGING):
+        assert "delete environment staging" in shell.trials._execute(f"status {switch}")[1]
+    shell("delete environment staging -y")
+    shell(f"apply shop.yaml {STAGING}")
+    shell(f"delete app shop -y {STAGING}")
+    shell(f"apply shop.yaml {STAGING}")
+
+
+def test_a_deletion_ends_when_a_copy_returns(shell: Shell) -> None:
+    with open_control(load()) as control:
+        user = control.for_user("cli", "flowctl delete environment staging")
+        steps = environment_removal.remove(user, ["shop--staging"], purge=True)
+        next(steps)
+        shell(f"undo {STAGING}")
+        with pytest.raises(Conflict, match="came back during the deletion"):
+            next(steps)
+
+
+def test_messages_about_copies_are_true(shell: Shell) -> None:
+    assert "did you mean" not in shell("delete environment staging2 -y", exit_codes.NOT_FOUND)
+    shell.write_shop(schedule=", paused: false")
+    assert "schedule.paused: yes -> no" in shell.trials._execute(f"plan shop.yaml {STAGING}")[1]
+    (shell.trials.folder / "rel.yaml").write_text("network: a\ndescription: ${rel}")
+    assert 'did you mean "rel"' in shell("plan rel.yaml --var REL=4", exit_codes.USAGE)
 
 
 def test_a_task_of_another_environment_is_not_called_missing(shell: Shell) -> None:
     refusal = shell("send shop--staging/price.do 1 --environment pr-1", exit_codes.NOT_FOUND)
     assert "environment pr-1 is selected" in refusal
-
-
-def test_a_copy_that_is_applied_during_its_deletion_is_kept(shell: Shell) -> None:
-    with open_control(load()) as control:
-        steps = environment_removal.remove(control.for_user("cli"), ["shop--staging"], purge=True)
-        assert next(steps) == "shop--staging deleted"
-        shell(f"apply shop.yaml {STAGING}")
-        with pytest.raises(Conflict, match="applied again"):
-            next(steps)
-    shell(f"send price.do 1 {STAGING}")

@@ -132,8 +132,8 @@ def test_the_host_finds_flowctl_in_the_usual_places(tmp_path: Path, folder: str)
     assert start(str(home / "other")) == "flowctl missing"
 
 
-def test_an_empty_address_does_not_select_a_new_local_cluster(tmp_path: Path) -> None:
-    variables = {"HOME": str(tmp_path), "FLOWCTL_SSH": ""}
+def test_an_empty_address_does_not_mean_a_local_cluster(tmp_path: Path) -> None:
+    home = {"FLOWCTL_HOME": str(tmp_path)}
     with pytest.raises(Misconfigured, match="FLOWCTL_SSH is empty"):
-        load(variables, uses_host=False)
-    assert load(variables | {"FLOWCTL_HOME": str(tmp_path)}).embedded
+        load(home | {"FLOWCTL_SSH": " "})
+    assert load(home | {"FLOWCTL_SSH": ADDRESS} | load(home).environment()).embedded

@@ -13,6 +13,7 @@ from flowctl.errors import InvalidArguments
 from flowctl.portable.converters.conversion import converter
 from flowctl.portable.converters.scalar_types import Mismatch
 from flowctl.presenters import kinds
+from flowctl.services.calls import argument_checks, calls
 
 SOURCE = """
 from dataclasses import dataclass
@@ -69,6 +70,15 @@ def test_a_delivery_is_checked_against_the_annotations(flow, typed):
     with pytest.raises(InvalidArguments, match="id"):
         flow.deliver(typed.receive, {"id": "one"})
     assert flow.deliver(typed.receive, {"id": 1, "further": True}).result() == 1
+
+
+def test_an_object_of_arguments_is_refused_with_the_way_to_name_them(flow, typed):
+    typed.receive.send(typed.Order(1))
+    socket = flow._control.store.flows.socket("tasks.receive", "typed")
+    for body, is_advised in ((b'{"order": {"id": 1}}', True), (b'{"id": "one"}', False)):
+        with pytest.raises(InvalidArguments) as refusal:
+            argument_checks.check_loaded(socket, [calls.json_payload(body)], is_delivery=False)
+        assert ("--arg NAME=JSON" in refusal.value.remedy) == is_advised
 
 
 def test_a_missing_due_time_is_explained(flow, typed):

@@ -5,6 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
+from msgspec.structs import replace
 
 from flowctl.broker.base import QueueSpec
 from flowctl.errors import RecipeError, Refused, TimedOut
@@ -19,7 +20,7 @@ from flowctl.services import change_log
 from flowctl.services.calls import schedules
 from flowctl.services.cluster import fleet, health, processors
 from flowctl.services.control import Control
-from flowctl.services.networks import network_edits
+from flowctl.services.networks import applying, network_edits, recipes
 from flowctl.services.queues import queues
 from tests import stores
 
@@ -237,3 +238,18 @@ def test_a_wait_lasts_while_more_calls_run_than_the_concurrency_allows(control: 
         health.await_processors(control, [("shop", "store")], timeout=0.01)
     serve(control, "store", DeploymentStatus.RUNNING, busy=2)
     assert health.await_processors(control, [("shop", "store")], timeout=9) == "store: running"
+
+
+@pytest.mark.slow
+def test_a_release_that_cannot_start_names_the_version_to_restore(control: Control) -> None:
+    def release(description: str, *, wait: bool) -> None:
+        spec = replace(stores.shop(), description=description)
+        plans = applying.plan(control, [recipes.Recipe(spec=spec, source="shop.yaml")])
+        applying.carry_out(control, plans, wait=wait, timeout=9)
+
+    release("good", wait=False)
+    good = change_log.history(control)[0].version
+    serve(control, "parse", DeploymentStatus.ERROR, "ImportError: no x")
+    with pytest.raises(Refused, match="parse is in error") as refusal:
+        release("broken", wait=True)
+    assert refusal.value.remedy.endswith(f"flowctl restore shop@{good}")

@@ -54,6 +54,7 @@ from flowctl.services.access import accounts
 from flowctl.services.calls import remedies, run_states, unhandled_failures
 from flowctl.services.cluster import ended_agents, extensions, fleet, health, obstacles
 from flowctl.services.control import Control
+from flowctl.services.networks import unfinished_removals
 from flowctl.services.object_names import scope, unknown_network_error
 from flowctl.services.queues import outdated_queues, queues
 from flowctl.services.waits import blocked_messages
@@ -141,6 +142,13 @@ def distinct(all_findings: Iterable[Finding]) -> list[Finding]:
 def _network(observation: Observation) -> Iterator[Finding]:
     if error := unknown_network_error(observation.control, observation.network):
         yield Finding("network", Severity.ERROR, error.message, error.remedy)
+
+
+def _removals(observation: Observation) -> Iterator[Finding]:
+    for entry in unfinished_removals.find(observation.control, observation.network):
+        text = f"the deletion of {entry.network} is not complete"
+        remedy = f"if it was interrupted: {unfinished_removals.command_for(entry.network)}"
+        yield Finding("network", Severity.NOTICE, text, remedy, network=entry.network)
 
 
 def _members(observation: Observation) -> Iterator[Finding]:
@@ -525,6 +533,7 @@ def _alerts(observation: Observation) -> Iterator[Finding]:
 
 CHECKS: tuple[Callable[[Observation], Iterable[Finding]], ...] = (
     _network,
+    _removals,
     _members,
     _daemons,
     _hosts,

@@ -1,0 +1,28 @@
+"""Finds the copies that `delete environment` has deleted, and whose records it has not erased.
+
+That command still waits for their calls, or was interrupted. It marks each deletion in the history,
+which it erases last.
+"""
+
+from __future__ import annotations
+
+from flowctl.model.cluster.journal import Entry
+from flowctl.services.control import Control
+from flowctl.text.environments import environment_of
+
+COMMENT = "deleted with its environment"
+"""The comment of such a deletion."""
+
+
+def find(control: Control, network: str = "") -> list[Entry]:
+    """Return the last change of each such copy, or only of this one."""
+    known = {network} if network else control.store.erasure.known_networks()
+    if copies := set(filter(environment_of, known)):
+        copies -= {present.name for present in control.store.flows.networks()}
+    latest = (control.store.journal.entries(network=name, limit=1) for name in sorted(copies))
+    return [entry for entries in latest for entry in entries if entry.comment == COMMENT]
+
+
+def command_for(network: str) -> str:
+    """Return the command that completes the removal of a copy."""
+    return f"flowctl delete environment {environment_of(network)} --purge"
