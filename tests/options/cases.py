@@ -342,6 +342,7 @@ ELSEWHERE = {
     "errors explain": "--recipe --test",
     "errors retry": "--yes",
     "queue retry": "--yes",
+    "db migrate": "--yes",
     "undo": "--force",
     "redo": "--force",
     "doctor": "--management",

@@ -40,9 +40,9 @@ def _open_unchecked(session: Session) -> Iterator[Control]:
 
 
 @app.command(name="init", epilog="flowctl db init")
-def init(ctx: typer.Context, yes: Yes = False) -> None:
+def init(ctx: typer.Context) -> None:
     """Create the database, or migrate an existing one."""
-    migrate(ctx, yes)
+    migrate(ctx)
 
 
 @app.command(name="migrate", epilog="flowctl db migrate")
