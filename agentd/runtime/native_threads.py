@@ -18,8 +18,9 @@ from contextlib import suppress
 
 from .process import thread_ids
 
+_OPENBLAS = r"lib(scipy_)?openblas"
 _FORK_SAFE = re.compile(
-    r"lib(scipy_)?openblas"  # of NumPy and SciPy; it ends its threads before a fork
+    f"{_OPENBLAS}"  # of NumPy and SciPy; it ends its threads before a fork
     r"|libomp\b|libiomp5"  # the OpenMP of LLVM and Intel starts again in a fork, unlike GCC's
     r"|cv2\b|libopencv_core"  # the calling thread does the work that no other takes
     r"|jemalloc_bg_thd"  # of polars and Arrow; it only returns memory to the system
@@ -34,6 +35,9 @@ _STACK_BYTES = 16 << 10
 _SPIN_SECONDS = 2.0
 """For which running threads are awaited; those of a pool spin for a moment before they sleep."""
 _PAUSE = 0.01
+_EXIT_SECONDS = 0.1
+"""For which the kernel may still list a thread that has been joined."""
+_UNKNOWN = "a library"
 
 
 def python_threads() -> list[threading.Thread]:
@@ -47,6 +51,26 @@ def unsafe_libraries(known: Collection[int]) -> list[str]:
 
     The threads with the `known` IDs, and those of `threading`, are left out.
     """
+    libraries = _libraries_with_threads(known)
+    if any(library.startswith(_UNKNOWN) for library in libraries):
+        # A thread is just ending, or stacks are hidden, as in a sandbox or after `setuid`.
+        _end_threads_of_openblas()
+        time.sleep(_EXIT_SECONDS)  # noqa: TID251 - the worker kills a starting executor to stop it
+        libraries = _libraries_with_threads(known)
+    return libraries
+
+
+def _end_threads_of_openblas() -> None:
+    """Do what each copy of OpenBLAS does before a fork; it starts its threads again when needed."""
+    import ctypes
+
+    for file in _LoadedCode().files():
+        if re.match(_OPENBLAS, os.path.basename(file)):
+            with suppress(OSError, AttributeError):  # it was built without threads
+                ctypes.PyDLL(file, os.RTLD_NOLOAD).blas_thread_shutdown_()
+
+
+def _libraries_with_threads(known: Collection[int]) -> list[str]:
     threads = thread_ids().difference(known, _python_ids())
     if not threads:
         return []
@@ -60,7 +84,7 @@ def unsafe_libraries(known: Collection[int]) -> list[str]:
             waits_in = os.path.basename(files[0]) if files else ""
             is_safe = _FORK_SAFE.match(name) or _FORK_SAFE.match(waits_in)
             if not is_safe and thread not in _python_ids():  # it may have been starting
-                libraries.append(_library_name(files) if files else f'a library ("{name}")')
+                libraries.append(_library_name(files) if files else f'{_UNKNOWN} ("{name}")')
     return list(dict.fromkeys(libraries))
 
 
@@ -114,6 +138,10 @@ class _LoadedCode:
                 if "x" in rights and path[0] == "/" and not _SYSTEM.match(os.path.basename(path)):
                     start, end = addresses.split("-")
                     self._ranges.append((int(start, 16), int(end, 16), path))
+
+    def files(self) -> set[str]:
+        """Return all of these files."""
+        return {path for _start, _end, path in self._ranges}
 
     def files_at(self, addresses: Iterable[int]) -> list[str]:
         """Return the files that contain any of the addresses, in the order of these."""

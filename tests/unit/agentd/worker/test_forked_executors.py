@@ -110,6 +110,22 @@ def test_a_c_library_that_survives_forks_is_forked(start: Start, used: str) -> N
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("used", ["", "in_parallel()"], ids=["numpy", "openmp"])
+def test_hidden_stacks_prevent_forks_only_with_other_threads_than_numpy_has(
+    start: Start, used: str
+) -> None:
+    need_openmp()
+    imported = (
+        "import sys, numpy; square = numpy.ones((500, 500)); square @ square\n"
+        "def hide(event, arguments):\n"
+        "    if event == 'open' and str(arguments[0]).endswith('/syscall'): raise PermissionError\n"
+        "sys.addaudithook(hide)\n"
+    )
+    (result,) = start(1, OPENMP + imported + used).results("(square @ square).max()")
+    assert (result["value"], result["import"] == result["pid"]) == (500, bool(used))
+
+
+@pytest.mark.slow
 def test_forks_are_not_recommended_with_threads_of_a_c_library(start: Start) -> None:
     need_openmp()
     imported = OPENMP + "in_parallel(); table = b'x' * (60 << 20)"
