@@ -264,7 +264,6 @@ class Worker:
             log.info("the deployment was deleted")
             self.shutdown.begin()
             return
-        self._mailbox.application = application_of(assignment.processor.spec.source)
         self._triage.assign(assignment)
         # There may be more calls than new limits let start soon, or some for a socket that is no
         # longer the same.
@@ -294,7 +293,8 @@ class Worker:
             self._consumer.consume(self._triage.of_loaded(lanes))
         except Unavailable as error:
             self._triage.lanes_due = self._clock.monotonic() + TICK
-            self._set_error("consumer", str(error))
+            self._reporter.set_outage("consumer", str(error))
+            self._report()  # after each attempt, or several in a row would look like a hang
         else:
             self._set_error("consumer", "")
 
@@ -312,6 +312,8 @@ class Worker:
         """Start an assignment's executors; replace running ones only if their setup changed."""
         before = self._setup
         self._setup = assignment
+        # Executors may report their commands before `_assign`, which waits for the broker.
+        self._mailbox.application = application_of(assignment.processor.spec.source)
         timeouts = (socket.spec.timeout for socket in assignment.sockets)
         self._has_timeouts = bool(self._timeout()) or any(timeouts)
         is_new = before is None or needs_new_executors(before, assignment, self._identity)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Iterator
 from urllib.parse import urlsplit
 
@@ -9,6 +10,8 @@ import pytest
 
 from flowctl.broker.base import QueueSpec
 from flowctl.broker.rabbit.broker import RabbitBroker
+from flowctl.clock import within
+from flowctl.errors import BrokerUnavailable
 from flowctl.model.ids import new_id
 from tests.inbox import TIMEOUT, consume_into_inbox, outgoing, publish, until
 from tests.servers.proxy import Proxy
@@ -115,6 +118,18 @@ def test_silent_connection_is_abandoned_and_replaced(
         assert waiting.result(LONG) is None
         inbox.wait_state(True)
         inbox.wait_body("swallowed")
+
+
+def test_a_subscription_without_an_answer_fails_at_the_deadline(
+    broker: RabbitBroker, proxy: Proxy, queue: str
+) -> None:
+    with consume_into_inbox(broker, queue):
+        proxy.swallow()
+        began = time.monotonic()
+        with within(0.0), pytest.raises(BrokerUnavailable):
+            broker.consume([queue], prefetch=0, on_delivery=print)
+        assert time.monotonic() - began < 10
+        proxy.restore()
 
 
 def test_refused_connection_is_retried_until_it_succeeds(

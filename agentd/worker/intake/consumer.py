@@ -39,8 +39,8 @@ ACK_DELAY = 0.02
 """Seconds for which `ack_later` collects acknowledgements after the last one."""
 MAX_ACK_DELAY = 0.25
 """The same after the first one."""
-_CONNECT_SECONDS = 5.0
-"""Seconds for which a new lane waits for a connection; the worker does nothing else meanwhile."""
+_SUBSCRIBE_SECONDS = 8.0
+"""For which a new lane waits for the broker; the agent kills a worker that is silent for 20 s."""
 _DELAYED_SHARE = 4
 """Delayed acknowledgements use at most a quarter of the prefetch of a queue."""
 
@@ -115,10 +115,10 @@ class Consumer:
     def _subscribe(self, number: int, lane: str) -> None:
         queues = self._queues[lane]
         parts = {queue for queue in queues if queue != whole_queue(queue)}
-        with within(_CONNECT_SECONDS):
+        with within(_SUBSCRIBE_SECONDS):
             subscription = self._broker.consume(
                 queues - parts,
-                prefetch=self._prefetch_of(lane),
+                prefetch=0,  # if this fails midway, the next attempt would reuse the tags
                 on_delivery=partial(self._receive_in, number) if number else self._receive,
                 on_state=None if number else self._on_state,
                 name=self._name,
@@ -127,6 +127,8 @@ class Consumer:
             subscription.add(parts)
         # A new dict: other threads iterate over it.
         self._subscriptions = {**self._subscriptions, number: subscription}
+        if size := self._prefetch_of(lane):
+            subscription.window(size, is_busy=self._accepts)
 
     def _receive_in(self, number: int, batch: Sequence[Delivery | Broken]) -> None:
         self._receive(
@@ -212,7 +214,8 @@ class Consumer:
 
         The lanes share a thread.
         """
-        self._subscriptions[0].flush()
+        if first := self._subscriptions.get(0):  # it is missing until the broker has answered
+            first.flush()
 
     def close(self) -> None:
         """Stop consuming and return all unacknowledged deliveries."""

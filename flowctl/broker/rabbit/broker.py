@@ -170,7 +170,7 @@ class RabbitBroker:
         )
         self._consume_link.wait(time_left(ANSWER))
         self._loop.call(lambda: subscription.begin(names))
-        if not subscription.subscribed.wait(ANSWER):
+        if not subscription.subscribed.wait(time_left(ANSWER)):
             subscription.fault = subscription.fault or self._consume_link.error()
         if subscription.fault is not None:
             subscription.close()

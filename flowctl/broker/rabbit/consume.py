@@ -34,6 +34,7 @@ from flowctl.broker.rabbit.read import parse_delivery
 from flowctl.broker.rabbit.received import TrackedDeliveries
 from flowctl.broker.rabbit.topology import Topology, ensure
 from flowctl.broker.rabbit.window import UnackedDeliveries
+from flowctl.clock import time_left
 from flowctl.errors import FlowError, NotFound
 from flowctl.model.addresses import QueueName
 from flowctl.model.ids import new_id
@@ -137,7 +138,7 @@ class RabbitSubscription:
         done = Event()
         self._loop.call(lambda: self._close(done.set))
         if not self._loop.inside:
-            done.wait(5.0)
+            done.wait(time_left(5.0))
 
     def count_unacked(self) -> dict[QueueName, int]:
         """Return the number of unsettled deliveries by queue; call it in the loop's thread."""

@@ -66,6 +66,19 @@ def test_a_lane_that_cannot_begin_in_an_outage_begins_later() -> None:
     assert [made.queues for made in broker.made] == [{"other"}, {"slow"}]
 
 
+def test_a_subscription_that_fails_has_delivered_nothing() -> None:
+    def refuse(*_queues: object, prefetch: int, **_options: object) -> None:
+        assert prefetch == 0
+        raise BrokerUnavailable("no answer")
+
+    broker: Any = SimpleNamespace(consume=refuse)
+    consumer = Consumer(broker, "w1", StillClock(), print, lambda *_: None)
+    consumer.window({CALLS: 4})
+    with pytest.raises(BrokerUnavailable):
+        consumer.consume({"calls": CALLS})
+    consumer.flush()
+
+
 def test_tags_and_windows_go_to_the_subscription_that_they_belong_to() -> None:
     broker: Any = Broker()
     received: list[Delivery | Broken] = []
