@@ -133,9 +133,9 @@ MEASURES: dict[str, Callable[[SequentialTests], _Gains]] = {
 def observe(evidence: Evidence, attempt: Attempt, *, is_new: bool) -> None:
     """Add an attempt to the evidence, in the order in which attempts ended.
 
-    A caught failure counts, since a version whose calls are all caught is still broken.
+    A caught or expected failure counts, since a version that has nothing else is still broken.
     """
-    attempt = _without_first_poll(attempt)
+    attempt = _as_compared(attempt)
     if not is_judged(attempt):
         return
     is_first = attempt.attempt <= 1
@@ -161,9 +161,14 @@ def observe(evidence: Evidence, attempt: Attempt, *, is_new: bool) -> None:
 
 
 def observe_new_socket(evidence: Evidence, attempt: Attempt) -> None:
-    """Add an attempt of a new socket; only the last one of a call counts."""
+    """Add an attempt of a new socket; only the last one of a call counts.
+
+    An expected failure counts as a success, because no old version shows how many are usual.
+    """
     if attempt.status == CallStatus.RETRYING or not is_judged(attempt):
         return
+    if attempt.is_expected:
+        attempt = structs.replace(attempt, status=CallStatus.FINISHED)
     socket = evidence.sockets.setdefault(attempt.socket, SocketEvidence(SideTotals(), SideTotals()))
     _count(socket, attempt, is_new=True)
     _follow(evidence, attempt, is_new=True)
@@ -263,8 +268,10 @@ def _is_warm(socket: SocketEvidence, attempt: Attempt) -> bool:
     return bool(socket.first_start) and attempt.started >= socket.first_start + WARM_UP * 1e6
 
 
-def _without_first_poll(attempt: Attempt) -> Attempt:
-    """Return a first attempt that polls as one that has succeeded."""
+def _as_compared(attempt: Attempt) -> Attempt:
+    """Return a first attempt that polls as a success, and an expected failure as a plain one."""
+    if attempt.is_expected:
+        return structs.replace(attempt, is_expected=False)
     is_first_poll = attempt.is_poll and attempt.attempt <= 1
     return structs.replace(attempt, status=CallStatus.FINISHED) if is_first_poll else attempt
 

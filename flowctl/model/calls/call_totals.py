@@ -19,6 +19,8 @@ OUTCOMES = (CallStatus.FINISHED, CallStatus.FAILED, CallStatus.CANCELLED)
 """How a call ends."""
 CAUGHT = "caught"
 """The outcome of a call whose failure a composition has caught."""
+EXPECTED = "expected"
+"""The outcome of a call whose task lists the exception as an ordinary answer."""
 FAILED_ATTEMPTS = "failed_attempts"
 MICROSECONDS = "microseconds"
 """The sum of the durations of ended calls."""
@@ -29,6 +31,8 @@ RANGES = (*map(str, BOUNDS), "+Inf")
 
 
 def _outcome_of(attempt: Attempt) -> str:
+    if attempt.is_expected:
+        return EXPECTED
     return CAUGHT if attempt.is_caught and attempt.status == CallStatus.FAILED else attempt.status
 
 

@@ -41,7 +41,9 @@ FAILS_WITH_STEP = f"(status = 'failed' AND substr(error, 1, {len(STEP_MARK)}) = 
 """`Call.fails_with_step`."""
 EXPECTED_MARK = "(expected)"
 """Begins the `error` of a failure that `is_expected`."""
-HAS_EXPECTED_FAILURE = f"(substr(error, 1, {len(EXPECTED_MARK)}) = '{EXPECTED_MARK}')"
+HAS_EXPECTED_FAILURE = (
+    f"(status = 'failed' AND substr(error, 1, {len(EXPECTED_MARK)}) = '{EXPECTED_MARK}')"
+)
 IS_UNFINISHED = "status <> 'finished'"
 """The SQL condition of the index on the status of calls; SQLite needs queries to repeat it."""
 _OPEN_STATUSES = ", ".join(f"'{status}'" for status in CallStatus if status not in TERMINAL)

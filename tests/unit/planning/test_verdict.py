@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
+from functools import partial
 from itertools import islice
 from random import Random
 
@@ -94,6 +95,13 @@ def test_a_poll_is_no_failure_but_a_caught_failure_is() -> None:
     assert evidence.sockets["price.total"].new.failed == 0
     observe(evidence, structs.replace(attempt("b", 0, "failed"), is_caught=True), is_new=True)
     assert evidence.sockets["price.total"].new.failed == 1
+
+
+def test_an_expected_failure_counts_only_beside_an_old_version() -> None:
+    evidence = Evidence()
+    for socket, add in (("price.total", partial(observe, is_new=True)), ("price.tax", observe_new_socket)):  # fmt: skip
+        add(evidence, structs.replace(attempt(socket, 0, "failed", 1, socket), is_expected=True))
+    assert [socket.new.failed_runs for socket in evidence.sockets.values()] == [1, 0]
 
 
 def test_a_run_with_many_calls_counts_once() -> None:

@@ -25,6 +25,7 @@ from flowctl.features.monitoring.services import task_failures
 from flowctl.model.addresses import QueueName, SocketName, processor_of, short_name_of, socket_name
 from flowctl.model.calls.call_totals import (
     CAUGHT,
+    EXPECTED,
     FAILED_ATTEMPTS,
     MICROSECONDS,
     OUTCOMES,
@@ -146,8 +147,9 @@ def _calls(prefix: str, labels: Sequence[str], counted: Iterable[_Counted]) -> I
         outcomes = _RECORDED[track]
         for outcome in outcomes:
             ended.add_metric((*place, outcome), totals[outcome])
-        if totals[CAUGHT]:  # most tasks are never caught, and each series costs memory
-            ended.add_metric((*place, CAUGHT), totals[CAUGHT])
+        for rare_outcome in (CAUGHT, EXPECTED):
+            if totals[rare_outcome]:  # most tasks have neither, and each series costs memory
+                ended.add_metric((*place, rare_outcome), totals[rare_outcome])
         retries.add_metric(place, totals[CallStatus.RETRYING])
         if outcomes == OUTCOMES:
             counts = accumulate(totals[name] for name in RANGES)

@@ -15,3 +15,8 @@ FAILED = Attempt(
 def test_an_expected_failure_is_no_failed_attempt() -> None:
     expected = structs.replace(FAILED, is_expected=True)
     assert [totals_of([attempt])[FAILED_ATTEMPTS] for attempt in (FAILED, expected)] == [1, 0]
+
+
+def test_an_expected_failure_has_a_separate_outcome_in_the_metrics() -> None:
+    totals = totals_of([FAILED, structs.replace(FAILED, is_expected=True)])
+    assert (totals["failed"], totals["expected"]) == (1, 1)
