@@ -137,7 +137,7 @@ class Agent:
         key = worker, repr((setup["code"], setup["overrides"], setup["batches"]))
         if key not in self._code:
             self._code[key] = SharedPython(setup | {"scratch": ""}, None)
-            self._modules.add(self._code[key]._name)
+            self._modules.add(self._code[key]._application.name)
         return self._code[key]
 
 
