@@ -211,11 +211,8 @@ def load(
     values, origin = _gather(sources)
     origin["environment"] = chosen_by
     check_required(values, environ)
-    if (
-        uses_host
-        and _names_no_cluster(sources, values)
-        and (order := installed_cluster.find_order())
-    ):
+    is_default = uses_host and _names_no_cluster(sources, values)
+    if is_default and (order := installed_cluster.find_order()):
         values |= installed_cluster.read_urls(order)
         origin |= dict.fromkeys(SERVERS, str(order))
     _check_one_cluster(origin)
