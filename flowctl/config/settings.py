@@ -206,8 +206,7 @@ def load(
     environment, chosen_by = _choose_environment(environ, overrides or {})
     sources = _read_sources(environ, overrides or {}, given)
     _refuse_empty_ssh(sources)
-    context = sources.context
-    paths = sources.paths
+    context, paths = sources.context, sources.paths
     values, origin = _gather(sources)
     origin["environment"] = chosen_by
     check_required(values, environ)
