@@ -6,6 +6,7 @@ which it erases last.
 
 from __future__ import annotations
 
+from flowctl.errors import Denied
 from flowctl.model.cluster.journal import Entry
 from flowctl.services.control import Control
 from flowctl.text.environments import environment_of
@@ -16,7 +17,10 @@ COMMENT = "deleted with its environment"
 
 def find(control: Control, network: str = "") -> list[Entry]:
     """Return the last change of each such copy, or only of this one."""
-    known = {network} if network else control.store.erasure.known_networks()
+    try:
+        known = {network} if network else control.store.erasure.known_networks()
+    except Denied:  # the account of a caller lists apps, but does not read the history
+        return []
     if copies := set(filter(environment_of, known)):
         copies -= {present.name for present in control.store.flows.networks()}
     latest = (control.store.journal.entries(network=name, limit=1) for name in sorted(copies))
