@@ -223,16 +223,11 @@ def dev(
     from flowctl.services.networks.python_flows import place_of
 
     session = session_of(ctx)
-    has_cockpit = not log and _has_terminal() and os.environ.get("TERM") != "dumb"
-    warn_ignored(
-        session.flags, {"--theme": theme and not (log or has_cockpit)}, "without a terminal"
-    )
+    has_cockpit = not log and _can_show_cockpit(session, theme)
     statuses = SimpleQueue[service.Status]()
     recipe = place_of(recipe, celery=celery or (), django=django)
     place, folder = (recipe, Path.cwd()) if recipe else projects.find(Path.cwd())
-    refinement = service.Refinement(
-        tuple(map(os.path.abspath, file or ())), given_variables(variable)
-    )
+    refined = service.Refinement(tuple(map(os.path.abspath, file or ())), given_variables(variable))
     is_open = False
 
     def report(status: service.Status) -> None:
@@ -244,8 +239,7 @@ def dev(
             print_message(session.flags, status.text)
 
     _clean_up_at_signals()
-    running = service.running(place, folder, report, refinement)
-    with suppress(KeyboardInterrupt), running as instance:
+    with suppress(KeyboardInterrupt), service.running(place, folder, report, refined) as instance:
         session.settings = instance.settings
         hint = f"to reach it from another terminal: export {instance.variable}"
         if not has_cockpit:
@@ -257,6 +251,13 @@ def dev(
         is_open = True
         options = {"command": f":graph {instance.network}", "theme": theme, "ascii": None}
         _open(session, options | {"statuses": statuses, "hint": hint}, mouse=True)
+
+
+def _can_show_cockpit(session: Session, theme: str) -> bool:
+    """Return whether the terminal suits the cockpit; if not, warn of a theme."""
+    is_suitable = _has_terminal() and os.environ.get("TERM") != "dumb"
+    warn_ignored(session.flags, {"--theme": theme and not is_suitable}, "without a terminal")
+    return is_suitable
 
 
 def _clean_up_at_signals() -> None:
