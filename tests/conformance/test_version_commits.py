@@ -26,7 +26,9 @@ def me(store: Store, state_url: str, tmp_path: Path) -> Iterator[Control]:
         yield control.for_user("cli")
 
 
-def reviewed(control: Control, commit: int, code: int = 0, **options: Any) -> recipes.Plan:
+def reviewed(
+    control: Control, commit: int, code: int = 0, concurrency: int = 1, **options: Any
+) -> recipes.Plan:
     """Plan a commit from a shallow clone; commit 3 has the parent 2, and by default the code 3."""
     checkout = Checkout(
         commit=str(commit) * 40,
@@ -34,7 +36,7 @@ def reviewed(control: Control, commit: int, code: int = 0, **options: Any) -> re
         is_dirty=False,
         ancestors=(str(commit - 1) * 12,),
     )
-    planned = plan(control, f"def f(x): return {code or commit}")
+    planned = plan(control, f"def f(x): return {code or commit}", concurrency=concurrency)
     planned = replace(planned, recipe=replace(planned.recipe, checkout=checkout))
     return release_order.review(control, [planned], may_refuse=True, **options)[0]
 
@@ -99,6 +101,16 @@ def test_other_changes_keep_the_commit_or_return_to_an_earlier_one(me: Control) 
     assert commits(me, "m").startswith("1 2 1 2 1 1 1+")
     assert "111111111111-dirty" in run_command(me, ["versions", "m"])[1]
     assert f'"commit": "{"2" * 40}"' in run_command(me, ["show", "version", "m@2", "-o", "json"])[1]
+
+
+def test_undoing_a_scale_after_a_later_commit_keeps_that_commit(me: Control) -> None:
+    deploy(me, 1)
+    assert run_command(me, ["scale", "n/p=3"])[0] == 0
+    (scaled,) = me.store.journal.entries(limit=1)
+    deploy(me, 2, code=1, concurrency=3)
+    assert run_command(me, ["undo", str(scaled.id), "-y"])[0] == 0
+    live = me.store.journal.live_checkout("n")
+    assert (live.commit, live.is_dirty) == ("2" * 40, False)
 
 
 def test_a_withdrawal_returns_to_the_earlier_commit_and_fails_a_wait(me: Control) -> None:

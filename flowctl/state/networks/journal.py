@@ -99,6 +99,12 @@ def _is_version(entry: Entry) -> bool:
     return any(difference.kind in RECIPE_KINDS for difference in entry.differences)
 
 
+def _number_of(entry: Entry) -> Any:
+    """Return the query for the number of an entry that has just been written."""
+    row: Any = JournalRow.alias()
+    return row.select(row.id).where(row.batch == entry.batch).order_by(row.id.desc()).limit(1)
+
+
 def _no_version(network: str, number: int) -> NotFound:
     remedy = f"flowctl versions {network} lists them"
     return NotFound("version", f"{network}@{number}", remedy=remedy)
@@ -125,10 +131,7 @@ class Journal(Repository):
         value, entry = work()
         if entry is not None:
             self._refuse_locked(held, entry)
-            if entry.undoes:
-                self._add(entry, None)
-            else:
-                self._insert(entry)
+            self._insert(entry)
         return value
 
     @writing
@@ -139,7 +142,11 @@ class Journal(Repository):
             Refused: another person locked the object.
         """
         self._refuse_locked(locks(self.database), entry)
-        return self._add(entry, trash)
+        self._insert(entry)
+        number = int(self.database.unlimited.rows(_number_of(entry))[0][0])
+        if trash is not None:
+            insert(self.database, TrashRow, [structs.asdict(trash) | {"entry": number}])
+        return number
 
     @reading
     def check_locks(self, entry: Entry) -> None:
@@ -150,19 +157,6 @@ class Journal(Repository):
         if held:
             changed = self.entry(entry.undoes).differences if entry.undoes else entry.differences
             refuse_locked(self.database, held, entry, changed)
-
-    def _add(self, entry: Entry, trash: Trash | None) -> int:
-        self._insert(entry)
-        query = JournalRow.select(JournalRow.id).order_by(JournalRow.id.desc()).limit(1)
-        number = int(
-            self.database.unlimited.rows(query.where(JournalRow.batch == entry.batch))[0][0]
-        )
-        if entry.undoes:
-            undone = number if entry.action == "undo" else 0
-            update(self.database, JournalRow, [JournalRow.id == entry.undoes], undone_by=undone)
-        if trash is not None:
-            insert(self.database, TrashRow, [structs.asdict(trash) | {"entry": number}])
-        return number
 
     @writing
     def record_result(self, number: int, result: str, *, final: bool = False) -> None:
@@ -383,13 +377,18 @@ class Journal(Repository):
     def _insert(self, entry: Entry) -> None:
         row = structs.asdict(entry) | {"shift": encode(entry.shift)}
         del row["id"], row["checkout"]  # the schema of 0.7.0, on which senders work, lacks it
-        checkout = entry.checkout
+        checkout: object = entry.checkout
         if _is_version(entry):
             checkout = version_commits.of_new_version(self.database, entry)
             earlier: Any = JournalRow.alias()  # numbered in the statement, which saves a query
             number = earlier.select(fn.COALESCE(fn.MAX(earlier.version), 0) + 1)
             row["version"] = number.where(earlier.network == entry.network)
-        insert(self.database, JournalRow, [row | ({"checkout": checkout} if checkout else {})])
+        if checkout is not None:
+            row["checkout"] = checkout
+        insert(self.database, JournalRow, [row])
+        if entry.undoes:
+            undone = _number_of(entry) if entry.action == "undo" else 0
+            update(self.database, JournalRow, [JournalRow.id == entry.undoes], undone_by=undone)
 
     def _restore_code(self, network: str, stale: Sequence[Task], fresh: Sequence[Task]) -> None:
         for task in (*(structs.replace(old, code="") for old in stale), *fresh):

@@ -9,6 +9,7 @@ from __future__ import annotations
 from typing import Any
 
 from msgspec.structs import replace
+from peewee import Select, fn
 
 from flowctl.model.cluster.journal import KEEP_CODE, Entry
 from flowctl.model.networks.commit import Checkout
@@ -26,8 +27,7 @@ def recent(database: Database, network: str, limit: int) -> list[Checkout]:
 
 def live(database: Database, network: str, *where: Any) -> Checkout | None:
     """Return the checkout of the latest version, or of a later apply that changed nothing."""
-    counts = (JournalRow.version > 0) | JournalRow.checkout.is_null(False)
-    return next(iter(_select(database, network, counts, *where)), None)
+    return next(iter(_select(database, network, _counts(JournalRow), *where)), None)
 
 
 def before_version(database: Database, network: str, version: int) -> Checkout | None:
@@ -37,20 +37,50 @@ def before_version(database: Database, network: str, version: int) -> Checkout |
     return live(database, network, JournalRow.id < rows[0][0]) if rows else None
 
 
-def of_new_version(database: Database, entry: Entry) -> Checkout | None:
-    """Return the checkout of the version that an entry is about to make."""
+def of_new_version(database: Database, entry: Entry) -> Checkout | Select | None:
+    """Return the checkout of the version that an entry is about to make, or a query for it."""
     if entry.checkout or entry.action in _HAS_OWN:
         return entry.checkout
-    present = live(database, entry.network)
     if entry.undoes:
-        before = live(database, entry.network, JournalRow.id < entry.undoes)
-        after = live(database, entry.network, JournalRow.id == entry.undoes)
-        start, end = (after, before) if entry.action == "undo" else (before, after)
-        if (start and start.commit) == (present and present.commit):
-            return end
-    elif any(change.kind == "network" and change.before is None for change in entry.differences):
+        return _of_reversal(database, entry)
+    if any(change.kind == "network" and change.before is None for change in entry.differences):
         return None  # the present one belongs to a deleted network
-    return present if entry.action in KEEP_CODE else present and replace(present, is_dirty=True)
+    if entry.action in KEEP_CODE:
+        return _latest("checkout", entry.network)
+    return _modified(live(database, entry.network))
+
+
+def _of_reversal(database: Database, entry: Entry) -> Checkout | None:
+    """Return the checkout after an undo or a redo."""
+    since = fn.COALESCE(_latest("id", entry.network, before=entry.undoes), 0)
+    where = JournalRow.network == entry.network, _counts(JournalRow), JournalRow.id >= since
+    rows = select(database, [JournalRow.id, JournalRow.checkout], *where, order=(JournalRow.id,))
+    checkouts: dict[int, Checkout | None] = dict(rows)
+    present = checkouts[max(checkouts)] if checkouts else None
+    before = next((checkout for id_, checkout in checkouts.items() if id_ < entry.undoes), None)
+    after = checkouts.get(entry.undoes)
+    if before == after:  # as for `scale`
+        return present
+    start, end = (after, before) if entry.action == "undo" else (before, after)
+    is_live = (start and start.commit) == (present and present.commit)
+    return end if is_live else _modified(present)
+
+
+def _modified(checkout: Checkout | None) -> Checkout | None:
+    return checkout and replace(checkout, is_dirty=True)
+
+
+def _counts(row: Any) -> Any:
+    """Return the condition that a row is a version, or an apply that changed nothing."""
+    return (row.version > 0) | row.checkout.is_null(False)
+
+
+def _latest(column: str, network: str, before: int = 0) -> Select:
+    """Return the query for a column of the latest row that counts."""
+    row: Any = JournalRow.alias()
+    query = row.select(getattr(row, column)).where(row.network == network, _counts(row))
+    latest: Select = (query.where(row.id < before) if before else query).order_by(row.id.desc())
+    return latest.limit(1)
 
 
 def _select(database: Database, network: str, *where: Any, limit: int = 1) -> list[Any]:
