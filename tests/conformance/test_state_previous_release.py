@@ -337,6 +337,7 @@ def test_a_sender_writes_the_history_before_the_migration(tmp_path: Path) -> Non
         store.check_for_sender()
         now = database.clock.now()
         store.journal.add(Entry(at=now, who="ann", interface="python", command="", action="cancel"))
+        store.migrate()
         assert [entry.action for entry in store.journal.entries()] == ["cancel"]
 
 

@@ -38,7 +38,12 @@ def settings(home: Path, name: str, value: str, end: str = "") -> Settings:
 @pytest.mark.parametrize("name", sorted({*DEFAULTS, "context"} - {"secret_keys"}))
 def test_a_value_means_the_same_in_a_file_and_with_cr(tmp_path: Path, name: str) -> None:
     expected = settings(tmp_path, name, VALUES[name])
-    assert expected != settings(tmp_path, name, "") == settings(tmp_path, name, "", "\r")
+    if name == "ssh":
+        for end in ("", "\r"):
+            with pytest.raises(Misconfigured, match="FLOWCTL_SSH is empty"):
+                settings(tmp_path, name, "", end)
+    else:
+        assert expected != settings(tmp_path, name, "") == settings(tmp_path, name, "", "\r")
     file = tmp_path / "value"
     file.write_text(VALUES[name].replace(" ", "\r\n") + "\r\n", encoding="utf-8-sig")
     assert settings(tmp_path, name, VALUES[name], "\r") == expected

@@ -109,7 +109,6 @@ def use(ctx: typer.Context, name: Name) -> None:
 @app.command(
     name="add",
     epilog=(
-        "flowctl context add test --home /srv/flowctl-test\n"
         "flowctl context add prod --ssh deploy@h1 --production\n"
         "flowctl context add prod --state @/run/secrets/state "
         "--broker @/run/secrets/broker --production"

@@ -58,8 +58,7 @@ Force = Annotated[
 
 @app.command(
     name="delete",
-    epilog="flowctl delete app shop\nflowctl delete environment pr-17 --purge\n"
-    "flowctl delete calls --before 30d",
+    epilog="flowctl delete environment pr-17 --purge\nflowctl delete calls --before 30d",
 )
 def delete(
     ctx: typer.Context,

@@ -45,8 +45,7 @@ CONDITIONS = ("ready", "exists", "deleted", "empty", "depth<N", "done")
 @app.command(
     name="wait",
     epilog=(
-        "flowctl wait processor price --timeout 5m\n"
-        "flowctl wait run 3f9a1c 77b0e2 --exit-code\n"
+        "flowctl wait run 3f9a1c 77b0e2 --exit-code --timeout 5m\n"
         "flowctl wait queue price.total --for 'depth<100'"
     ),
 )
