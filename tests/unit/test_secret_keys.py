@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import errno
+import os
 from datetime import UTC, datetime
 from pathlib import Path
 
@@ -45,6 +47,46 @@ def test_workers_read_the_keys_that_systemd_passed_to_the_agent(tmp_path: Path) 
         file.unlink()  # as systemd does when the agent ends
     assert list(secret_keys.read(lasting).values()) == [first, second]
     assert lasting == load({"FLOWCTL_HOME": str(tmp_path)}).secret_keys
+
+
+@pytest.mark.parametrize("form", ["{}", "{}\n", "{}\r\n", "\ufeff{}", "{} ", "\n{}\n\n"])
+def test_a_key_is_added_to_a_file_as_it_was_pasted(tmp_path: Path, form: str) -> None:
+    file, keys = tmp_path / "keys", [encryption.new_private_key() for _ in range(2)]
+    file.write_bytes(form.format(keys[0]).encode())
+    secret_keys.add(file, keys[1])
+    assert list(secret_keys.read(file).values()) == keys
+    assert file.read_text().splitlines()[-1] == keys[1]
+
+
+def test_keys_that_an_earlier_release_put_on_one_line_are_read(tmp_path: Path) -> None:
+    file, keys = tmp_path / "keys", [encryption.new_private_key() for _ in range(2)]
+    file.write_text("".join(keys) + "\n")
+    assert list(secret_keys.read(file).values()) == keys
+
+
+def test_a_file_in_utf16_is_left_as_it_is(tmp_path: Path) -> None:
+    file, content = tmp_path / "keys", encryption.new_private_key().encode("utf-16")
+    file.write_bytes(content)
+    with pytest.raises(Misconfigured, match="UTF-16"):
+        secret_keys.add(file, encryption.new_private_key())
+    assert file.read_bytes() == content
+
+
+def test_a_full_disk_leaves_no_part_of_a_key(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def write_a_part(descriptor: int, content: bytes) -> int:
+        if len(content) < 40:
+            raise OSError(errno.ENOSPC, "No space left on device")
+        return write(descriptor, content[:30])
+
+    file, content, write = tmp_path / "keys", f"{encryption.new_private_key()}\n", os.write
+    file.write_text(content)
+    with monkeypatch.context() as patch:
+        patch.setattr(os, "write", write_a_part)
+        with pytest.raises(Misconfigured, match="No space left"):
+            secret_keys.add(file, encryption.new_private_key())
+    assert file.read_text() == content
 
 
 def test_a_repaired_key_file_is_read_again(tmp_path: Path) -> None:

@@ -8,6 +8,7 @@ values that were encrypted with them.
 
 from __future__ import annotations
 
+import fcntl
 import os
 from contextlib import suppress
 from pathlib import Path
@@ -76,19 +77,37 @@ def add(path: Path, private: str) -> None:
     """Add a private key to a file, which is created if necessary.
 
     Raises:
-        Misconfigured: it cannot be written, or contains something else.
+        Misconfigured: it cannot be written, or contains something else; it is unchanged.
     """
     read(path)
     try:
         path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
         # Appended, so that two users who add a key at the same time keep both.
-        descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o600)
-        with os.fdopen(descriptor, "a") as file:
-            file.write(f"{private}\n")
-            file.flush()
-            os.fsync(descriptor)
+        descriptor = os.open(path, os.O_RDWR | os.O_CREAT | os.O_APPEND, 0o600)
+        with os.fdopen(descriptor, "r+b", buffering=0) as file:
+            fcntl.flock(descriptor, fcntl.LOCK_EX)
+            present = file.read()
+            if b"\0" in present:
+                raise Misconfigured(
+                    f"cannot add a key to {path}: it is in UTF-16 or UTF-32",
+                    remedy="save it as UTF-8",
+                )
+            # A key that was pasted from a password manager has no line break.
+            separator = "\n" if present and not present.endswith(b"\n") else ""
+            _append_whole(descriptor, f"{separator}{private}\n".encode(), len(present))
     except OSError as error:
         raise Misconfigured(f"cannot write {path}: {error.strerror}") from error
+
+
+def _append_whole(descriptor: int, content: bytes, size: int) -> None:
+    """Append to a file of this size; a part of a key would make all its keys unreadable."""
+    try:
+        while content:
+            content = content[os.write(descriptor, content) :]
+        os.fsync(descriptor)
+    except OSError:
+        os.ftruncate(descriptor, size)
+        raise
 
 
 def _read_text(path: Path) -> str:
@@ -103,7 +122,9 @@ def _read_text(path: Path) -> str:
 def _keys_by_id(text: str, path: Path) -> dict[str, str]:
     from flowctl.config import encryption
 
+    # Earlier releases appended a key to a last line that had no line break.
+    keys = text.replace(encryption.PREFIX, f" {encryption.PREFIX}").split()
     try:
-        return {encryption.id_of(encryption.public_key_of(line)): line for line in text.split()}
+        return {encryption.id_of(encryption.public_key_of(key)): key for key in keys}
     except Malformed as error:
         raise Misconfigured(f"{path} does not contain keys for secrets", remedy=REMEDY) from error
