@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import random
 from contextlib import closing
 from datetime import timedelta
 from pathlib import Path
@@ -12,6 +13,7 @@ from flowctl.config.settings import load
 from flowctl.errors import Unavailable
 from flowctl.features.backup.rules import file_names
 from flowctl.features.backup.services import backups, credentials, logins, nightly
+from flowctl.features.backup.services.backup_buckets import BackupBucket
 from flowctl.features.backup.services.nightly import BackupJob
 from flowctl.features.hosts.services import host_logins
 from flowctl.features.hosts.services.backups import backup_sources
@@ -67,6 +69,25 @@ def test_accounts_keep_their_passwords_on_new_servers(
             host_logins.log_in(context.broker)
             assert missing_credentials.warnings(control) == []
             accounts.delete(control, "nina", management_url)
+
+
+def test_each_upload_has_the_checksum_that_object_lock_demands(tmp_path: Path) -> None:
+    """AWS refuses an upload without one. MinIO accepts that, but refuses a wrong one."""
+    need(bool(minio.program()), "MinIO")
+    uploads = []
+
+    def note(request, **_):
+        if request.method == "PUT":
+            uploads.append("Content-MD5" in request.headers)
+
+    with closing(minio.MinioServer()) as server:
+        server.start()
+        bucket = BackupBucket(server.url, ":".join(minio.CREDENTIALS.values()))
+        bucket._bucket._client.meta.events.register("before-send.s3", note)
+        for name, size in (("whole", 100), ("two-parts", 9 << 20)):
+            (tmp_path / name).write_bytes(random.Random(1).randbytes(size))
+            bucket.upload(tmp_path / name)
+    assert uploads == [True] * 3
 
 
 def test_a_bucket_gets_backups_and_loses_expired_ones(

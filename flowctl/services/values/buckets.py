@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import errno
+import hashlib
 import os
+from base64 import b64encode
 from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager, suppress
 from functools import lru_cache, partial
@@ -44,6 +46,16 @@ The search for a role takes seconds.
 _keys_in = lru_cache(PrivateKeys)
 
 
+def _add_md5(params: dict[str, Any], **_: object) -> None:
+    body = params["Body"]
+    start = body.tell()
+    digest = hashlib.md5(usedforsecurity=False)
+    while chunk := body.read(CHUNK):
+        digest.update(chunk)
+    body.seek(start)
+    params["ContentMD5"] = b64encode(digest.digest()).decode()
+
+
 class Bucket:
     """One object for each value; large ones are transferred in parts."""
 
@@ -59,6 +71,11 @@ class Bucket:
         )
         self.was_refused = False
         """Whether the server refused the credentials of this host, which may have newer ones."""
+
+    def send_checksums(self) -> None:
+        """Add `Content-MD5` to all further uploads, as a bucket with Object Lock demands."""
+        for operation in ("PutObject", "UploadPart"):
+            self._client.meta.events.register(f"before-parameter-build.s3.{operation}", _add_md5)
 
     def put(self, value_id: str, path: Path, *, may_link: bool) -> None:
         """Upload a file.

@@ -30,6 +30,7 @@ class BackupBucket:
                 f"there are no credentials for {self._place}",
                 remedy=f"set {' and '.join(bucket_clients.VARIABLES)}, and repeat the command",
             )
+        bucket.send_checksums()
         self._bucket = bucket
 
     def url_of(self, name: str) -> str:
