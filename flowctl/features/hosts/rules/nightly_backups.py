@@ -9,8 +9,8 @@ from msgspec import Struct
 from flowctl.model.cluster.backups import KEPT, BackupRecord
 
 FOLDER = "/var/backups/flowctl"
-TIME = "03:15"
-"""In the time zone of the host."""
+TIME = "04:15"
+"""In the time zone of the host. systemd would skip a night in which summer time omits it."""
 NONE = "none"
 """The value of an option that turns something off."""
 

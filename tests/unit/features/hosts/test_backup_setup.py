@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import dataclasses
+import zoneinfo
 from contextlib import nullcontext
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -19,7 +20,7 @@ from flowctl.errors import FlowError, Refused
 from flowctl.features.backup.services import credentials
 from flowctl.features.backup.services.nightly import BackupJob
 from flowctl.features.hosts.commands import host_upgrade
-from flowctl.features.hosts.rules.nightly_backups import OFF, BackupPlace
+from flowctl.features.hosts.rules.nightly_backups import OFF, TIME, BackupPlace
 from flowctl.features.hosts.rules.servers.facts import ServersFacts
 from flowctl.features.hosts.services import host_access, host_install
 from flowctl.features.hosts.services.addresses import HostAddress
@@ -225,3 +226,17 @@ def test_the_plan_warns_if_the_backups_can_be_lost_with_two_members(
     servers = SimpleNamespace(hosts=hosts, is_replicated=True, is_named=lambda _name: False)
     warnings = backup_setup(control.settings, requested, servers=servers).warnings(None, [])
     assert [host for host, line in warnings if "no backup is left" in line] == expected
+
+
+@pytest.mark.slow
+def test_the_time_of_the_backups_exists_on_each_day_in_each_zone() -> None:
+    first = datetime.fromisoformat(f"2027-01-01T{TIME}")
+    nights = [first + timedelta(days) for days in range(365)]
+    zones = map(zoneinfo.ZoneInfo, zoneinfo.available_timezones() | {"Europe/Helsinki"})
+    skipped = [
+        (zone, night)
+        for zone in zones
+        for night in nights
+        if zone.utcoffset(night) < zone.utcoffset(night.replace(fold=1))
+    ]
+    assert skipped == []
