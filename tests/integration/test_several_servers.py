@@ -14,7 +14,7 @@ from flowctl.broker.base import QueueSpec
 from flowctl.broker.connect import open_broker
 from flowctl.broker.rabbit.management.management import RabbitAccounts
 from flowctl.config.settings import load, redact
-from flowctl.errors import BrokerDenied, BrokerUnavailable, PublishFailed, StateUnavailable
+from flowctl.errors import BrokerDenied, BrokerUnavailable, Denied, PublishFailed, StateUnavailable
 from flowctl.features.hosts.services.host_install import is_local
 from flowctl.model.ids import new_id
 from flowctl.state.backends.postgres import PostgresDriver
@@ -141,6 +141,24 @@ def test_a_store_follows_the_primary_and_trusts_no_reused_transaction_number() -
                 assert driver.transaction_outcome(connection.cursor(), unseen) is None
             finally:
                 driver.hang_up(connection)
+
+
+def test_a_standby_that_is_out_of_date_locks_nobody_out() -> None:
+    with closing(PostgresServer()) as primary:
+        primary.start()
+        with closing(PostgresServer(primary=primary)) as standby:
+            standby.start()
+            standby.query("SELECT pg_wal_replay_pause()")
+            state = "SELECT pg_get_wal_replay_pause_state()"
+            until(lambda: standby.query(state) == "paused", "the standby applies no changes")
+            primary.query("CREATE ROLE late LOGIN")
+            url = listing(primary.url, standby.port, primary.port)
+            driver = PostgresDriver(url.replace("flow@", "late@"))
+            connection = driver.connect()
+            assert connection.info.port == primary.port
+            driver.hang_up(connection)
+            failure = _failure_to_connect(url.replace("flow@", "unknown@"))
+            assert isinstance(driver.understand(failure).error, Denied)
 
 
 def _failure_to_connect(url: str) -> Exception:

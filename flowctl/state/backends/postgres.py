@@ -211,7 +211,7 @@ class PostgresDriver(Driver):
         """Return a new connection in autocommit."""
         if SystemClock().monotonic() < self._retry_at:
             raise self._driver.OperationalError(self._shortage)
-        connection = self._log_in(self._dsn | self._with_silent_last() | self._in_time())
+        connection = self._log_in_anywhere(self._dsn | self._with_silent_last())
         self._dsn = _prefer_host(self._dsn, connection.info.host, connection.info.port)
         connection.autocommit = True
         # A pooler may reuse a session that still listens: its notifications would accumulate.
@@ -229,8 +229,7 @@ class PostgresDriver(Driver):
         from flowctl.state.backends.silent_hosts import find_silent
 
         silent = find_silent([server for server in servers if not server[0].startswith(("/", "@"))])
-        ordered = [servers[server] for server in sorted(servers, key=silent.__contains__)]
-        return {name: ",".join(options[name] for options in ordered) for name in ordered[0]}
+        return _listed([servers[server] for server in sorted(servers, key=silent.__contains__)])
 
     def query_server(self, server: tuple[str, int], query: str) -> Any:
         """Return the first row of a query at one of `servers`, on a separate connection.
@@ -263,6 +262,23 @@ class PostgresDriver(Driver):
                 raise self._driver.OperationalError(self._shortage)
         except BaseException:
             self.hang_up(connection)
+            raise
+
+    def _log_in_anywhere(self, options: dict[str, Any]) -> Any:
+        """Connect to one of the listed servers; if none accepts, raise the first error.
+
+        libpq tries no further server after one has refused the login, as a standby does that is
+        out of date.
+        """
+        try:
+            return self._log_in(options | self._in_time())
+        except self._driver.OperationalError as error:
+            servers = _servers(options)
+            tried = {(host, int(port)) for host, port in _ATTEMPT.findall(str(error))}
+            untried = [servers[server] for server in servers if server not in tried]
+            if 0 < len(untried) < len(servers):
+                with suppress(self._driver.OperationalError):
+                    return self._log_in_anywhere(options | _listed(untried))
             raise
 
     def _log_in(self, options: dict[str, Any]) -> Any:
@@ -539,6 +555,11 @@ def _servers(options: Mapping[str, Any]) -> dict[tuple[str, int], dict[str, str]
         port = own.get("port", "")
         servers[host, int(port) if port.isdecimal() else PORT] = own
     return servers
+
+
+def _listed(servers: Sequence[Mapping[str, str]]) -> dict[str, str]:
+    """Return the options that list these values of `_servers`, in their order."""
+    return {name: ",".join(options[name] for options in servers) for name in servers[0]}
 
 
 def _prefer_host(options: dict[str, Any], host: str, port: int) -> dict[str, Any]:
