@@ -291,6 +291,13 @@ def test_only_the_present_members_can_replicate() -> None:
     assert shared["loop_wait"] + 2 * shared["retry_timeout"] <= shared["ttl"]
 
 
+def test_no_lag_prevents_the_promotion_of_the_synchronous_standby() -> None:
+    settings = yaml.safe_load(member_files.patroni_settings("h1", THREE, fresh("h1")))
+    shared = settings["bootstrap"]["dcs"]
+    assert shared["synchronous_mode_strict"]  # otherwise a lagging standby could lose commits
+    assert shared["maximum_lag_on_failover"] >= 1 << 40
+
+
 @pytest.mark.parametrize(("version", "section"), [("12", "etcd"), ("13", "etcd3")])
 def test_a_primary_that_was_cut_off_cannot_take_over_again(version: str, section: str) -> None:
     facts = fresh("h1", version=version)

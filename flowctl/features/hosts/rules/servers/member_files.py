@@ -196,6 +196,9 @@ def _shared_settings() -> dict[str, object]:
         "primary_start_timeout": 25,
         "synchronous_mode": True,
         "synchronous_mode_strict": True,
+        # Only the synchronous standby is promoted, and it has every commit. With the default of
+        # 1 MiB, uncommitted writes would prevent that.
+        "maximum_lag_on_failover": 1 << 50,
         "postgresql": {
             "use_pg_rewind": True,
             "remove_data_directory_on_rewind_failure": True,
