@@ -71,3 +71,10 @@ def test_stopping_a_unit_removes_nothing_that_workers_use(name: str) -> None:
 def test_workers_outlive_their_agent() -> None:
     assert _service("flowctl-agentd.service")["KillMode"] == "process"
     assert "KillMode" not in _service("flowctl-schedulerd.service")
+
+
+def test_the_scheduler_does_not_wait_for_the_broker_whose_outage_it_reports() -> None:
+    lines = (UNITS / "flowctl-schedulerd.service").read_text().splitlines()
+    after = " ".join(line for line in lines if line.startswith("After="))
+    assert "postgresql" in after
+    assert "rabbitmq" not in after
