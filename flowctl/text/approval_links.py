@@ -19,7 +19,8 @@ is of no use.
 
 The end of a hexadecimal name before `_` and a checksum is no link.
 """
-_CUT_LINK = lazy_compile(r"f(?:c(?:a(?:_[0-9a-f]{0,63})?)?)?\Z")
+_CUT_LINK = lazy_compile(r"f(?:c(?:a(?:_[0-9a-f]{0,64})?)?)?\Z")
+"""Also a whole link: its last digits must not be taken for the start of another."""
 _LENGTH = len(LINK_PREFIX) + 64
 
 

@@ -7,7 +7,7 @@ import traceback
 from itertools import pairwise
 
 import pytest
-from hypothesis import given
+from hypothesis import example, given
 from hypothesis import strategies as st
 
 from agentd.worker.call.masking import Mask
@@ -88,6 +88,7 @@ def test_text_is_not_held_back_longer_than_necessary() -> None:
 
 @pytest.mark.slow
 @given(st.lists(st.integers(0, 200), max_size=8))
+@example([81])  # after the last digit of the link, which could begin another
 def test_a_link_is_masked_wherever_writes_divide_it(cuts: list[int]) -> None:
     link = "fca_" + "0f" * 32
     text = f"see /approve/{link} or {link[:60]}… {KEY} fca_0 of"
