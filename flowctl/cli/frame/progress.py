@@ -63,6 +63,7 @@ def line(progress: Progress, seconds: float) -> str:
     """Return progress as one line.
 
     >>> from flowctl.model.calls.runs import OpenCalls, RunState, RunStatus
+    >>> from flowctl.services.local.run_recipe import Progress
     >>> queued = OpenCalls(status=RunStatus.QUEUED, queue="shop.price.total", count=5, call="a")
     >>> state = RunState(id="run", finished=4, failed=1, waits=(queued,))
     >>> line(Progress(state=state, sentence="", busy=2), 3)

@@ -16,7 +16,8 @@ from flowctl.recipe.load.parse import parse
 from flowctl.recipe.load.validate import validate
 
 ROOT = Path(__file__).parents[3]
-FILES = sorted((ROOT / "recipes").rglob("*.yaml"))
+FILES = sorted(file for file in (ROOT / "recipes").rglob("*.yaml") if file.parent.name != "deploy")
+"""Without the files that only refine an app."""
 
 
 def edited_networks(spec: NetworkSpec) -> Iterator[NetworkSpec]:
