@@ -17,7 +17,7 @@ from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.tickets import ABSENT
 from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.services import change_log
-from flowctl.services.calls import calls, cancellations
+from flowctl.services.calls import calls, cancellations, confirmations
 from flowctl.services.networks import undo
 from flowctl.services.queues import queues, stored_calls
 from tests.simulation.graph import Flow
@@ -64,6 +64,8 @@ class Cancellation:
     target: Target
     position: int = 0
     """That which the workers must confirm."""
+    awaits_steps: bool = False
+    """Whether the request is confirmed, and the position is that of the steps of the call."""
     returned_at: float | None = None
     refusal: str = ""
     """Empty, "ended" if the request was refused, or "late" if the call has ended since."""
@@ -115,16 +117,24 @@ class Disturbances:
     def _await_workers(self) -> None:
         """Do what `flowctl cancel` does after its request."""
         for item in self.cancellations:
-            if item.returned_at is None and self._runtime.is_confirmed(item.position):
+            while item.returned_at is None and self._runtime.is_confirmed(item.position):
+                if not item.awaits_steps and self._may_have_steps(item.target.call):
+                    item.awaits_steps = True
+                    item.position = self._control.store.traffic.cancels.last_cancellation()
+                    continue
                 item.returned_at = self._now()
                 if item.target.call:
                     self._read_outcome(item)
 
+    def _may_have_steps(self, call_id: str) -> bool:
+        """End the late wait of a call; return whether `await_workers` then waits a second time."""
+        started = cancellations.cancel_late_waits(self._control, [call_id]) if call_id else []
+        records = self._control.store.traffic.calls.find(started)
+        return not all(confirmations.is_over(self._control, call) for call in records)
+
     def _read_outcome(self, item: Cancellation) -> None:
         try:
-            if cancellations.outcome(self._control, item.target.call).unconfirmed:
-                item.position = self._control.store.traffic.cancels.last_cancellation()
-                item.returned_at = None
+            cancellations.outcome(self._control, item.target.call)
         except Refused:
             item.refusal = "late"
 

@@ -195,15 +195,23 @@ def await_workers(control: Control, requested: Sequence[Request]) -> tuple[str, 
     """
     until = SystemClock.monotonic() + CONFIRM_TIMEOUT
     silent = await_silent(control, requested, until)
+    if started := cancel_late_waits(control, requested):
+        silent |= await_silent(control, started, until)
+    return tuple(sorted(silent))
+
+
+def cancel_late_waits(control: Control, requested: Sequence[Request]) -> list[CallId]:
+    """End the waits that calls have begun before their workers confirmed the cancellation.
+
+    Returns the calls that need a second confirmation: they may have steps, whose keys are newer
+    than the request.
+    """
     ids = [id_ for request in requested for id_ in _single_calls(request)]
     records = control.store.traffic.calls.find(ids) if ids else []
     for call in records:
         if call.status is CallStatus.WAITING:
             _cancel_late_wait(control, call)
-    # These may have steps, whose keys are newer than the request.
-    if started := [call.id for call in records if call.started_at and call.status in _WITH_STEPS]:
-        silent |= await_silent(control, started, until)
-    return tuple(sorted(silent))
+    return [call.id for call in records if call.started_at and call.status in _WITH_STEPS]
 
 
 def _single_calls(requested: Request) -> Sequence[CallId]:
