@@ -15,6 +15,7 @@ tickets, for which no gather or join waits.
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence, Set
 from contextlib import suppress
 from dataclasses import replace
@@ -526,9 +527,8 @@ def _retry(
         held = [chosen[CallId(name)] for name in letters if name in chosen]
         if edited is None:
             queues.return_letters(control, dead, [letters[call.id] for call in held])
-        else:
-            for call in held:
-                _return_edited(control, socket, call, letters[call.id], edited)
+        elif held:
+            _replace_letters(control, socket, [(call, letters[call.id]) for call in held], edited)
         yield from (Repeat(old=call, id=call.id, run_id=call.run_id) for call in held)
     # Only now, since these may be refused: the steps above are reopened already.
     for socket, group in groups:
@@ -832,6 +832,22 @@ def dead_letters(control: Control, dead: QueueName, chosen: Set[str]) -> dict[st
     return letters
 
 
+def count_copies(control: Control, dead: QueueName) -> Counter[str]:
+    """Count the dead letters by call: after the crash of a worker, one may be published twice."""
+    return Counter(letter.id for letter in queues.all_messages(control, dead))
+
+
+def _replace_letters(
+    control: Control, socket: Socket, letters: Sequence[tuple[Call, Message]], edited: Payload
+) -> None:
+    """Send dead letters back with another input, and delete them with their copies."""
+    dead = dead_queue(socket.queue)
+    copies = count_copies(control, dead)
+    for call, letter in letters:
+        _return_edited(control, socket, call, letter, edited)
+        backlog.forget_letter(control, dead, call.id, copies[call.id])
+
+
 def _return_edited(
     control: Control, socket: Socket, call: Call, letter: Message, edited: Payload
 ) -> None:
@@ -859,7 +875,6 @@ def _return_edited(
     )
     control.store.traffic.retries.reopen([call.id])
     _send(control, socket, message, origin if has_origin else NO_QUEUE)
-    backlog.forget_letter(control, dead_queue(socket.queue), call.id)
 
 
 def _without_own_gather(letter: Message) -> tuple[Gather, ...]:

@@ -283,9 +283,13 @@ def delete(control: Control, queue: QueueName, ids: Sequence[str] | None = None)
     return count
 
 
-def forget_letter(control: Control, dead: QueueName, call_id: str) -> None:
-    """Delete a dead letter whose call the caller has ended, or has sent again."""
-    control.broker.remove(dead, call_id)
+def forget_letter(control: Control, dead: QueueName, call_id: str, copies: int) -> None:
+    """Delete the dead letter of a call that the caller has ended, or has sent again.
+
+    Count its `copies` before the call is sent: a new failure adds a dead letter that must stay.
+    """
+    for _ in range(max(copies, 1)):
+        control.broker.remove(dead, call_id)
 
 
 def delete_queues(control: Control, queues: Iterable[QueueName]) -> int:

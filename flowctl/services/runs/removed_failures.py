@@ -170,8 +170,10 @@ def _end_letters(control: Control, letters: _Letters) -> None:
     for queue, pairs in letters.items():
         # First, because only the letters have the tickets.
         unrun_calls.give_up(control, queue, pairs)
+        dead = dead_queue(queue)
+        copies = replays.count_copies(control, dead) if pairs else Counter()
         for call, _ in pairs:
-            backlog.forget_letter(control, dead_queue(queue), call.id)
+            backlog.forget_letter(control, dead, call.id, copies[call.id])
 
 
 def _end_reports(control: Control, reports: Sequence[tuple[Call, Message]]) -> set[CallId]:

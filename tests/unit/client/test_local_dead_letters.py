@@ -8,12 +8,14 @@ from flowctl import LocalFlow
 from flowctl.client.values import payload
 from flowctl.errors import Refused
 from flowctl.features.monitoring.services import checks
+from flowctl.model.addresses import dead_queue
 from flowctl.model.calls.call_queries import CallFilter
-from flowctl.model.calls.messages import Payload, SendOptions
+from flowctl.model.calls.messages import Outgoing, Payload, SendOptions
 from flowctl.model.cluster.retention import Age
 from flowctl.model.states import CallStatus
 from flowctl.services.calls import calls, cancellations, replays
 from flowctl.services.calls.run_progress import RunProgress
+from flowctl.services.queues import queues
 from flowctl.services.records import retention
 from flowctl.services.runs import removed_failures, tagged_cancellations
 from flowctl.services.waits import waits
@@ -293,3 +295,21 @@ def test_a_waiting_gather_is_not_called_a_join(start):
         findings = checks.run(checks.observe(control))
         (text,) = [finding.text for finding in findings if finding.check == "joins"]
         assert text.startswith("1 incomplete gather at ")
+
+
+@pytest.mark.parametrize("is_retried", [True, False])
+def test_no_copy_of_a_dead_letter_stays_after_an_edited_retry_or_a_removal(start, is_retried):
+    with start({"price": "price"}, []) as flow:
+        flow.send("p.price", 2)
+        control = flow._control
+        dead = dead_queue(control.store.flows.sockets()[0].queue)
+        (letter,) = queues.all_messages(control, dead)
+        control.broker.publish([Outgoing(queue=dead, message=letter)])  # as after a crash
+        assert len(queues.all_messages(control, dead)) == 2
+        if is_retried:
+            replays.retry(control, errors(flow), Payload(b"7"), named=True)
+            flow.resume()
+        else:
+            remove(flow)
+        assert flow.results("p.price") == ([70] if is_retried else [])
+        assert queues.all_messages(control, dead) == []
