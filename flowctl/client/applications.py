@@ -29,8 +29,8 @@ from flowctl.config.dev_instances import sender_settings
 from flowctl.errors import InvalidInput, NotFound, Refused
 from flowctl.forking import Lock
 from flowctl.model.networks.flow import Socket
-from flowctl.portable.celery.names import APPLICATION_PREFIX
-from flowctl.portable.tasks.application_names import (
+from flowctl.portable.celery.names import (
+    APPLICATION_PREFIX,
     OTHER_TASKS,
     name_of,
     receiver_of,

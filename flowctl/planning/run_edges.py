@@ -21,7 +21,7 @@ from flowctl.model.calls.canvas import place_id
 from flowctl.model.calls.pointers import read_pointer
 from flowctl.model.calls.returned_patterns import is_sent_beside
 from flowctl.model.states import CallStatus
-from flowctl.portable.tasks.application_names import is_for_other_tasks
+from flowctl.portable.celery.names import is_for_other_tasks
 
 Pair = tuple[str, str]
 _Sockets = Mapping[str, int]

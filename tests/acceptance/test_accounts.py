@@ -22,7 +22,6 @@ from flowctl.broker.rabbit.management.management import RabbitAccounts
 from flowctl.config.settings import load
 from flowctl.exit_codes import CONFLICT, DENIED, NOT_FOUND
 from flowctl.model.cluster.access import RIGHTS, Role
-from flowctl.model.ids import new_id
 from flowctl.model.states import AgentStatus, Desired
 from flowctl.services.access import accounts
 from flowctl.services.control import Control
@@ -143,6 +142,7 @@ def prepare_objects(cluster: Cluster, person: Person, tmp_path: Path) -> tuple[d
         "failed": "price.fail",
         "gone": "price.fail",
         "waiting": "idle.echo",
+        "queued": "idle.echo",
         "approved": "review.in",
         "rejected": "review.in",
     }
@@ -162,7 +162,7 @@ def prepare_objects(cluster: Cluster, person: Person, tmp_path: Path) -> tuple[d
     names |= {
         "worker": next(item["name"] for item in workers if item["processor"] == "price"),
         "change": str(history[0]["id"]), "undone": str(history[2]["id"]),
-        "queued": new_id(), "new": f"new-{person.name}", "me": person.name,
+        "new": f"new-{person.name}", "me": person.name,
         "start": f"{(hours := next(HOURS))}h", "end": f"{hours - 2}h",
     }  # fmt: skip
     editor = tmp_path / "editor"

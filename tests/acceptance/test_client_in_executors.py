@@ -49,10 +49,13 @@ assert not any(map(inspect.isabstract, [handles.Handle, local_flow._Dispatcher])
 """
 
 
-@pytest.mark.parametrize(
+RELEASES = pytest.mark.parametrize(
     ("older", "version"),
     [("environment", "0.6.0"), ("environment", PREVIOUS.version), ("agent", PREVIOUS.version)],
 )
+
+
+@RELEASES
 def test_the_public_names_work(older: str, version: str) -> None:
     folders = {"environment": ROOT, "agent": ROOT, older: shared_release(RELEASE[version]).packages}
     command = [sys.executable, "-P", "-c", PROGRAM, *folders.values()]
@@ -77,16 +80,10 @@ for package in ("client", "services", "celery"):
 """
 
 
-@pytest.mark.parametrize("version", ["0.6.0", PREVIOUS.version])
-def test_the_whole_client_of_an_earlier_release_loads(version: str) -> None:
-    command = [
-        sys.executable,
-        "-P",
-        "-c",
-        ALL_MODULES,
-        shared_release(RELEASE[version]).packages,
-        ROOT,
-    ]
+@RELEASES
+def test_the_whole_client_loads(older: str, version: str) -> None:
+    folders = {"environment": ROOT, "agent": ROOT, older: shared_release(RELEASE[version]).packages}
+    command = [sys.executable, "-P", "-c", ALL_MODULES, *folders.values()]
     env = PreviousRelease.env(os.environ)
     done = subprocess.run(command, env=env, capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stderr

@@ -24,7 +24,7 @@ from flowctl.model.calls.messages import Failure, Message, Outgoing
 from flowctl.model.calls.values import Value
 from flowctl.model.ids import CallId
 from flowctl.model.states import TERMINAL, CallStatus
-from flowctl.portable.tasks.entries import Entry
+from flowctl.portable.celery.entries import Entry
 
 
 class Finished(Struct, kw_only=True):

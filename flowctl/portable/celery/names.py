@@ -15,7 +15,7 @@ from flowctl.portable.tasks.application_names import (
     task_id_of,
 )
 
-# The client of an earlier release imports these names from here.
+# Clients import these names from here: in a task, this package may be that of another release.
 __all__ = [
     "APPLICATION_PREFIX",
     "BEAT_PROCESSOR",

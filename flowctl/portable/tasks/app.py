@@ -136,9 +136,9 @@ class Sender(Composable[P, R]):
         """
         if not isinstance(key, (str, type(None))):
             raise TypeError(f"the key must be text, got {key!r}")
-        if key:
-            sending.check_key(key)
-        elif key is not None:
+        if key and (problem := sending.describe_invalid_key(key)):
+            raise ValueError(problem)
+        if key == "":
             warnings.warn("the key is empty, so each send runs the task; use None", stacklevel=2)
         given: dict[str, object] = {
             "delay": delay,

@@ -23,14 +23,15 @@ def to_priority(value: Any) -> str:
     return str(value).lower()
 
 
-def check_key(key: str) -> None:
-    """Raise `ValueError` if an idempotency key has characters that UTF-8 cannot encode."""
+def describe_invalid_key(key: str) -> str:
+    """Return why UTF-8 cannot encode an idempotency key; empty if it can."""
     try:
-        str(key).encode()
+        key.encode()
     except UnicodeEncodeError as error:
         shown = ascii(key[max(0, error.start - 30) : error.start + 10])
         problem = f"character {error.start + 1} is not valid Unicode"
-        raise ValueError(f"invalid key {shown}: {problem}; give the key as UTF-8 text") from None
+        return f"invalid key {shown}: {problem}; give the key as UTF-8 text"
+    return ""
 
 
 class Request(NamedTuple):

@@ -15,7 +15,7 @@ from flowctl.model.addresses import socket_name
 from flowctl.model.networks.flow import NetworkSpec, PlugSpec, ProcessorSpec, SocketSpec
 from flowctl.model.networks.naming import leaves_network, plug_name
 from flowctl.model.networks.nodes import SOURCELESS
-from flowctl.portable.tasks.application_names import OTHER_TASKS, name_in_queue, name_of
+from flowctl.portable.celery.names import OTHER_TASKS, name_in_queue, name_of
 from flowctl.recipe.changes.diff import Action, Changes
 
 

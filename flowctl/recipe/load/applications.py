@@ -23,8 +23,7 @@ from typing import Any
 from msgspec.structs import replace
 
 from flowctl.model.networks.flow import ProcessorSpec
-from flowctl.portable.celery.names import BEAT_PROCESSOR
-from flowctl.portable.tasks.application_names import OTHER_TASKS, name_of
+from flowctl.portable.celery.names import BEAT_PROCESSOR, OTHER_TASKS, name_of
 from flowctl.recipe.load.beat_entries import BeatEntry, with_entries
 from flowctl.recipe.load.build import TIMES, Values, build
 from flowctl.recipe.load.protections import extend_protections, is_protected

@@ -18,7 +18,7 @@ from flowctl.model.addresses import socket_name
 from flowctl.model.networks.flow import ProcessorSpec
 from flowctl.model.networks.schedule import Schedule
 from flowctl.portable.celery.messages import BEAT_ENTRY, CELERY
-from flowctl.portable.tasks.application_names import name_of
+from flowctl.portable.celery.names import name_of
 
 Sockets = dict[str, dict[str, Any]]
 """The sockets of a processor, as in a recipe."""

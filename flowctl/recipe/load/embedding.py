@@ -42,7 +42,7 @@ from flowctl.model.networks.flow import (
 )
 from flowctl.model.networks.naming import links_networks, plug_name
 from flowctl.model.networks.nodes import REJECTING, ProcessorType
-from flowctl.portable.tasks.application_names import name_of
+from flowctl.portable.celery.names import name_of
 from flowctl.recipe.load.build import in_order
 from flowctl.recipe.load.canvases import called_sockets, rename_sockets
 from flowctl.recipe.load.check import check

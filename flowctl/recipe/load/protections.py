@@ -9,8 +9,13 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from flowctl.portable.celery.names import BEAT_PROCESSOR, BEAT_TASK
-from flowctl.portable.tasks.application_names import OTHER_TASKS, name_in_queue, name_of
+from flowctl.portable.celery.names import (
+    BEAT_PROCESSOR,
+    BEAT_TASK,
+    OTHER_TASKS,
+    name_in_queue,
+    name_of,
+)
 from flowctl.recipe.load.build import Values
 
 _PROTECTIONS = ("at_most_once", "hide_input")

@@ -15,9 +15,8 @@ from msgspec import json
 
 from flowctl import decoding
 from flowctl.model.ids import new_id
-from flowctl.portable.celery.entries import DELETED, JSON, LASTING
+from flowctl.portable.celery.entries import DELETED, JSON, LASTING, Entry
 from flowctl.portable.tasks.derived_ids import derived_id
-from flowctl.portable.tasks.entries import Entry
 from flowctl.services.control import Control
 
 

@@ -19,10 +19,9 @@ from flowctl.model.ids import CallId
 from flowctl.model.states import AgentStatus, DeploymentStatus
 from flowctl.planning import socket_state
 from flowctl.portable.celery.entries import sends_id
-from flowctl.portable.celery.names import BEAT_PROCESSOR
+from flowctl.portable.celery.names import BEAT_PROCESSOR, OTHER_TASKS, call_id_of, own_call_id
 from flowctl.portable.celery.support import UNKNOWN, effect_of
 from flowctl.portable.celery.support_worker import COMMANDS, Refusal
-from flowctl.portable.tasks.application_names import OTHER_TASKS, call_id_of, own_call_id
 from flowctl.services.calls import celery_commands, celery_requests
 from flowctl.services.calls.celery_requests import Node
 from flowctl.services.control import Control

@@ -17,8 +17,8 @@ from flowctl.model.cluster.fleet import Deployment
 from flowctl.model.networks.flow import Socket
 from flowctl.model.states import CallStatus
 from flowctl.portable.celery.messages import CELERY, REST, unpack_arguments
+from flowctl.portable.celery.names import task_id_of
 from flowctl.portable.formats.references import ids_in
-from flowctl.portable.tasks.application_names import task_id_of
 from flowctl.services.control import Control
 from flowctl.services.queues import celery_queues
 

@@ -20,9 +20,9 @@ from flowctl.model.calls.messages import Message
 from flowctl.model.calls.values import JSON, Value
 from flowctl.model.ids import CallId
 from flowctl.model.states import CallStatus
+from flowctl.portable.celery.entries import Entry
 from flowctl.portable.django.messages import Attempt, TaskState, attempt_id, exception_path
 from flowctl.portable.formats.references import MARK
-from flowctl.portable.tasks.entries import Entry
 from flowctl.services.calls import calls
 from flowctl.services.control import Control
 from flowctl.services.networks import sockets

@@ -9,9 +9,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from flowctl.model.calls.values import JSON, Value
-from flowctl.portable.celery.entries import DELETED, TaskRecord, to_text
+from flowctl.portable.celery.entries import DELETED, Entry, TaskRecord, to_text
 from flowctl.portable.formats.references import KEY
-from flowctl.portable.tasks.entries import Entry
 from flowctl.services.control import Control
 
 

@@ -8,7 +8,7 @@ from flowctl.model.cluster.access import Right
 from flowctl.model.cluster.journal import Difference, Entry
 from flowctl.model.networks.flow import Socket
 from flowctl.model.states import Desired
-from flowctl.portable.tasks.application_names import OTHER_TASKS
+from flowctl.portable.celery.names import OTHER_TASKS
 from flowctl.services import change_log, waiting
 from flowctl.services.cluster import health
 from flowctl.services.control import Control

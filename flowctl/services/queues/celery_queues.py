@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from flowctl.model.calls.messages import Message
 from flowctl.model.networks.flow import Processor, Socket
-from flowctl.portable.tasks.application_names import name_of
+from flowctl.portable.celery.names import name_of
 from flowctl.services.control import Control
 from flowctl.services.queues import backlog
 

@@ -12,7 +12,7 @@ from typing import NamedTuple
 from flowctl.errors import Refused
 from flowctl.model.addresses import name_in_prefix, queue_prefix
 from flowctl.model.networks.flow import Source
-from flowctl.portable.tasks.application_names import OTHER_TASKS
+from flowctl.portable.celery.names import OTHER_TASKS
 from flowctl.services.control import Control
 from flowctl.services.sources.probes import Description
 from flowctl.system import ssh_calls

@@ -7,8 +7,7 @@ from collections.abc import Collection, Iterator, Sequence
 from typing import Any
 
 from flowctl.model.networks.flow import NetworkSpec, ProcessorSpec
-from flowctl.portable.celery.names import BEAT_PROCESSOR
-from flowctl.portable.tasks.application_names import OTHER_TASKS, name_of
+from flowctl.portable.celery.names import BEAT_PROCESSOR, OTHER_TASKS, name_of
 from flowctl.services.sources.probes import Description
 from flowctl.text.formatting import first_of
 

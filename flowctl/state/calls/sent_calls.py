@@ -24,8 +24,7 @@ from flowctl.model.calls.commits import Finished
 from flowctl.model.calls.messages import Message
 from flowctl.model.ids import CallId, descendant_id
 from flowctl.model.states import CallStatus
-from flowctl.portable.celery.entries import sends_id
-from flowctl.portable.tasks.entries import Entry
+from flowctl.portable.celery.entries import Entry, sends_id
 from flowctl.state.calls import reused_keys
 from flowctl.state.calls.call_rows import FIRST, write_calls
 from flowctl.state.db.bulk_sql import look_up, upsert

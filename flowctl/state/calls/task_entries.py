@@ -19,8 +19,16 @@ from peewee import SQL, fn
 from flowctl.model.calls.commits import Committed, Finished
 from flowctl.model.ids import CallId, new_id
 from flowctl.model.states import TERMINAL
-from flowctl.portable.celery.entries import BEAT, DELETED, SIZED, TaskRecord, sends_id, to_text
-from flowctl.portable.tasks.entries import CHORD_ID_LENGTH, Entry
+from flowctl.portable.celery.entries import (
+    BEAT,
+    CHORD_ID_LENGTH,
+    DELETED,
+    SIZED,
+    Entry,
+    TaskRecord,
+    sends_id,
+    to_text,
+)
 from flowctl.state.calls.call_rows import FIRST, write_calls
 from flowctl.state.calls.outbox import put
 from flowctl.state.calls.reused_keys import is_input_in_use

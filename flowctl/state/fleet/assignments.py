@@ -24,7 +24,7 @@ from flowctl.model.networks.naming import leaves_network, target_place
 from flowctl.model.networks.secret import Secret
 from flowctl.model.networks.waiting_cycles import waiting_cycle
 from flowctl.model.states import Desired
-from flowctl.portable.tasks.application_names import shared_sockets
+from flowctl.portable.celery.names import shared_sockets
 from flowctl.state.db.database import Database
 from flowctl.state.db.rows import load, select
 from flowctl.state.db.tables import (
