@@ -229,7 +229,8 @@ def attempt(
                 leaf = account_commands.leaf(command)
                 given = account_commands.STDIN.get(leaf, stdin)
                 last = last_change(control, person)
-                selected = () if leaf in ("alerts set", "store set") else ("-n", "shop")
+                is_for_all = leaf in ("alerts set", "store set", "db drop")
+                selected = () if is_for_all else ("-n", "shop")
                 done = person(*selected, *command.format_map(names).split(), stdin=given)
                 codes = {account_commands.CODES.get(leaf, DENIED)}
                 if "network" in command:  # others are hidden from accounts that are limited to some
