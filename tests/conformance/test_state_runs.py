@@ -21,6 +21,7 @@ from flowctl.model.calls.plug_messages import SKIPPED
 from flowctl.model.calls.runs import RunState, RunStatus
 from flowctl.model.cluster.reports import Fire
 from flowctl.model.states import CallStatus
+from flowctl.state.db.drivers import Mode
 from flowctl.state.db.postgres_commit import MANY_CALLS
 from flowctl.state.requests.message_spool import MessageSpool
 from flowctl.state.store import Store, open_store
@@ -273,6 +274,9 @@ def test_the_search_for_open_runs_of_a_schedule_does_not_read_all_open_calls(
     store: Store, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("flowctl.state.calls.runs.FEW_OPEN_CALLS", 10)
+    database = store._database
+    if database.driver.shared:  # the indexes still have the deleted rows of earlier tests
+        database.run(lambda: database.execute("VACUUM call, fire, queued_call"), Mode.READ)
     fire(store, *(f"other-{number}" for number in range(2000)), socket="shop.parse.rows")
     fire(store, "run")
     assert store.traffic.runs.open_scheduled(SAVE) == ["run"]
