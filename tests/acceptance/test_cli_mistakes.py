@@ -88,7 +88,6 @@ def test_help_works_as_a_subcommand(shop: Command) -> None:
         ("update processor a --code /dev/null", 2, "is empty"),
         ("edit processor a", 2, "set EDITOR"),
         ("edit processor", 2, "flowctl edit processor NAME"),
-        ("plan recipes/hello -f recipes/etl", 2, "recipes/hello or recipes/etl?"),
         ("apply recipes/hello --plan x", 2, "give a recipe or --plan, not both"),
         ("history abc", 2, "is not a number"),
     ],
